@@ -45,7 +45,7 @@ class SignedWorld:
 
     def sign(self, user: str, *arguments: Any, **named: Any) -> Raw:
         now_s = self.people.clock.now_ms() // 1_000
-        key = {"key_id": f"AKIA{user.upper()}", "secret": f"secret of {user}", "region": self.region}
+        key: dict[str, Any] = {"key_id": f"AKIA{user.upper()}", "secret": f"secret of {user}", "region": self.region}
         return sign(*arguments, at_s=now_s, **key | named)
 
     async def send(self, raw: Raw, peer: str = "127.0.0.1") -> Reply:

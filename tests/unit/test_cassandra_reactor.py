@@ -38,11 +38,12 @@ async def connection(node: FakeNode) -> AsyncIterator[LoopConnection]:
 async def _connected(node: FakeNode, reactor: type[LoopConnection] | None = None) -> LoopConnection:
     reactor = reactor or connections_of(asyncio.get_running_loop())
     client = node.tls and node.tls.client
-    return await asyncio.to_thread(
+    made: LoopConnection = await asyncio.to_thread(
         lambda: reactor.factory(
             DefaultEndPoint("127.0.0.1", node.port), _WAIT_S, protocol_version=4, compression=False, ssl_context=client
         )
     )
+    return made
 
 
 async def test_a_node_that_refuses_what_was_accepted_before_is_like_one_that_is_down_and_tried_again(

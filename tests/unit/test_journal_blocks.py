@@ -105,7 +105,8 @@ def test_every_field_comes_back() -> None:
         field.name: {str: field.name, int: 3, bool: True, EventName: EventName.CLOSED}.get(field.type, {"sent": 1})
         for field in msgspec.structs.fields(Line)
     }
-    line = Line(**values | {"v": 2})
+    values["v"] = 2
+    line = Line(**values)
 
     assert lines_of(block_of(line)) == [line]
     assert {*COLUMNS} == {*Line.__struct_fields__} - {*Head.__struct_fields__}
