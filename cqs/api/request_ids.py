@@ -21,4 +21,4 @@ class RequestIds:
 
     def next(self) -> str:
         self._count += 1
-        return f"{self._start}{self._count:012x}"
+        return self._start + self._count.to_bytes(_COUNTER_BITS // 8).hex()

@@ -24,12 +24,8 @@ class ReplyWriter:
         if now_s - self._date_s >= 1 or self._date_s < 0:
             self._date_s = float(int(now_s))
             self._end = f"\r\nDate: {formatdate(usegmt=True)}\r\n\r\n".encode()
-        fields = b"".join([b"%b: %b\r\n" % field for field in reply.headers])
-        return b"%b%b%b%d%b%b" % (
-            _STATUS_LINES[reply.status],
-            fields,
-            _SERVER_FIELD,
-            len(reply.body),
-            self._end,
-            reply.body,
-        )
+        parts = [_STATUS_LINES[reply.status]]
+        for name, value in reply.headers:
+            parts += name, b": ", value, b"\r\n"
+        parts += _SERVER_FIELD, b"%d" % len(reply.body), self._end, reply.body
+        return b"".join(parts)
