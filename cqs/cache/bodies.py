@@ -3,6 +3,8 @@ content, which the store has. Nothing is evicted: the oldest messages keep their
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from cqs.message import Message
 
 OVERHEAD_BYTES = 450
@@ -17,25 +19,13 @@ def cost(message: Message) -> int:
     size = len(message.body)
     if not message.body.isascii():
         size *= _WIDE
-    for attribute in message.attributes:
-        size += len(attribute.value) + _ATTRIBUTE_OVERHEAD_BYTES
+    if message.attributes:
+        size += sum([len(attribute.value) + _ATTRIBUTE_OVERHEAD_BYTES for attribute in message.attributes])
     return size + OVERHEAD_BYTES
 
 
+@dataclass(slots=True)
 class BodyBudget:
-    """One budget for a whole cache."""
+    """One budget for a whole cache; its shards' ledgers take from it and give back."""
 
-    __slots__ = ("_free_bytes",)
-
-    def __init__(self, bytes_max: int) -> None:
-        self._free_bytes = bytes_max
-
-    def admit(self, size: int) -> bool:
-        """Reserves the bytes; False when fewer are free."""
-        if size > self._free_bytes:
-            return False
-        self._free_bytes -= size
-        return True
-
-    def release(self, size: int) -> None:
-        self._free_bytes += size
+    free_bytes: int

@@ -7,7 +7,7 @@ Every message is in `entries` and in exactly one of: the line (ready), or the du
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from copy import copy
 
 from cqs.cache.bodies import BodyBudget, cost
@@ -26,20 +26,9 @@ class Ledger:
     """Its fields may be read freely; only its methods change them."""
 
     __slots__ = (
-        "_bodies",
-        "_body_bytes",
-        "_vesting",
-        "delayed",
-        "due",
-        "entries",
-        "in_flight",
-        "line",
-        "number",
-        "ready",
-        "retention_ms",
-        "shard",
-        "vesting_ms",
-    )
+        "_bodies", "_body_bytes", "_vesting", "delayed", "due", "entries", "in_flight", "line", "number", "ready",
+        "retention_ms", "shard", "vesting_ms",
+    )  # fmt: skip
 
     def __init__(self, shard: Shard, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex) -> None:
         self.shard = shard
@@ -75,32 +64,26 @@ class Ledger:
             return None
         return entry
 
-    def add_ready(self, entry: Entry, now_ms: int) -> None:
-        """Adds a new message, ready at the back of the line."""
-        self._keep(entry)
-        self._make_ready(entry)
-        self.line.join(entry, now_ms)
-
-    def add_filled(self, entry: Entry, now_ms: int) -> None:
-        """Adds a ready message read from the store during the fill."""
-        self._keep(entry)
-        self._make_ready(entry)
-        self.line.fill(entry, now_ms)
-
-    def add_delayed(self, entry: Entry) -> None:
-        """Adds a new message, delayed until its `visible_ms`."""
-        self._keep(entry)
-        entry.state = _DELAYED
-        self.delayed += 1
-        self.hide(entry, entry.visible_ms)
-
-    def add_in_flight(self, entry: Entry, now_ms: int) -> None:
-        """Adds a message with its lease, in flight until its `visible_ms`."""
-        self._keep(entry)
-        entry.state = _IN_FLIGHT
-        self.in_flight += 1
-        self.line.start(entry, now_ms)
-        self.hide(entry, entry.visible_ms)
+    def add(self, entries: Sequence[Entry], line_up: Callable[[Entry, int], None], now_ms: int) -> None:
+        """Adds those that are not known yet: hidden until their `visible_ms`, or ready, and then given to `line_up`.
+        They keep their contents while the budget lasts."""
+        known, free_bytes = self.entries, self._bodies.free_bytes
+        for entry in entries:
+            if entry.address in known:
+                continue
+            known[entry.address] = entry
+            if entry.receive_number > self.number:
+                self.number = entry.receive_number
+            if entry.message is not None and (size := cost(entry.message)) <= free_bytes:
+                free_bytes -= size
+            else:
+                entry.message = None
+            if entry.visible_ms > now_ms:
+                self._add_hidden(entry, now_ms)
+            else:
+                self._make_ready(entry)
+                line_up(entry, now_ms)
+        self._charge(self._bodies.free_bytes - free_bytes)
 
     def lease(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
         """Puts the message that `line.next` returned in flight, under the next receive number."""
@@ -161,25 +144,30 @@ class Ledger:
         self._make_ready(entry)
         self.line.undo(entry, now_ms)
 
-    def remove(self, entry: Entry, now_ms: int) -> None:
-        """Removes the message from the shard, whatever its state."""
-        state = entry.state
-        if state is _IN_FLIGHT:
-            self.in_flight -= 1
-            self.line.finish(entry, now_ms)
-            self._forget(entry)
-        elif state is _READY:
-            self.ready -= 1
-            self._forget(entry)
-            self.line.leave(entry, now_ms)
-        else:
-            self.delayed -= 1
-            self._forget(entry)
+    def remove(self, addresses: Sequence[int], now_ms: int) -> int:
+        """Removes the messages from the shard, whatever their state. Returns how many it had."""
+        known, before, freed_bytes = self.entries, len(self.entries), 0
+        for address in addresses:
+            entry = known.pop(address, None)
+            if entry is None:
+                continue
+            state = entry.state
+            freed_bytes += _forget(entry)
+            if state is _IN_FLIGHT:
+                self.in_flight -= 1
+                self.line.finish(entry, now_ms)
+            elif state is _READY:
+                self.ready -= 1
+                self.line.leave(entry, now_ms)
+            else:
+                self.delayed -= 1
+        self._charge(-freed_bytes)
+        return before - len(known)
 
     def remove_next(self, entry: Entry) -> None:
         """Removes the message that `line.next` returned from the shard."""
         self.ready -= 1
-        self._forget(entry)
+        self._charge(-_forget(self.entries.pop(entry.address)))
 
     def next_ms(self) -> int | None:
         """When `reveal` has work: the first due message, or the expiry of the message that has waited longest."""
@@ -200,7 +188,7 @@ class Ledger:
         """Called when the shard is dropped: its work is cancelled and its share of the body budget released. Returns
         the entries for the caller to free in batches; nothing else refers to them, even if something still refers to
         this ledger."""
-        self._bodies.release(self._body_bytes)
+        self._charge(-self._body_bytes)
         self._vesting.settle(self, None)
         entries, self.entries = self.entries, {}
         self.line, self.due = StandardLine(), DueIndex(self.entries)
@@ -213,24 +201,24 @@ class Ledger:
         if entry.sent_ms + self.retention_ms < self.vesting_ms:
             self._vesting.expect(self, entry.sent_ms + self.retention_ms)
 
-    def _keep(self, entry: Entry) -> None:
-        self.entries[entry.address] = entry
-        if entry.message is not None:
-            size = cost(entry.message)
-            if self._bodies.admit(size):
-                self._body_bytes += size
-            else:
-                entry.message = None
+    def _add_hidden(self, entry: Entry, now_ms: int) -> None:
+        if entry.state is _IN_FLIGHT:
+            self.in_flight += 1
+            self.line.start(entry, now_ms)
+        else:
+            entry.state = _DELAYED
+            self.delayed += 1
+        self.hide(entry, entry.visible_ms)
 
-    def _forget(self, entry: Entry) -> None:
-        """Whatever still refers to the object sees that it is not ready."""
-        del self.entries[entry.address]
-        entry.state = _IN_FLIGHT
-        if entry.message is not None:
-            size = cost(entry.message)
-            self._body_bytes -= size
-            self._bodies.release(size)
-            entry.message = None
+    def _charge(self, size: int) -> None:
+        self._body_bytes += size
+        self._bodies.free_bytes -= size
+
+
+def _forget(entry: Entry) -> int:
+    """Whatever still refers to the object sees that it is not ready. Returns what its content cost."""
+    message, entry.message, entry.state = entry.message, None, _IN_FLIGHT
+    return 0 if message is None else cost(message)
 
 
 def received_of(entry: Entry, received_ms: int) -> Received:

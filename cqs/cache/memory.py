@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.counts import Counts
@@ -59,10 +59,7 @@ class MemoryCache:
         if held is None or held.epoch != epoch:
             return False
         now_ms = self._clock.now_ms()
-        graves = self._tombstones.of(shard, now_ms)
-        for entry in entries:
-            if _is_new(held, entry.address, graves):
-                held.fill(entry, now_ms)
+        held.fill(entries, self._tombstones.among(shard, entries, now_ms), now_ms)
         if is_last:
             held.end_fill()
             self._tombstones.add(shard, held.removed, now_ms)
@@ -74,11 +71,7 @@ class MemoryCache:
         if held is None or epoch not in (None, held.epoch):
             return Residency.ABSENT
         now_ms = self._clock.now_ms()
-        graves = self._tombstones.of(shard, now_ms)
-        for entry in entries:
-            held.see(entry)
-            if _is_new(held, entry.address, graves):
-                held.put(entry, now_ms)
+        held.put(entries, self._tombstones.among(shard, entries, now_ms), now_ms)
         return held.residency
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
@@ -153,11 +146,6 @@ class MemoryCache:
 
     async def next_vesting_ms(self) -> int | None:
         return self._vesting.next_ms()
-
-
-def _is_new(held: MemoryShard, address: int, graves: tuple[Set[int], Set[int]]) -> bool:
-    lately, earlier = graves
-    return not (held.knows(address) or address in held.removed or address in lately or address in earlier)
 
 
 async def _free(entries: dict[int, Entry]) -> None:

@@ -6,7 +6,7 @@ Receive numbers start at the seconds since 2020, shifted, so they fit in 53 bits
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.counts import Counts
@@ -54,31 +54,19 @@ class MemoryShard:
         """The last receive number issued."""
         return self._ledger.number
 
-    def knows(self, address: int) -> bool:
-        return address in self._ledger.entries
-
-    def see(self, entry: Entry) -> None:
-        """Makes later takes use higher numbers than the entry's lease, even if the entry itself is then skipped."""
-        self._ledger.number = max(self._ledger.number, entry.receive_number)
-
-    def put(self, entry: Entry, now_ms: int) -> None:
-        """Adds a message that is not known yet."""
+    def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
+        """Adds those that are neither known nor removed. Later takes use higher numbers than the leases of all."""
         ledger = self._ledger
-        if entry.visible_ms <= now_ms:
-            ledger.add_ready(entry, now_ms)
-        elif entry.state is State.IN_FLIGHT:
-            ledger.add_in_flight(entry, now_ms)
-        else:
-            ledger.add_delayed(entry)
+        for entry in entries:
+            if entry.receive_number > ledger.number:
+                ledger.number = entry.receive_number
+        ledger.add(self._living(entries, removed), ledger.line.join, now_ms)
 
-    def fill(self, entry: Entry, now_ms: int) -> None:
-        """Adds a message from the store that is not known yet."""
+    def fill(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
+        """Adds those of a page of the store that are neither known nor removed."""
         ledger = self._ledger
-        ledger.number = max(ledger.number, entry.receive_number)
-        if entry.visible_ms <= now_ms and self.residency is Residency.INITIALIZING:
-            ledger.add_filled(entry, now_ms)
-        else:
-            self.put(entry, now_ms)
+        line_up = ledger.line.fill if self.residency is Residency.INITIALIZING else ledger.line.join
+        ledger.add(self._living(entries, removed), line_up, now_ms)
 
     def end_fill(self) -> None:
         """Idempotent."""
@@ -146,14 +134,7 @@ class MemoryShard:
         return count
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
-        ledger = self._ledger
-        count = 0
-        for address in addresses:
-            entry = ledger.entries.get(address)
-            if entry is not None:
-                ledger.remove(entry, now_ms)
-                count += 1
-        return count
+        return self._ledger.remove(addresses, now_ms)
 
     def reveal(self, retention_ms: int, limit: int, now_ms: int) -> Revealed:
         ledger = self._ledger
@@ -166,7 +147,7 @@ class MemoryShard:
                 break
             if entry.sent_ms + retention_ms <= now_ms:
                 expired.append(entry.address)
-                ledger.remove(entry, now_ms)
+                ledger.remove([entry.address], now_ms)
             else:
                 due.append(entry)
                 ledger.unhide(entry, now_ms)
@@ -176,7 +157,7 @@ class MemoryShard:
             if head is None or head.sent_ms + retention_ms > now_ms:
                 break
             expired.append(head.address)
-            ledger.remove(head, now_ms)
+            ledger.remove([head.address], now_ms)
         return Revealed(len(due), expired, ledger.settle())
 
     def redelay(self, delay_ms: int, now_ms: int) -> None:
@@ -213,6 +194,11 @@ class MemoryShard:
     def close(self) -> dict[int, Entry]:
         """See `Ledger.close`."""
         return self._ledger.close()
+
+    def _living(self, entries: Sequence[Entry], removed: Set[int]) -> Sequence[Entry]:
+        if not removed and not self.removed:
+            return entries
+        return [entry for entry in entries if entry.address not in removed and entry.address not in self.removed]
 
     def _take(self, request: TakeRequest, room: int, now_ms: int) -> Taken:
         ledger, line = self._ledger, self._ledger.line

@@ -8,8 +8,9 @@ is being filled keeps all of its own tombstones, because the fill depends on the
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Collection, Sequence, Set
 
+from cqs.cache.entry import Entry
 from cqs.cache.interface import TOMBSTONE_MS, Shard
 
 TOMBSTONES_MAX = 100_000
@@ -19,21 +20,25 @@ _NONE: frozenset[int] = frozenset()
 class Tombstones:
     """Removed addresses of all shards of a cache."""
 
-    __slots__ = ("_count", "_earlier", "_now", "_turn_ms")
+    __slots__ = ("_count", "_earlier", "_highest", "_now", "_turn_ms")
 
     def __init__(self, now_ms: int) -> None:
         self._now: dict[Shard, set[int]] = {}
         self._earlier: dict[Shard, set[int]] = {}
-        self._count = 0
+        self._count = self._highest = 0
         self._turn_ms = now_ms + TOMBSTONE_MS
 
-    def of(self, shard: Shard, now_ms: int) -> tuple[Set[int], Set[int]]:
-        """The two sets that may contain an address of this shard. Not to be kept."""
+    def among(self, shard: Shard, entries: Sequence[Entry], now_ms: int) -> Set[int]:
+        """The addresses of those that were removed. Messages sent just now are above all removed ones: that spares them
+        two look-ups in sets far larger than the processor's caches."""
         if now_ms >= self._turn_ms:
             self._turn(now_ms)
-        return self._now.get(shard, _NONE), self._earlier.get(shard, _NONE)
+        highest = self._highest
+        old = {entry.address for entry in entries if entry.address <= highest}
+        return old and (old & self._now.get(shard, _NONE)) | (old & self._earlier.get(shard, _NONE))
 
-    def add(self, shard: Shard, addresses: Iterable[int], now_ms: int) -> None:
+    def add(self, shard: Shard, addresses: Collection[int], now_ms: int) -> None:
+        self._highest = max([self._highest, *addresses])
         if now_ms >= self._turn_ms or self._count >= TOMBSTONES_MAX:
             self._turn(now_ms)
         removed = self._now.get(shard)
