@@ -35,7 +35,7 @@ class Attribute(msgspec.Struct, frozen=True, gc=False):
         return len(self.name.encode()) + len(self.data_type.encode()) + len(self.value)
 
 
-class Message(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+class Message(msgspec.Struct, frozen=True, gc=False):
     """A message as sent. Immutable: receiving and hiding do not change it, and a move writes a new message."""
 
     address: int

@@ -10,12 +10,12 @@ The checksum covers every other column, so that a bit flip on the disk is detect
 from __future__ import annotations
 
 import struct
-from zlib import crc32
 
 import msgspec
 
 from cqs import ids
 from cqs.message import Attribute, Message
+from cqs.store.crc import crc32
 
 COLUMNS = "id, queue, tail, sequence, sent_ms, visible_ms, grp, checksum, meta, body"
 

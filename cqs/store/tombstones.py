@@ -7,7 +7,7 @@ becomes the old one, and the previous old one is dropped; no order is kept and n
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 TOMBSTONES_MAX = 65_536
 
@@ -19,11 +19,14 @@ class Tombstones:
         self._young_max = count_max // 2
         self._young: set[int] = set()
         self._old: set[int] = set()
+        self._highest = 0
+        """New addresses are above it, and need no look-up."""
 
     def __contains__(self, address: int) -> bool:
-        return address in self._young or address in self._old
+        return address <= self._highest and (address in self._young or address in self._old)
 
-    def add(self, addresses: Iterable[int]) -> None:
+    def add(self, addresses: Collection[int]) -> None:
+        self._highest = max([self._highest, *addresses])
         self._young.update(addresses)
         if len(self._young) >= self._young_max:
             self._young, self._old = set(), self._young

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 from cqs.message import Message
 from cqs.queue import QueueName
@@ -18,25 +19,21 @@ from cqs.store.windows import Held, Key
 WORK_PAGES = 4
 
 
-@dataclass(slots=True, frozen=True)
-class Append:
+class Append(msgspec.Struct, frozen=True):
     storage_id: int
     messages: Sequence[Message]
     claims: Sequence[tuple[Key, Held]] = ()
 
 
-@dataclass(slots=True, frozen=True)
-class Delete:
+class Delete(msgspec.Struct, frozen=True):
     addresses: Sequence[int]
 
 
-@dataclass(slots=True, frozen=True)
-class Leases:
+class Leases(msgspec.Struct, frozen=True):
     leases: Sequence[Lease]
 
 
-@dataclass(slots=True, frozen=True)
-class Work:
+class Work(msgspec.Struct, frozen=True):
     """Anything else: `run` inside the commit, rolled back alone when it raises a CqsError. Must be a module-level
     function or a `partial` of one: it may run in another process."""
 
@@ -45,8 +42,7 @@ class Work:
     """Roughly how many pages it writes."""
 
 
-@dataclass(slots=True, frozen=True)
-class Relocate:
+class Relocate(msgspec.Struct, frozen=True):
     """Moves the messages that are still in one queue to the other. Result: those that are now in the target. Fails with
     TargetGone when the target has another storage id by now or none, with OutcomeUnknown when a new address is used by
     another message."""
@@ -62,14 +58,12 @@ class Relocate:
         return WORK_PAGES + len(self.moves)
 
 
-@dataclass(slots=True, frozen=True)
-class Checkpoint:
+class Checkpoint(msgspec.Struct, frozen=True):
     """After the commit, copies the rest of the WAL into the file, so that the WAL starts over. Result: whether nothing
     is left."""
 
 
-@dataclass(slots=True, frozen=True)
-class Trim:
+class Trim(msgspec.Struct, frozen=True):
     """After the commit and in its own transaction, returns up to `pages` free pages to the disk."""
 
     pages: int

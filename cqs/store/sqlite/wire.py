@@ -18,7 +18,7 @@ import pickle
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from msgspec.structs import astuple
+from msgspec.structs import astuple, replace
 
 from cqs.message import Attribute, Message
 from cqs.store.interface import Lease
@@ -26,8 +26,7 @@ from cqs.store.sqlite.jobs import Append, Delete, Job, Leases
 from cqs.store.windows import Held
 
 _APPEND, _DELETE, _LEASES, _OTHER = range(4)
-_FIELDS = Message.__struct_fields__
-_ATTRIBUTES = _FIELDS.index("attributes")
+_ATTRIBUTES = Message.__struct_fields__.index("attributes")
 
 
 class Reply(NamedTuple):
@@ -66,7 +65,8 @@ def unpack_reply(data: bytes) -> Reply:
 def _flat(job: Job) -> tuple[Any, ...]:
     if isinstance(job, Append):
         claims = [(key, astuple(held)) for key, held in job.claims]
-        return _APPEND, job.storage_id, [_fields(message) for message in job.messages], claims
+        messages = [_fields(message) if message.attributes else astuple(message) for message in job.messages]
+        return _APPEND, job.storage_id, messages, claims
     if isinstance(job, Delete):
         return _DELETE, list(job.addresses)
     if isinstance(job, Leases):
@@ -76,8 +76,6 @@ def _flat(job: Job) -> tuple[Any, ...]:
 
 def _fields(message: Message) -> tuple[Any, ...]:
     fields = astuple(message)
-    if not message.attributes:
-        return fields
     attributes = tuple(astuple(attribute) for attribute in message.attributes)
     return *fields[:_ATTRIBUTES], attributes, *fields[_ATTRIBUTES + 1 :]
 
@@ -98,7 +96,6 @@ def _job(flat: tuple[Any, ...]) -> Job:
 
 
 def _message(fields: tuple[Any, ...]) -> Message:
-    members = dict(zip(_FIELDS, fields, strict=True))
-    if members["attributes"]:
-        members["attributes"] = tuple(Attribute(*attribute) for attribute in members["attributes"])
-    return Message(**members)
+    if not fields[_ATTRIBUTES]:
+        return Message(*fields)
+    return replace(Message(*fields), attributes=tuple(Attribute(*attribute) for attribute in fields[_ATTRIBUTES]))

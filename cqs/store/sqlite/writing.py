@@ -48,7 +48,15 @@ def _answer(link: socket.socket, reply: Reply) -> None:
     link.sendall(framed(pack_reply(reply)))
 
 
+def _bind_quickly() -> None:
+    """For each bytes and None that it binds, sqlite3 searches an adapter, which takes five times as long as binding
+    when there is none. Adapters hold for a whole process, so only this one gets them."""
+    for kind in (bytes, type(None)):
+        sqlite3.register_adapter(kind, lambda value: value)
+
+
 def main() -> None:
+    _bind_quickly()
     with socket.socket(fileno=int(sys.argv[1])) as link, suppress(ConnectionError):
         serve(link, Path(sys.argv[2]))
 
