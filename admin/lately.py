@@ -69,7 +69,8 @@ class Lately(NullWitness):
     def __init__(self, clock: Clock, calls_max: int = CALLS_MAX) -> None:
         self._clock = clock
         self._ring: deque[_Call] = deque(maxlen=calls_max)
-        self._receivers: OrderedDict[int, OrderedDict[str, Receiver]] = OrderedDict()
+        self._receivers: OrderedDict[int, dict[str, tuple[int, int, int]]] = OrderedDict()
+        """By queue and receiver: the other fields of `Receiver`."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         self._add(EventName.SENT, queue, tuple([message.address for message in messages]))
@@ -127,7 +128,7 @@ class Lately(NullWitness):
 
     def receivers(self, queue: Queue) -> list[Receiver]:
         """The receivers of the queue, latest first."""
-        return list(reversed(self._receivers.get(queue.uid, OrderedDict()).values()))
+        return [Receiver(who, *seen) for who, seen in reversed(self._receivers.get(queue.uid, {}).items())]
 
     def _add(
         self,
@@ -143,11 +144,10 @@ class Lately(NullWitness):
     def _count(self, uid: int, receiver_id: str, count: int) -> None:
         of_queue = self._receivers.get(uid)
         if of_queue is None:
-            of_queue = self._receivers[uid] = OrderedDict()
+            of_queue = self._receivers[uid] = {}
             if len(self._receivers) > QUEUES_MAX:
                 self._receivers.popitem(last=False)
-        old = of_queue.pop(receiver_id, None)
-        before, calls = (old.messages, old.calls) if old is not None else (0, 0)
-        of_queue[receiver_id] = Receiver(receiver_id, self._clock.now_ms(), before + count, calls + 1)
+        _, before, calls = of_queue.pop(receiver_id, (0, 0, 0))
+        of_queue[receiver_id] = self._clock.now_ms(), before + count, calls + 1
         if len(of_queue) > RECEIVERS_MAX:
-            of_queue.popitem(last=False)
+            del of_queue[next(iter(of_queue))]

@@ -16,7 +16,7 @@ from cqs.message import Message
 from cqs.queue import UID_BITS, Queue, QueueName, Redrive, Settings
 from cqs.service import queues
 from cqs.service.engine import Engine, shard_of
-from cqs.service.entries import entry_of
+from cqs.service.entries import new_entries
 from cqs.service.statistics import Sampler
 
 T = TypeVar("T")
@@ -90,7 +90,7 @@ async def _load(engine: Engine, queue: Queue, count: int) -> None:
         for body in bodies
     ]
     await engine.store.append(queue, messages)
-    entries = [entry_of(engine, queue, message) for message in messages]
+    entries = new_entries(engine, queue, messages)
     while True:
         try:
             await engine.cache.put(shard_of(queue), entries)

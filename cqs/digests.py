@@ -11,10 +11,15 @@ from collections.abc import Iterable
 
 from cqs.message import Attribute, Message
 
+_new_md5 = hashlib.md5(usedforsecurity=False).copy
+"""Copying spares OpenSSL the search for the algorithm."""
+
 
 def raw_of_body(body: str) -> bytes:
     """The 16 bytes of the body's digest."""
-    return hashlib.md5(body.encode(), usedforsecurity=False).digest()
+    digest = _new_md5()
+    digest.update(body.encode())
+    return digest.digest()
 
 
 def of_body(message: Message) -> str:
@@ -24,7 +29,7 @@ def of_body(message: Message) -> str:
 
 def of_attributes(attributes: Iterable[Attribute]) -> str:
     """Hex digest, or "" if there are no attributes (SQS omits the member then)."""
-    digest = hashlib.md5(usedforsecurity=False)
+    digest = _new_md5()
     empty = True
     for attribute in sorted(attributes, key=lambda a: a.name):
         empty = False

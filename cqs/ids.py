@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import random
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 
 from cqs.clock import Clock
@@ -28,6 +29,8 @@ without a cache to coordinate them collide there: 3.4 % of the messages were dup
 _TAIL_BITS = ROW_BITS + INCARNATION_BITS
 _MS_SHIFT = COUNTER_BITS + _TAIL_BITS
 _TAIL_MASK = (1 << _TAIL_BITS) - 1
+_STEP = 1 << _TAIL_BITS
+"""From an address to the one with the next counter."""
 _ROW_MASK = (1 << ROW_BITS) - 1
 _LOW_MASK = (1 << 62) - 1
 _MIDDLE_MASK = (1 << 14) - 1
@@ -67,6 +70,20 @@ def text_of(address: int) -> str:
     """The address as a lower-case UUIDv8; texts sort like addresses. Messages of one time share the first third of it,
     those of one row the last, and the counter is low: kept parts take half of the time that formatting takes."""
     return _first(address >> 74) + _middle(address >> 60 & _MIDDLE_MASK) + _last(address & _TAIL_MASK)
+
+
+def texts_of(addresses: Iterable[int]) -> list[str]:
+    """`text_of` each. The messages of a batch have consecutive counters, and their texts differ in nothing else."""
+    texts = []
+    first, middle, last, following = "", 0, "", -1
+    for address in addresses:
+        if address == following and middle < _MIDDLE_MASK:
+            middle += 1
+        else:
+            first, middle, last = _first(address >> 74), address >> 60 & _MIDDLE_MASK, _last(address & _TAIL_MASK)
+        texts.append(f"{first}{_middle(middle)}{last}")
+        following = address + _STEP
+    return texts
 
 
 @lru_cache(_PARTS_MAX)
@@ -116,6 +133,16 @@ class Addresses:
         else:
             self._key += 1
         return self._key << _TAIL_BITS | (self._row_seed % rows) << INCARNATION_BITS | self._incarnation
+
+    def take(self, count: int, rows: int = 1) -> list[int]:
+        """As `next`, `count` times (at least once): consecutive addresses in one row."""
+        address = self.next(rows)
+        addresses = [address]
+        while len(addresses) < count:
+            address += _STEP
+            addresses.append(address)
+        self._key += count - 1
+        return addresses
 
     def raise_above(self, address: int) -> None:
         """Makes all later addresses higher than this one (the highest address in the store, at startup)."""

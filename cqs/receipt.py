@@ -7,6 +7,9 @@
 The receive number is new for each receive and never repeats within a shard, so the cache can tell the current lease
 from earlier ones. The MAC (keyed BLAKE2b, one key for the whole cluster) invalidates handles of other queues or
 clusters and handles with flipped bits. Handles are not secret, only unforgeable.
+
+Most handles come back once, within moments, to the process that wrote them. It remembers the latest ones, and so need
+not verify and parse them; a handle that it has forgotten, or never knew, reads the same.
 """
 
 from __future__ import annotations
@@ -14,8 +17,11 @@ from __future__ import annotations
 import hashlib
 import hmac
 from binascii import Error, a2b_base64, b2a_base64
-from typing import NamedTuple
 
+import msgspec
+
+REMEMBERED_MAX = 8_192
+"""Handles; about 300 bytes each."""
 _MAC_BYTES = 10
 _NUMBERS_START_MS = 1_577_836_800_000
 _NUMBERS_SHIFT = 21
@@ -29,7 +35,7 @@ def first_receive_number(now_ms: int) -> int:
     return max(0, now_ms - _NUMBERS_START_MS) // 1_000 << _NUMBERS_SHIFT
 
 
-class Receipt(NamedTuple):
+class Receipt(msgspec.Struct, frozen=True, gc=False):
     """The content of a handle."""
 
     address: int
@@ -43,15 +49,28 @@ class Receipts:
 
     def __init__(self, key: bytes) -> None:
         self._keyed = hashlib.blake2b(key=key, digest_size=_MAC_BYTES)
+        self._written: dict[str, Receipt] = {}
 
     def write(self, receipt: Receipt) -> str:
+        """The handle: the same for the same receipt."""
         plain = (
-            receipt.address << 152 | receipt.queue_uid << 104 | receipt.receive_number << 48 | receipt.received_ms
-        ).to_bytes(_BYTES - _MAC_BYTES, "big")
-        return b2a_base64(plain + self._mac(plain), newline=False).decode()
+            receipt.address.to_bytes(16)
+            + receipt.queue_uid.to_bytes(6)
+            + receipt.receive_number.to_bytes(7)
+            + receipt.received_ms.to_bytes(6)
+        )
+        handle = b2a_base64(plain + self._mac(plain), newline=False).decode()
+        if len(self._written) >= REMEMBERED_MAX:
+            self._written.clear()
+        self._written[handle] = receipt
+        return handle
 
     def read(self, handle: str, queue_uid: int) -> Receipt | None:
         """The content of the handle, or None if this cluster did not issue it for this queue."""
+        receipt = self._written.pop(handle, None) or self._verified(handle)
+        return receipt if receipt is not None and receipt.queue_uid == queue_uid else None
+
+    def _verified(self, handle: str) -> Receipt | None:
         if len(handle) != TEXT_LENGTH or not handle.isascii():
             return None
         try:
@@ -64,10 +83,9 @@ class Receipts:
         if not hmac.compare_digest(raw[-_MAC_BYTES:], self._mac(plain)):
             return None
         number = int.from_bytes(plain, "big")
-        receipt = Receipt(
+        return Receipt(
             number >> 152, number >> 104 & (1 << 48) - 1, number >> 48 & (1 << 56) - 1, number & (1 << 48) - 1
         )
-        return receipt if receipt.queue_uid == queue_uid else None
 
     def _mac(self, plain: bytes) -> bytes:
         mac = self._keyed.copy()

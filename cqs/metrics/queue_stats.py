@@ -53,5 +53,6 @@ class QueueStats:
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
     def count_size(self, size: int) -> None:
-        self.sizes[min((size - 1).bit_length(), SIZE_SLOTS - 1)] += 1
+        slot = (size - 1).bit_length()
+        self.sizes[slot if slot < SIZE_SLOTS else -1] += 1
         self.size_total += size

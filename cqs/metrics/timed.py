@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
+from operator import attrgetter
 from time import perf_counter_ns
 from typing import TypeVar, cast
 
@@ -36,24 +37,24 @@ class LayerTimes:
         self.by_call: dict[str, CallTimes] = {}
 
 
-class Wrapped:
-    """Wraps each call of the contract that waits; `around` gets the call's name and the call."""
-
-    def __init__(self, inner: object, contract: type, around: Callable[[str, _Call], _Call]) -> None:
-        self._inner = inner
-        for name in dir(contract):
-            declared = inspect.getattr_static(contract, name)
-            if not name.startswith("_") and inspect.isfunction(declared):
-                call = getattr(inner, name)
-                setattr(self, name, around(name, call) if inspect.iscoroutinefunction(declared) else call)
-
-    def __getattr__(self, name: str) -> object:
-        return getattr(self._inner, name)
+def wrapped(inner: T, contract: type, around: Callable[[str, _Call], _Call]) -> T:
+    """`inner`, with each call of the contract that waits wrapped; `around` gets the call's name and the call. Its other
+    public members are forwarded by properties: a `__getattr__` would slow down the look-up of the calls, too."""
+    calls: dict[str, object] = {}
+    for name in dir(contract):
+        declared = inspect.getattr_static(contract, name)
+        if not name.startswith("_") and inspect.isfunction(declared):
+            call = getattr(inner, name)
+            calls[name] = around(name, call) if inspect.iscoroutinefunction(declared) else call
+    others = [name for name in dir(inner) if not name.startswith("_") and name not in calls]
+    proxy = type("Wrapped", (), {name: property(attrgetter(f"_inner.{name}")) for name in others})()
+    vars(proxy).update(calls, _inner=inner)
+    return cast(T, proxy)
 
 
 def timed(inner: T, contract: type, times: LayerTimes) -> T:
     """`inner`, timed. `contract` is the Protocol it implements."""
-    return cast(T, Wrapped(inner, contract, lambda name, call: _timed(call, times.by_call, name, times.metric)))
+    return wrapped(inner, contract, lambda name, call: _timed(call, times.by_call, name, times.metric))
 
 
 def _timed(call: _Call, by_call: dict[str, CallTimes], name: str, metric: Metric) -> _Call:

@@ -34,7 +34,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import confirm, lookup
 from cqs.service.engine import Engine, shard_of
-from cqs.service.entries import entry_of
+from cqs.service.entries import new_entries
 from cqs.service.epochs import Known
 from cqs.service.retry import Pause, insist
 from cqs.store.interface import Move, Wanted
@@ -50,7 +50,7 @@ async def carry(engine: Engine, source: Queue, target: Queue, moves: Sequence[Mo
     target, known, arrived = await _move_surely(engine, source, target, moves, pause)
     new = {message.address for message in arrived}
     engine.witness.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
-    entries = [entry_of(engine, target, message) for message in arrived]
+    entries = new_entries(engine, target, arrived)
     await confirm.remove(engine, source, [move.old_address for move in moves])
     await confirm.put(engine, target, entries, known)
     return arrived

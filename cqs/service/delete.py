@@ -61,14 +61,15 @@ async def delete(engine: Engine, queue: Queue, handle: str) -> None:
 async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
     """As `delete`, in one commit. Returns the error for each handle, or None if it was deleted."""
     started_ns = perf_counter_ns()
-    receipts = [engine.receipts.read(handle, queue.uid) for handle in handles]
-    errors: list[SqsError | None] = [
-        ReceiptHandleIsInvalid(handle) if receipt is None else None
-        for handle, receipt in zip(handles, receipts, strict=True)
-    ]
+    read, uid = engine.receipts.read, queue.uid
+    receipts = [read(handle, uid) for handle in handles]
+    errors: list[SqsError | None] = [None] * len(handles)
+    if not all(receipts):
+        errors = [None if receipts[place] else ReceiptHandleIsInvalid(handle) for place, handle in enumerate(handles)]
     if queue.settings.is_fifo:
         await _fence(engine, queue, handles, receipts, errors)
-    addresses = [r.address for r, error in zip(receipts, errors, strict=True) if r is not None and error is None]
+        receipts = [receipt for receipt, error in zip(receipts, errors, strict=True) if error is None]
+    addresses = [receipt.address for receipt in receipts if receipt is not None]
     if addresses:
         present = await erase(engine, queue, addresses)
         if present.storage_id != queue.storage_id:

@@ -53,23 +53,35 @@ async def deliver(
 ) -> list[Delivery]:
     """Those of the messages just taken that still exist and, in a FIFO queue, are still held, with their handles.
     Raises StoreUnavailable, OutcomeUnknown; all are given back then."""
+    present = received
     try:
-        messages = await _messages(engine, queue, received)
-        written = [leases.of_received(one) for one in received]
+        if not all([one.message for one in received]):
+            present = await _with_contents(engine, queue, received)
         if queue.settings.is_fifo:
-            await engine.store.lease(queue, written)
-            received = await _still_held(engine, queue, received, attempt_id)
+            await engine.store.lease(queue, leases.of_received(present))
+            present = await _still_held(engine, queue, present, attempt_id)
         elif engine.tuning.is_leases_on:
-            engine.store.lease_soon(queue, written)
+            engine.store.lease_soon(queue, leases.of_received(present))
     except (StoreUnavailable, OutcomeUnknown):
         await give_back(engine, queue, received, attempt_id)
         raise
-    present = [_with_content(one, messages[one.address]) for one in received if one.address in messages]
-    if len(present) < len(received):
-        await confirm.remove(engine, queue, [one.address for one in received if one.address not in messages])
+    deliveries = deliveries_of(engine, queue, present)
+    if len(deliveries) < len(present):
+        await confirm.remove(engine, queue, [one.address for one in present if one.message is None])
+        present = [delivery.received for delivery in deliveries]
     if present:
         engine.witness.received(queue, present, is_from_store=False, receiver_id=receiver_id)
-    return [Delivery(messages[one.address], one, handle_of(engine, queue, one)) for one in present]
+    return deliveries
+
+
+def deliveries_of(engine: Engine, queue: Queue, received: Sequence[Received]) -> list[Delivery]:
+    """Those that have their content, each with the receipt handle of this receive."""
+    write, uid = engine.receipts.write, queue.uid
+    return [
+        Delivery(one.message, one, write(Receipt(one.address, uid, one.receive_number, one.received_ms)))
+        for one in received
+        if one.message is not None
+    ]
 
 
 async def _still_held(engine: Engine, queue: Queue, received: list[Received], attempt_id: str) -> list[Received]:
@@ -89,23 +101,12 @@ async def _still_held(engine: Engine, queue: Queue, received: list[Received], at
     return [one for one in received if one.address not in lost]
 
 
-def _with_content(received: Received, message: Message) -> Received:
-    return received if received.message is not None else msgspec.structs.replace(received, message=message)
-
-
-async def _messages(engine: Engine, queue: Queue, received: list[Received]) -> dict[int, Message]:
-    """The contents by address. An address that is neither in the cache nor in the store was deleted or corrupted."""
-    messages = {one.address: one.message for one in received if one.message is not None}
-    if len(messages) < len(received):
-        wanted = [one.address for one in received if one.message is None]
-        engine.metrics.queues.meet(queue).bodies_from_store += len(wanted)
-        messages.update((message.address, message) for message in await engine.store.read(queue, wanted))
-    return messages
-
-
-def handle_of(engine: Engine, queue: Queue, received: Received) -> str:
-    """The receipt handle of this receive."""
-    return engine.receipts.write(Receipt(received.address, queue.uid, received.receive_number, received.received_ms))
+async def _with_contents(engine: Engine, queue: Queue, received: list[Received]) -> list[Received]:
+    """The same, with the contents that the cache lacked. A message that stays without was deleted or is corrupted."""
+    wanted = [one.address for one in received if one.message is None]
+    engine.metrics.queues.meet(queue).bodies_from_store += len(wanted)
+    found = {message.address: message for message in await engine.store.read(queue, wanted)}
+    return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in received]
 
 
 async def give_back(engine: Engine, queue: Queue, received: Sequence[Received], attempt_id: str) -> None:

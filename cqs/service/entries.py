@@ -20,19 +20,17 @@ from cqs.service.engine import Engine
 from cqs.store.interface import Stored
 
 
-def entry_of(engine: Engine, queue: Queue, message: Message) -> Entry:
-    """The entry of a message that was stored a moment ago and has not been received yet."""
-    present = _present(engine, queue) if queue.settings.is_fifo else queue
-    visible_ms = _delayed_until_ms(present, message.sent_ms, message.visible_ms)
-    return Entry(
-        address=message.address,
-        sent_ms=message.sent_ms,
-        group=message.group,
-        sequence=message.sequence,
-        message=message,
-        visible_ms=visible_ms,
-        state=State.DELAYED if visible_ms else State.READY,
-    )
+def new_entries(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Entry]:
+    """The entries of messages that were stored a moment ago and have not been received yet."""
+    is_fifo = queue.settings.is_fifo
+    present = _present(engine, queue) if is_fifo else queue
+    entries = []
+    for one in messages:
+        entry = Entry(address=one.address, sent_ms=one.sent_ms, group=one.group, sequence=one.sequence, message=one)
+        if (is_fifo or one.visible_ms) and (until_ms := _delayed_until_ms(present, one.sent_ms, one.visible_ms)):
+            entry.state, entry.visible_ms = State.DELAYED, until_ms
+        entries.append(entry)
+    return entries
 
 
 async def entries_of(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Entry]:

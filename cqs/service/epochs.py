@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import NamedTuple
+
+import msgspec
 
 from cqs.cache.interface import TOMBSTONE_MS, Shard
 
@@ -15,7 +16,7 @@ LATE_S = TOMBSTONE_MS / 2_000
 _SHARDS_MAX = 100_000
 
 
-class Known(NamedTuple):
+class Known(msgspec.Struct, frozen=True, gc=False):
     """An epoch, and when it was known (s of a monotonic clock)."""
 
     epoch: int

@@ -77,7 +77,7 @@ async def take(engine: Engine, queue: Queue, count_max: int, visibility_ms: int)
         try:
             await _choose(engine, queue, k, count_max, visibility_ms, taken)
             if taken:
-                await engine.store.lease(queue, [leases.of_received(received) for _, received in taken])
+                await engine.store.lease(queue, leases.of_received([received for _, received in taken]))
             if not taken or not visibility_ms:
                 return taken
             unbeaten = taken if k is None else await _unbeaten(engine, queue, taken)
@@ -170,7 +170,7 @@ async def _hold(engine: Engine, queue: Queue, free: list[Free], visibility_ms: i
     taken += held
     if visibility_ms:
         for _, received in held:
-            engine.fallback.note(shard, leases.of_received(received))
+            engine.fallback.note(shard, *leases.of_received([received]))
     present = {message.address for message in await engine.store.read(queue, [m.address for m, _ in held])}
     gone = [message.address for message, _ in held if message.address not in present]
     engine.fallback.forget(shard, gone)

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from cqs.cache.entry import Entry
 from cqs.cache.interface import Received
 from cqs.store.interface import Lease
 
 
-def of_received(received: Received) -> Lease:
-    """The lease of a receive."""
-    return Lease(
-        received.address,
-        received.hidden_until_ms,
-        received.receive_count,
-        received.first_receive_ms,
-        received.receive_number,
-    )
+def of_received(received: Sequence[Received]) -> list[Lease]:
+    """The lease of each receive."""
+    return [
+        Lease(one.address, one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number)
+        for one in received
+    ]
 
 
 def undone(received: Received) -> Lease:

@@ -171,7 +171,7 @@ async def _look(engine: Engine, queue: Queue, request: ReceiveRequest) -> _Look:
             return look
         if not take.visibility_ms:
             engine.waiters.wake(queue.uid, len(taken.received))
-        is_disposed = await _dispose(engine, queue, taken)
+        is_disposed = bool(taken.dead or taken.expired) and await _dispose(engine, queue, taken)
         if taken.received:
             received = await checking.checked(engine, queue, taken.received, request.attempt_id)
             deliveries: list[Delivery] = []
@@ -180,7 +180,7 @@ async def _look(engine: Engine, queue: Queue, request: ReceiveRequest) -> _Look:
             if deliveries:
                 _note_time(engine, queue, started_ns)
                 return _Look(deliveries)
-        elif not is_disposed or not (taken.dead or taken.expired):
+        elif not is_disposed:
             return _Look([], is_over_limit=taken.is_over_limit)
     return _Look([])
 
@@ -220,8 +220,7 @@ async def _look_in_store(engine: Engine, queue: Queue, take: TakeRequest, receiv
     received = [one for _, one in taken]
     if received:
         engine.witness.received(queue, received, is_from_store=True, receiver_id=receiver_id)
-    deliveries = [Delivery(message, one, deliver.handle_of(engine, queue, one)) for message, one in taken]
-    return _Look(deliveries, is_from_store=True)
+    return _Look(deliver.deliveries_of(engine, queue, received), is_from_store=True)
 
 
 def _take_request(engine: Engine, queue: Queue, request: ReceiveRequest) -> TakeRequest:

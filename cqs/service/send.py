@@ -42,13 +42,13 @@ from cqs.errors import (
     StoreUnavailable,
     after_a_write,
 )
-from cqs.ids import text_of
+from cqs.ids import texts_of
 from cqs.message import Attribute, Message
-from cqs.queue import DedupScope, Queue
+from cqs.queue import DedupScope, Queue, Settings
 from cqs.service import abroad, confirm, draft_rules, fifo_order, lookup
 from cqs.service.draft_rules import Draft
 from cqs.service.engine import Engine, shard_of
-from cqs.service.entries import entry_of
+from cqs.service.entries import new_entries
 from cqs.service.epochs import Known
 from cqs.store.interface import Wanted
 
@@ -75,24 +75,25 @@ async def send(engine: Engine, queue: Queue, draft: Draft, sender_id: str) -> Se
 async def send_batch(engine: Engine, queue: Queue, drafts: Sequence[Draft], sender_id: str) -> list[Sent | SqsError]:
     """As `send`, for up to ten drafts in one commit; answers in order. A draft that violates a rule fails alone, except
     for too many bytes in all and, on a FIFO queue, a missing group or deduplication id: these fail the whole call."""
-    size = sum(map(draft_rules.size_of, drafts))
-    if size > limits.BATCH_SIZE_MAX:
-        raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
-    if queue.settings.is_fifo:
-        for draft in drafts:
-            check_ids(queue, draft.group, draft.dedup_id)
-    answers: list[Sent | SqsError | None] = []
+    size, settings = 0, queue.settings
     good: list[Draft] = []
+    refused: list[tuple[int, SqsError]] = []
     for draft in drafts:
         try:
-            draft_rules.check(draft, queue.settings)
-        except SqsError as error:
-            answers.append(error)
-        else:
-            answers.append(None)
+            size += draft_rules.check(draft, settings)
             good.append(draft)
-    sent = iter(await _send_checked(engine, queue, good, sender_id) if good else [])
-    return [next(sent) if answer is None else answer for answer in answers]
+        except SqsError as error:
+            size += draft_rules.size_of(draft)
+            refused.append((len(good) + len(refused), error))
+    if size > limits.BATCH_SIZE_MAX:
+        raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
+    if settings.is_fifo:
+        for draft in drafts:
+            check_ids(queue, draft.group, draft.dedup_id)
+    answers: list[Sent | SqsError] = [*await _send_checked(engine, queue, good, sender_id)] if good else []
+    for place, refusal in refused:
+        answers.insert(place, refusal)
+    return answers
 
 
 def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
@@ -107,8 +108,8 @@ def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
 async def _send_checked(engine: Engine, queue: Queue, drafts: Sequence[Draft], sender_id: str) -> list[Sent]:
     started_ns = perf_counter_ns()
     engine.cluster.membership.check()
-    now_ms = engine.clock.now_ms()
-    messages = [_message(engine, queue, draft, sender_id, now_ms) for draft in drafts]
+    addresses = engine.addresses.take(len(drafts), engine.store.rows)
+    messages = _messages(queue.settings, drafts, addresses, sender_id, engine.clock.now_ms())
     if queue.settings.is_fifo:
         sent = await _send_fifo(engine, queue, messages)
     else:
@@ -116,10 +117,10 @@ async def _send_checked(engine: Engine, queue: Queue, drafts: Sequence[Draft], s
         try:
             await engine.store.append(queue, messages)
         except (OutcomeUnknown, asyncio.CancelledError):
-            _doubt(engine, queue, [message.address for message in messages])
+            _doubt(engine, queue, addresses)
             raise
         await _publish(engine, queue, messages, known)
-        sent = [_answer(message, message.address, 0) for message in messages]
+        sent = _answers(messages, addresses, [0] * len(messages))
     engine.metrics.queues.meet(queue).send_times.observe(perf_counter_ns() - started_ns)
     return sent
 
@@ -144,9 +145,10 @@ async def _send_fifo(engine: Engine, queue: Queue, messages: Sequence[Message]) 
         with after_a_write(_STORED) if fresh else nullcontext():
             await fifo_order.make_sure(engine, queue, repeats)
         engine.witness.deduplicated(queue, repeats)
+    addresses = [claim.address for claim in claims]
     with after_a_write(_STORED):
-        await fifo_order.make_known(engine, queue, [claim.address for claim in claims])
-    return [_answer(m, claim.address, claim.sequence) for m, claim in zip(messages, claims, strict=True)]
+        await fifo_order.make_known(engine, queue, addresses)
+    return _answers(messages, addresses, [claim.sequence for claim in claims])
 
 
 async def _append_claimed(engine: Engine, queue: Queue, messages: Sequence[Message]) -> None:
@@ -179,8 +181,7 @@ def _doubt(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None:
 
 async def _publish(engine: Engine, queue: Queue, messages: Sequence[Message], known: Known) -> None:
     engine.witness.sent(queue, messages)
-    entries = [entry_of(engine, queue, message) for message in messages]
-    is_put = await confirm.put(engine, queue, entries, known)
+    is_put = await confirm.put(engine, queue, new_entries(engine, queue, messages), known)
     cluster = engine.cluster
     if not cluster.is_alone and (not is_put or cluster.heard.is_late(queue.key, cluster.leadership.now_s)):
         with after_a_write(_STORED):
@@ -195,31 +196,41 @@ async def _check_current(engine: Engine, queue: Queue) -> None:
         raise ServiceUnavailable(f"{queue.name} was purged while this was sent. Send it again.")
 
 
-def _message(engine: Engine, queue: Queue, draft: Draft, sender_id: str, now_ms: int) -> Message:
-    settings = queue.settings
-    delay_ms = draft.delay_ms if draft.delay_ms is not None and not settings.is_fifo else settings.delay_ms
-    return Message(
-        address=engine.addresses.next(engine.store.rows),
-        body=draft.body,
-        md5=digests.raw_of_body(draft.body),
-        sent_ms=now_ms,
-        visible_ms=now_ms + delay_ms if delay_ms else 0,
-        sender_id=sender_id,
-        attributes=draft.attributes,
-        trace_header=draft.trace_header,
-        group=draft.group,
-        dedup_id=draft_rules.dedup_id_of(draft, settings) if settings.is_fifo else None,
-    )
+def _messages(
+    settings: Settings, drafts: Sequence[Draft], addresses: Sequence[int], sender_id: str, now_ms: int
+) -> list[Message]:
+    messages = []
+    for place, draft in enumerate(drafts):
+        delay_ms = draft.delay_ms if draft.delay_ms is not None and not settings.is_fifo else settings.delay_ms
+        message = Message(
+            address=addresses[place],
+            body=draft.body,
+            md5=digests.raw_of_body(draft.body),
+            sent_ms=now_ms,
+            visible_ms=now_ms + delay_ms if delay_ms else 0,
+            sender_id=sender_id,
+            attributes=draft.attributes,
+            trace_header=draft.trace_header,
+            group=draft.group,
+            dedup_id=draft_rules.dedup_id_of(draft, settings) if settings.is_fifo else None,
+        )
+        messages.append(message)
+    return messages
 
 
-def _answer(message: Message, address: int, sequence: int) -> Sent:
-    return Sent(
-        text_of(address),
-        message.md5.hex(),
-        digests.of_attributes(message.attributes) if message.attributes else "",
-        _md5_of_trace(message.trace_header) if message.trace_header else "",
-        sequence,
-    )
+def _answers(messages: Sequence[Message], addresses: Sequence[int], sequences: Sequence[int]) -> list[Sent]:
+    """A FIFO message that is a duplicate is answered with the address and the sequence of the first."""
+    message_ids = texts_of(addresses)
+    return [
+        Sent(
+            message_ids[place],
+            message.md5.hex(),
+            digests.of_attributes(message.attributes) if message.attributes else "",
+            _md5_of_trace(message.trace_header) if message.trace_header else "",
+            sequences[place],
+        )
+        for place, message in enumerate(messages)
+    ]
 
 
 def _md5_of_trace(header: str) -> str:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar, cast
+from typing import TypeVar
 
 from opentelemetry.trace import SpanKind, Tracer, get_current_span
 from opentelemetry.trace.status import StatusCode
 
-from cqs.metrics.timed import Wrapped
+from cqs.metrics.timed import wrapped
 
 T = TypeVar("T")
 _Call = Callable[..., Awaitable[object]]
@@ -16,7 +16,7 @@ _Call = Callable[..., Awaitable[object]]
 
 def traced(inner: T, contract: type, layer: str, tracer: Tracer) -> T:
     """`inner`, traced. `contract` is the Protocol that it implements."""
-    return cast(T, Wrapped(inner, contract, lambda name, call: _traced(call, f"{layer} {name}", tracer)))
+    return wrapped(inner, contract, lambda name, call: _traced(call, f"{layer} {name}", tracer))
 
 
 def _traced(call: _Call, name: str, tracer: Tracer) -> _Call:

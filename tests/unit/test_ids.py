@@ -74,3 +74,19 @@ def test_sends_of_one_moment_share_a_row_and_others_spread() -> None:
     assert len(together) == 1
     assert len(spread) > 50
     assert max(spread) < 100
+
+
+@given(st.lists(st.tuples(st.integers(1, 1 << 47), st.integers(-5, 5), st.integers(0, (1 << 60) - 1))))
+def test_texts_of_batches_are_those_of_their_addresses(starts: list[tuple[int, int, int]]) -> None:
+    """Also where the counter carries into the first third of the text."""
+    addresses = [ids.pack((high << 14) + low + step, tail) for high, low, tail in starts for step in range(4)]
+
+    assert ids.texts_of(addresses) == list(map(ids.text_of, addresses))
+
+
+def test_addresses_taken_together_are_those_taken_one_by_one() -> None:
+    together, single = (ids.Addresses(ManualClock(), random.Random(1)) for _ in range(2))
+
+    taken = [*together.take(10, 100), *together.take(1, 100), together.next(100)]
+
+    assert taken == [single.next(100) for _ in range(12)]

@@ -7,7 +7,7 @@ import random
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cqs.receipt import TEXT_LENGTH, Receipt, Receipts, first_receive_number
+from cqs.receipt import REMEMBERED_MAX, TEXT_LENGTH, Receipt, Receipts, first_receive_number
 
 _RECEIPTS = st.builds(
     Receipt,
@@ -25,6 +25,23 @@ def test_what_was_written_is_read(receipt: Receipt) -> None:
 
     assert len(handle) == TEXT_LENGTH
     assert _KEYED.read(handle, receipt.queue_uid) == receipt
+    assert _KEYED.read(handle, receipt.queue_uid) == receipt, "no longer remembered"
+    assert Receipts(b"k" * 32).read(handle, receipt.queue_uid) == receipt, "by another node"
+
+
+def test_handles_keep_their_form_from_version_to_version() -> None:
+    receipt = Receipt((1 << 121) + 5, 7, 1 << 50, 1_700_000_000_000)
+
+    assert _KEYED.write(receipt) == "AgAAAAAAAAAAAAAAAAAABQAAAAAABwQAAAAAAAABi8/laAAcQkZAKsRFhj0v"
+
+
+def test_handles_that_never_come_back_are_forgotten_and_stay_valid() -> None:
+    receipts = Receipts(b"k" * 32)
+    written = [Receipt(address, 7, 1, 1) for address in range(2 * REMEMBERED_MAX + 1)]
+    handles = list(map(receipts.write, written))
+
+    assert len(receipts._written) <= REMEMBERED_MAX
+    assert [receipts.read(handle, 7) for handle in handles] == written
 
 
 @given(_RECEIPTS)
@@ -32,6 +49,7 @@ def test_other_queue_and_other_cluster_refuse_it(receipt: Receipt) -> None:
     handle = _KEYED.write(receipt)
 
     assert _KEYED.read(handle, receipt.queue_uid ^ 1) is None
+    assert _KEYED.read(handle, receipt.queue_uid ^ 1) is None, "no longer remembered"
     assert Receipts(b"o" * 32).read(handle, receipt.queue_uid) is None
 
 

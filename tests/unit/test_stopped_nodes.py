@@ -12,7 +12,7 @@ from cqs.queue import Queue
 from cqs.service import repair
 from cqs.service.delete import delete
 from cqs.service.engine import shard_of
-from cqs.service.entries import entry_of
+from cqs.service.entries import new_entries
 from cqs.service.epochs import Epochs
 from tests.engine import Bench, make_bench
 
@@ -31,7 +31,7 @@ class Stopped:
 
     async def stop(self, queue: Queue, messages: Sequence[Message]) -> None:
         bench, shard = self._bench, shard_of(queue)
-        await bench.cache.put(shard, [entry_of(bench.engine, queue, message) for message in messages])
+        await bench.cache.put(shard, new_entries(bench.engine, queue, messages))
         bench.engine.dirt.forget(shard, bench.engine.dirt.stand)
         for one in await bench.receive(queue):
             await delete(bench.engine, queue, one.handle)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from cqs.api.actions import parameters
 from cqs.api.actions.messages import draft_of, sequence_text
@@ -26,8 +25,6 @@ from cqs.service import delete, send, visibility
 from cqs.service.draft_rules import Draft
 from cqs.service.send import Sent
 
-_Good = TypeVar("_Good")
-
 
 async def send_message_batch(context: Context, request: SendMessageBatchRequest) -> SendMessageBatchResult:
     """Raises what fails the whole call; see `cqs.service.send.send_batch` for what fails an entry."""
@@ -45,18 +42,31 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))
     answers = await send.send_batch(context.engine, queue, drafts, context.caller.sender_id)
-    sent, refused = _sorted_out(ids, answers)
-    return SendMessageBatchResult(successful=[_sent_entry(*one) for one in sent], failed=failed + refused)
+    successful = [
+        SendMessageBatchResultEntry(
+            id=ids[place],
+            message_id=sent.message_id,
+            md5_of_message_body=sent.md5_of_body,
+            md5_of_message_attributes=sent.md5_of_attributes,
+            md5_of_message_system_attributes=sent.md5_of_system_attributes,
+            sequence_number=sequence_text(sent.sequence),
+        )
+        for place, sent in enumerate(answers)
+        if isinstance(sent, Sent)
+    ]
+    if len(successful) < len(answers):
+        failed += _failed(ids, answers)
+    return SendMessageBatchResult(successful=successful, failed=failed)
 
 
 async def delete_message_batch(context: Context, request: DeleteMessageBatchRequest) -> DeleteMessageBatchResult:
     """Raises what fails the whole call."""
     queue = await context.queue(request.queue_url)
-    parameters.check_entries(request)
-    answers = await delete.delete_batch(context.engine, queue, [entry.receipt_handle for entry in request.entries])
-    done, failed = _sorted_out([entry.id for entry in request.entries], answers)
+    ids = parameters.check_entries(request)
+    errors = await delete.delete_batch(context.engine, queue, [entry.receipt_handle for entry in request.entries])
+    done, failed = _sorted_out(ids, errors)
     return DeleteMessageBatchResult(
-        successful=[DeleteMessageBatchResultEntry(id=entry_id) for entry_id, _ in done], failed=failed
+        successful=[DeleteMessageBatchResultEntry(id=entry_id) for entry_id in done], failed=failed
     )
 
 
@@ -78,7 +88,7 @@ async def change_message_visibility_batch(
     answers = await visibility.change_batch(context.engine, queue, changes) if changes else []
     done, refused = _sorted_out(ids, answers)
     return ChangeMessageVisibilityBatchResult(
-        successful=[ChangeMessageVisibilityBatchResultEntry(id=entry_id) for entry_id, _ in done],
+        successful=[ChangeMessageVisibilityBatchResultEntry(id=entry_id) for entry_id in done],
         failed=failed + refused,
     )
 
@@ -89,26 +99,13 @@ def _timeout_ms(entry: ChangeMessageVisibilityBatchRequestEntry) -> int:
     return parameters.visibility_ms(entry.visibility_timeout)
 
 
-def _sorted_out(
-    ids: Sequence[str], answers: Sequence[_Good | SqsError]
-) -> tuple[list[tuple[str, _Good]], list[BatchResultErrorEntry]]:
-    """Successful IDs with their answers, and failed entries."""
-    good: list[tuple[str, _Good]] = []
-    failed: list[BatchResultErrorEntry] = []
-    for entry_id, answer in zip(ids, answers, strict=True):
-        if isinstance(answer, SqsError):
-            failed.append(parameters.failed_entry(entry_id, answer))
-        else:
-            good.append((entry_id, answer))
-    return good, failed
+def _sorted_out(ids: list[str], errors: Sequence[SqsError | None]) -> tuple[list[str], list[BatchResultErrorEntry]]:
+    """Successful IDs, and failed entries."""
+    if not any(errors):
+        return ids, []
+    return [entry_id for entry_id, error in zip(ids, errors, strict=True) if error is None], _failed(ids, errors)
 
 
-def _sent_entry(entry_id: str, sent: Sent) -> SendMessageBatchResultEntry:
-    return SendMessageBatchResultEntry(
-        id=entry_id,
-        message_id=sent.message_id,
-        md5_of_message_body=sent.md5_of_body,
-        md5_of_message_attributes=sent.md5_of_attributes,
-        md5_of_message_system_attributes=sent.md5_of_system_attributes,
-        sequence_number=sequence_text(sent.sequence),
-    )
+def _failed(ids: Sequence[str], answers: Sequence[object]) -> list[BatchResultErrorEntry]:
+    pairs = zip(ids, answers, strict=True)
+    return [parameters.failed_entry(entry_id, answer) for entry_id, answer in pairs if isinstance(answer, SqsError)]

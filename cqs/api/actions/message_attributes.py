@@ -17,17 +17,13 @@ TRACE_HEADER = "AWSTraceHeader"
 _ALL = frozenset({"All", "*", ".*"})
 
 
-def attributes_of(values: Mapping[str, MessageAttributeValue] | None) -> tuple[Attribute, ...]:
+def attributes_of(values: Mapping[str, MessageAttributeValue]) -> tuple[Attribute, ...]:
     """Raises InvalidParameterValue when a value is not in the field of its type; the service checks all other rules."""
-    if not values:
-        return ()
     return tuple(Attribute(name, value.data_type, _bytes_of(name, value)) for name, value in values.items())
 
 
-def trace_header_of(values: Mapping[str, MessageAttributeValue] | None) -> str | None:
-    """AWSTraceHeader is the only system attribute that can be sent."""
-    if not values:
-        return None
+def trace_header_of(values: Mapping[str, MessageAttributeValue]) -> str:
+    """`values` is not empty. AWSTraceHeader is the only system attribute that can be sent."""
     for name in values:
         if name != TRACE_HEADER:
             raise InvalidParameterValue.of(name, "MessageSystemAttributeName", f"Only {TRACE_HEADER} can be sent.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from cqs import digests
+from cqs import digests, ids
 from cqs.api import attributes as queue_attributes
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import Wanted, attributes_of, trace_header_of, wire_attributes
@@ -78,7 +78,7 @@ async def receive_message(context: Context, request: ReceiveMessageRequest) -> R
     deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     if deliveries:
         context.undelivered = partial(receive.give_back, context.engine, queue, deliveries, wish.attempt_id)
-    return ReceiveMessageResult(messages=[_message(delivery, wanted_system, wanted) for delivery in deliveries])
+    return ReceiveMessageResult(messages=_messages(deliveries, wanted_system, wanted))
 
 
 async def delete_message(context: Context, request: DeleteMessageRequest) -> None:
@@ -89,12 +89,12 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
 def draft_of(request: SendMessageRequest | SendMessageBatchRequestEntry) -> Draft:
     """Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
     return Draft(
-        body=request.message_body,
-        attributes=attributes_of(request.message_attributes),
-        delay_ms=parameters.delay_ms(request.delay_seconds),
-        trace_header=trace_header_of(request.message_system_attributes),
-        group=request.message_group_id,
-        dedup_id=request.message_deduplication_id,
+        request.message_body,
+        attributes_of(request.message_attributes) if request.message_attributes else (),
+        None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),
+        trace_header_of(request.message_system_attributes) if request.message_system_attributes else None,
+        request.message_group_id,
+        request.message_deduplication_id,
     )
 
 
@@ -113,18 +113,23 @@ def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
     return SYSTEM_ATTRIBUTES if "All" in names else names
 
 
-def _message(delivery: Delivery, wanted_system: frozenset[str], wanted: Wanted | None) -> Message:
-    message = delivery.message
-    chosen = wanted.of(message.attributes) if wanted is not None and message.attributes else ()
-    return Message(
-        message_id=message.message_id,
-        receipt_handle=delivery.handle,
-        md5_of_body=digests.of_body(message),
-        body=message.body,
-        attributes=_wanted_attributes(delivery, wanted_system) if wanted_system else {},
-        md5_of_message_attributes=digests.of_attributes(chosen) if chosen else "",
-        message_attributes=wire_attributes(chosen) if chosen else {},
-    )
+def _messages(deliveries: list[Delivery], wanted_system: frozenset[str], wanted: Wanted | None) -> list[Message]:
+    address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
+    messages = []
+    for place, delivery in enumerate(deliveries):
+        stored = delivery.message
+        chosen = wanted.of(stored.attributes) if wanted is not None and stored.attributes else ()
+        message = Message(
+            message_id=stored.moved_id or address_texts[place],
+            receipt_handle=delivery.handle,
+            md5_of_body=digests.of_body(stored),
+            body=stored.body,
+            attributes=_wanted_attributes(delivery, wanted_system) if wanted_system else {},
+            md5_of_message_attributes=digests.of_attributes(chosen) if chosen else "",
+            message_attributes=wire_attributes(chosen) if chosen else {},
+        )
+        messages.append(message)
+    return messages
 
 
 def _wanted_attributes(delivery: Delivery, wanted: frozenset[str]) -> dict[str, str]:

@@ -3,6 +3,7 @@ share."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, Protocol
 
@@ -19,6 +20,9 @@ from cqs.errors import (
     SqsError,
     TooManyEntriesInBatchRequest,
 )
+
+_IDS = [re.compile(",".join([limits.BATCH_ENTRY_ID.pattern] * count)) for count in range(limits.BATCH_ENTRIES_MAX + 1)]
+"""By number of entries: exactly that many IDs with commas between, which one match checks."""
 
 
 class Entry(Protocol):
@@ -68,21 +72,19 @@ def page_limit(results: int | None) -> int | None:
     return results
 
 
-def check_entries(batch: Batch) -> None:
-    """Checks the rules that fail a whole batch call, in SQS's order."""
+def check_entries(batch: Batch) -> list[str]:
+    """Checks the rules that fail a whole batch call, in SQS's order. Returns the IDs."""
     entries = batch.entries
     if not entries:
         raise EmptyBatchRequest(batch.QUERY_NAMES["Entries"])
     if len(entries) > limits.BATCH_ENTRIES_MAX:
         raise TooManyEntriesInBatchRequest(len(entries))
-    seen: set[str] = set()
-    for entry in entries:
-        if not limits.BATCH_ENTRY_ID.fullmatch(entry.id):
-            raise InvalidBatchEntryId
-    for entry in entries:
-        if entry.id in seen:
-            raise BatchEntryIdsNotDistinct(entry.id)
-        seen.add(entry.id)
+    ids = [entry.id for entry in entries]
+    if not _IDS[len(ids)].fullmatch(",".join(ids)):
+        raise InvalidBatchEntryId
+    if len(set(ids)) < len(ids):
+        raise BatchEntryIdsNotDistinct(next(one for place, one in enumerate(ids) if one in ids[:place]))
+    return ids
 
 
 def failed_entry(entry_id: str, error: SqsError) -> BatchResultErrorEntry:
