@@ -2,32 +2,39 @@
 
 It is half of `make bench-spark`.
 
-    python -m benchmarks.journal [--rounds 5] [--seconds 3] [--store sqlite|memory|cassandra] [--shapes singles,batches]
+    python -m benchmarks.journal [--starts 5] [--rounds 30] [--seconds 0.5] [--store sqlite|memory|cassandra]
+                                 [--shapes singles,batches]
 
 `cassandra`: uses a private Redis and starts a Cassandra node.
 
+The cost is a few percent, while a virtual machine's speed changes by a tenth from second to second, and two equal
+servers differ by a few percent for as long as they run. So there are many short rounds, on several pairs of servers.
+Journal files are small, so that they are compressed within the windows.
+
 Single messages are sent by 64 clients, batches of ten by 16. Prints for each: messages per second, microseconds of CPU
-per call of the server and all its processes, and full relative to off, as the median over the rounds of the ratio
-within a round. The compression that is left to do after the load is not part of a window, nor of its CPU.
+per call of the server and all its processes, and full relative to off: the geometric mean of the ratios within a round,
+and two standard errors of it.
 
 Finally the journal is read: it must have exactly as many sends and receives as the load generator got responses for,
-and no `dropped_events`. Raw results are written to `benchmarks/results/journal-….json`.
+and no `dropped_events`. Raw results are written to `benchmarks/results/journal-STORE.json`.
 """
 
 from __future__ import annotations
 
 import argparse
 import gzip
+import math
 import shlex
 import sys
 import tempfile
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
-from statistics import median
+from statistics import geometric_mean, mean, stdev
 
 from benchmarks import cluster, downloads, results
+from benchmarks.figures import CPU, THROUGHPUT
 from benchmarks.fleet import say
 from benchmarks.generator import drive
 from benchmarks.peers import Peer
@@ -40,6 +47,7 @@ from cqs.journal.files import files_of
 from deploy.cluster.ring import Ring
 
 MODES = ("off", "full")
+WARM_UP_S = 2.0
 SHAPES = {"singles": (64, 1), "batches": (16, 10)}
 """Number of clients, and messages per call."""
 
@@ -47,8 +55,9 @@ SHAPES = {"singles": (64, 1), "batches": (16, 10)}
 def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     """The command line, checked."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.journal", description=__doc__.partition("\n")[0])
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=float, default=3.0, help="length of a window")
+    parser.add_argument("--starts", type=int, default=5, help="pairs of servers, one after the other")
+    parser.add_argument("--rounds", type=int, default=30, help="for each pair and shape")
+    parser.add_argument("--seconds", type=float, default=0.5, help="length of a window")
     parser.add_argument("--store", choices=("sqlite", "memory", "cassandra"), default="sqlite")
     parser.add_argument("--shapes", default=",".join(SHAPES), help=f"some of {', '.join(SHAPES)} (default: all)")
     return parser.parse_args(given)
@@ -56,7 +65,7 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
 
 def peer_of(mode: str, folder: Path, is_durable: bool, ring: Ring | None) -> Peer:
     """CQS with its journal in `journal` below the folder, or without a journal; on `ring` if it is given."""
-    journal = ["--journal", mode, "--journal-dir", str(folder / "journal")]
+    journal = ["--journal", mode, "--journal-dir", str(folder / "journal"), "--journal-file-max", "4MB"]
     if ring is not None:
         return cluster.peer_of(ring, mode, f"journal {mode}", journal)
 
@@ -74,27 +83,27 @@ def window(server: Running, shape: str, seconds: float, repetition: int) -> Samp
     """Measures one window on one server. Raises LoadFailed, or AssertionError if calls failed."""
     clients, batch = SHAPES[shape]
     flags = ["-mode=mixed", "-sign", "-size=1024", f"-clients={clients}", f"-batch={batch}"]
-    measured = drive(downloads.load_generator(), server, [*flags, "-warmup=1s", f"-duration={seconds}s"])
+    measured = drive(downloads.load_generator(), server, [*flags, "-warmup=0.1s", f"-duration={seconds}s"])
     assert not measured.load.errors, measured.load.error_texts
     return measured.sample(shape, server, repetition)
 
 
 def table(samples: Sequence[Sample]) -> list[str]:
-    """Returns two lines per shape: medians, and the ratios of full to off within a round."""
-    lines = [f"{'':10}{'journal':9}{'messages/s':>12}{'ratio':>8}{'CPU us/call':>13}{'ratio':>8}"]
+    """Returns two lines per shape: the means without and with the journal, and their ratio within a round."""
+    lines = [f"{'':22}{'off':>9}{'full':>9}  ratio"]
     for shape in dict.fromkeys(sample.scenario for sample in samples):
-        by_mode = {
-            mode: [sample for sample in samples if (sample.scenario, sample.server) == (shape, mode)] for mode in MODES
-        }
-        for mode, own in by_mode.items():
-            pairs = list(zip(own, by_mode["off"], strict=True))
-            speed = median(a.load.messages_per_s / b.load.messages_per_s for a, b in pairs)
-            cpu = median(a.cpu_ms_per_1000_calls / b.cpu_ms_per_1000_calls for a, b in pairs)
-            lines.append(
-                f"{shape:10}{mode:9}{median(one.load.messages_per_s for one in own):12,.0f}{speed:8.3f}"
-                f"{median(one.cpu_ms_per_1000_calls for one in own):13.1f}{cpu:8.3f}"
+        for unit, metric in (("messages/s", THROUGHPUT), ("CPU us/call", CPU)):
+            off, full = (
+                [metric.of(one) for one in samples if (one.scenario, one.server) == (shape, mode)] for mode in MODES
             )
+            lines.append(f"{shape:10}{unit:12}{mean(off):9,.0f}{mean(full):9,.0f}  {_ratio(full, off)}")
     return lines
+
+
+def _ratio(full: Sequence[float], off: Sequence[float]) -> str:
+    ratios = [a / b for a, b in zip(full, off, strict=True)]
+    error = stdev(map(math.log, ratios)) / math.sqrt(len(ratios)) if len(ratios) > 1 else math.inf
+    return f"{geometric_mean(ratios):.3f} ± {2 * error:.3f}"
 
 
 def told_of(folder: Path) -> Counter[EventName]:
@@ -123,6 +132,27 @@ def compared(counts: Counter[EventName], samples: Sequence[Sample]) -> str:
     return f"the journal has all {sent:,} sends and {received:,} receives, {counts.total():,} events; none was dropped"
 
 
+def measure(options: argparse.Namespace, ring: Ring | None, start: int) -> list[Sample]:
+    """Starts a pair of servers, measures its rounds, and checks its journal. Raises as `window` and `compared`."""
+    warm_ups: list[Sample] = []
+    samples: list[Sample] = []
+    with tempfile.TemporaryDirectory(dir=downloads.CACHE, prefix="journal-") as place:
+        with ExitStack() as stack:
+            folders = {mode: Path(place, mode) for mode in MODES}
+            servers = [
+                stack.enter_context(running(peer_of(mode, folder, options.store != "memory", ring), folder=folder))
+                for mode, folder in folders.items()
+            ]
+            for shape in (shape for shape in SHAPES if shape in options.shapes.split(",")):
+                warm_ups += [window(server, shape, WARM_UP_S, 0) for server in servers]
+                for number in range(start * options.rounds, (start + 1) * options.rounds):
+                    in_turn = servers if number % 2 == 0 else reversed(servers)
+                    samples += [window(server, shape, options.seconds, number) for server in in_turn]
+        checked = compared(told_of(folders["full"] / "journal"), warm_ups + samples)
+    say("\n".join([f"pair {start + 1} of {options.starts}: {checked}", *table(samples)]))
+    return samples
+
+
 def main(given: Sequence[str] | None = None) -> None:
     """Measures, checks and prints the table."""
     stop_on_signals()
@@ -134,29 +164,12 @@ def main(given: Sequence[str] | None = None) -> None:
         servers={mode: f"CQS {__version__}, journal {mode}" for mode in MODES},
         scenarios={shape: f"{clients} clients, {batch} a call" for shape, (clients, batch) in SHAPES.items()},
     )
-    shapes = [shape for shape in SHAPES if shape in options.shapes.split(",")]
     downloads.CACHE.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=downloads.CACHE, prefix="journal-") as place:
-        with ExitStack() as stack:
-            ring = stack.enter_context(Ring()) if options.store == "cassandra" else None
-            folders = {mode: Path(place, mode) for mode in MODES}
-            servers = [
-                stack.enter_context(running(peer_of(mode, folder, options.store != "memory", ring), folder=folder))
-                for mode, folder in folders.items()
-            ]
-            for shape in shapes:
-                for number in range(options.rounds):
-                    for server in servers if number % 2 == 0 else reversed(servers):
-                        sample = window(server, shape, options.seconds, number)
-                        run.samples.append(sample)
-                        say(
-                            f"{shape} {number + 1}  {sample.server:5} {sample.load.messages_per_s:9,.0f} messages/s  "
-                            f"{sample.cpu_ms_per_1000_calls:6.1f} us/call  others {sample.other_cpu:.2f}"
-                        )
-        print("\n".join(table(run.samples)))
-        stamp = run.started.replace("-", "").replace(":", "").rstrip("Z")
-        results.save(run, results.FOLDER / f"journal-{stamp}.json")
-        print(compared(told_of(Path(place, "full", "journal")), run.samples))
+    with Ring() if options.store == "cassandra" else nullcontext() as ring:
+        for start in range(options.starts):
+            run.samples.extend(measure(options, ring, start))
+    results.save(run, results.FOLDER / f"journal-{options.store}.json")
+    print("\n".join(["all pairs:", *table(run.samples)]))
 
 
 if __name__ == "__main__":

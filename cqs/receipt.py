@@ -20,7 +20,7 @@ from binascii import Error, a2b_base64, b2a_base64
 
 import msgspec
 
-REMEMBERED_MAX = 8_192
+REMEMBERED_MAX = 2_048
 """Handles; about 300 bytes each."""
 _MAC_BYTES = 10
 _NUMBERS_START_MS = 1_577_836_800_000

@@ -158,12 +158,12 @@ class Journal:
         places: dict[int, int] = {}
         queues: list[Place] = []
         groups: dict[str, tuple[list[Any], list[Any]]] = {}
-        place = 0
+        place, queue_place, last_queue = 0, 0, None
         for event, at_ms, queue, common, things in told:
-            queue_place = places.get(id(queue))
-            if queue_place is None:
-                queue_place = places[id(queue)] = len(queues)
-                queues.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
+            if queue is not last_queue:
+                last_queue, queue_place = queue, places.setdefault(id(queue), len(queues))
+                if queue_place == len(queues):
+                    queues.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
             group = groups.get(event)
             if group is None:
                 group = groups[event] = [], []

@@ -7,6 +7,7 @@ import os
 import resource
 import shutil
 import signal
+import sys
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
@@ -133,6 +134,21 @@ async def test_what_a_killed_recorder_had_is_counted_and_the_next_one_says_so(jo
     assert second[0].incarnation != first[0].incarnation
     assert sorted(events_of(second)) == ["closed", "deleted", "deleted", "deleted", "dropped_events", "opened"]
     assert [line.count for line in second if line.event is EventName.DROPPED_EVENTS] == [LINES_MAX]
+
+
+async def test_messages_are_let_go_while_the_recorder_takes_nothing(journal: Journal) -> None:
+    os.kill(pid_of(journal), signal.SIGSTOP)
+    message = Message(address=1, body="may be a megabyte", sent_ms=1)
+    while not journal.dropped:
+        journal.sent(QUEUE, [message] * LINES_MAX)
+    references = sys.getrefcount(message)
+
+    journal.sent(QUEUE, [message])
+
+    try:
+        await until(lambda: sys.getrefcount(message) == references)
+    finally:
+        os.kill(pid_of(journal), signal.SIGKILL)
 
 
 async def test_full_disk_loses_what_came_meanwhile_and_says_how_much(journal: Journal, tmp_path: Path) -> None:
