@@ -2,7 +2,7 @@
 
 It is half of `make bench-spark`.
 
-    python -m benchmarks.journal [--starts 5] [--rounds 30] [--seconds 0.5] [--store sqlite|memory|cassandra]
+    python -m benchmarks.journal [--starts 8] [--rounds 50] [--seconds 0.2] [--store sqlite|memory|cassandra]
                                  [--shapes singles,batches]
 
 `cassandra`: uses a private Redis and starts a Cassandra node.
@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import argparse
 import gzip
+import json
 import math
 import shlex
 import sys
@@ -38,7 +39,7 @@ from benchmarks.figures import CPU, THROUGHPUT
 from benchmarks.fleet import say
 from benchmarks.generator import drive
 from benchmarks.peers import Peer
-from benchmarks.results import Run, Sample
+from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from cqs import __version__
 from cqs.events import EventName
@@ -55,9 +56,9 @@ SHAPES = {"singles": (64, 1), "batches": (16, 10)}
 def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     """The command line, checked."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.journal", description=__doc__.partition("\n")[0])
-    parser.add_argument("--starts", type=int, default=5, help="pairs of servers, one after the other")
-    parser.add_argument("--rounds", type=int, default=30, help="for each pair and shape")
-    parser.add_argument("--seconds", type=float, default=0.5, help="length of a window")
+    parser.add_argument("--starts", type=int, default=8, help="pairs of servers, one after the other")
+    parser.add_argument("--rounds", type=int, default=50, help="for each pair and shape")
+    parser.add_argument("--seconds", type=float, default=0.2, help="length of a window")
     parser.add_argument("--store", choices=("sqlite", "memory", "cassandra"), default="sqlite")
     parser.add_argument("--shapes", default=",".join(SHAPES), help=f"some of {', '.join(SHAPES)} (default: all)")
     return parser.parse_args(given)
@@ -88,20 +89,30 @@ def window(server: Running, shape: str, seconds: float, repetition: int) -> Samp
     return measured.sample(shape, server, repetition)
 
 
+def figures_of(samples: Sequence[Sample]) -> dict[str, dict[str, list[float]]]:
+    """The value of each round, by shape and figure, and by mode."""
+    return {
+        f"{shape}, {unit}": {
+            mode: [round(metric.of(one), 1) for one in samples if (one.scenario, one.server) == (shape, mode)]
+            for mode in MODES
+        }
+        for shape in dict.fromkeys(sample.scenario for sample in samples)
+        for unit, metric in (("messages/s", THROUGHPUT), ("CPU us/call", CPU))
+    }
+
+
 def table(samples: Sequence[Sample]) -> list[str]:
     """Returns two lines per shape: the means without and with the journal, and their ratio within a round."""
     lines = [f"{'':22}{'off':>9}{'full':>9}  ratio"]
-    for shape in dict.fromkeys(sample.scenario for sample in samples):
-        for unit, metric in (("messages/s", THROUGHPUT), ("CPU us/call", CPU)):
-            off, full = (
-                [metric.of(one) for one in samples if (one.scenario, one.server) == (shape, mode)] for mode in MODES
-            )
-            lines.append(f"{shape:10}{unit:12}{mean(off):9,.0f}{mean(full):9,.0f}  {_ratio(full, off)}")
+    for name, by_mode in figures_of(samples).items():
+        off, full = by_mode["off"], by_mode["full"]
+        lines.append(f"{name:22}{mean(off):9,.0f}{mean(full):9,.0f}  {_ratio(full, off)}")
     return lines
 
 
 def _ratio(full: Sequence[float], off: Sequence[float]) -> str:
-    ratios = [a / b for a, b in zip(full, off, strict=True)]
+    """A round in which the machine stood still for a whole window has no ratio."""
+    ratios = [a / b for a, b in zip(full, off, strict=True) if a and b]
     error = stdev(map(math.log, ratios)) / math.sqrt(len(ratios)) if len(ratios) > 1 else math.inf
     return f"{geometric_mean(ratios):.3f} ± {2 * error:.3f}"
 
@@ -157,19 +168,13 @@ def main(given: Sequence[str] | None = None) -> None:
     """Measures, checks and prints the table."""
     stop_on_signals()
     options = arguments(given)
-    run = Run(
-        command=shlex.join(["python", "-m", "benchmarks.journal", *(sys.argv[1:] if given is None else given)]),
-        started=results.now(),
-        machine=results.machine(),
-        servers={mode: f"CQS {__version__}, journal {mode}" for mode in MODES},
-        scenarios={shape: f"{clients} clients, {batch} a call" for shape, (clients, batch) in SHAPES.items()},
-    )
+    command = shlex.join(["python", "-m", "benchmarks.journal", *(sys.argv[1:] if given is None else given)])
+    run = {"command": command, "started": results.now(), "machine": results.machine()}
     downloads.CACHE.mkdir(parents=True, exist_ok=True)
     with Ring() if options.store == "cassandra" else nullcontext() as ring:
-        for start in range(options.starts):
-            run.samples.extend(measure(options, ring, start))
-    results.save(run, results.FOLDER / f"journal-{options.store}.json")
-    print("\n".join(["all pairs:", *table(run.samples)]))
+        samples = [sample for start in range(options.starts) for sample in measure(options, ring, start)]
+    (results.FOLDER / f"journal-{options.store}.json").write_text(json.dumps(run | {"rounds": figures_of(samples)}))
+    print("\n".join(["all pairs:", *table(samples)]))
 
 
 if __name__ == "__main__":

@@ -12,14 +12,18 @@ from cqs.receipt import Receipt
 
 
 class Witnesses:
-    """A `Witness` that forwards to several others, in order."""
+    """A `Witness` that forwards to several others, in order. The methods of the three frequent events are looked up
+    once: a look-up that meets another class each time is slow."""
 
     def __init__(self, *witnesses: Witness) -> None:
         self._all = witnesses
+        self._sent = [witness.sent for witness in witnesses]
+        self._received = [witness.received for witness in witnesses]
+        self._deleted = [witness.deleted for witness in witnesses]
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        for witness in self._all:
-            witness.sent(queue, messages)
+        for tell in self._sent:
+            tell(queue, messages)
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
         for witness in self._all:
@@ -32,8 +36,8 @@ class Witnesses:
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
-        for witness in self._all:
-            witness.received(queue, received, is_from_store=is_from_store, receiver_id=receiver_id)
+        for tell in self._received:
+            tell(queue, received, is_from_store=is_from_store, receiver_id=receiver_id)
 
     def received_nothing(self, queue: Queue) -> None:
         for witness in self._all:
@@ -44,8 +48,8 @@ class Witnesses:
             witness.given_back(queue, received)
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        for witness in self._all:
-            witness.deleted(queue, addresses, begun_ms)
+        for tell in self._deleted:
+            tell(queue, addresses, begun_ms)
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         for witness in self._all:

@@ -1,22 +1,25 @@
 """A bounded buffer for what the event loop has reported and the recorder has not been given yet.
 
-put(told) put(told) … ──► pack │ pack │ … ──► frame │ frame │ frame ──► take()
+put(call) put(call) … ──► pack │ pack │ … ──► frame │ frame │ frame ──► take()
 at most PACK_LINES         at most LINES_MAX    at most about bytes_max; what does not fit is counted, and the next
 as they came               as bytes             frame has the count
 
-Fields are made for a whole pack at once. Between two packs, requests drive that code out of the CPU caches, so packs of
-64 events cost the event loop half as much again as these, and packing each call at once a quarter more.
+Fields are made for a whole pack at once. Between two packs, requests drive that code out of the CPU caches, so a pack
+has a cost of its own, and packs are large.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import structlog
 
-from cqs.journal.calls import Told, frame_of
+from cqs.clock import Clock
+from cqs.journal import told
+from cqs.journal.calls import frame_of
+from cqs.queue import Queue
 
 PACK_LINES = 500
 """At most this many messages are kept in memory for the journal, and only until `pack` is called."""
@@ -35,11 +38,10 @@ class Frame(NamedTuple):
 class Buffer:
     """Belongs to the event loop. `dropped` counts the lines that did not fit or were lost later."""
 
-    def __init__(self, bytes_max: int, packed: Callable[[Sequence[Told]], bytes]) -> None:
-        """`packed` packs calls (`cqs.journal.calls`), and raises ValueError for values that can't be packed."""
+    def __init__(self, bytes_max: int, clock: Clock) -> None:
         self._bytes_max = bytes_max
-        self._packed = packed
-        self._told: list[Told] = []
+        self._clock = clock
+        self._told = told.nothing()
         self._told_lines = 0
         self._packs: list[bytes] = []
         self._lines = 0
@@ -50,10 +52,16 @@ class Buffer:
         self.is_ready: Callable[[], None] = lambda: None
         """Called when a frame is full."""
 
-    def put(self, told: Told) -> None:
-        """Never waits and never raises."""
-        self._told.append(told)
-        self._told_lines += len(told[4])
+    def put(self, event: str, queue: Queue, things: Sequence[Any], common: Any = "") -> None:
+        """A call of now: an event for each of the things (`cqs.journal.fields`), and the value that they share, such as
+        a receiver's id. Never waits and never raises."""
+        size = len(things)
+        if not size:
+            return
+        calls, all_things = self._told[event]
+        calls += self._told_lines, size, self._clock.now_ms(), queue, common
+        all_things += things
+        self._told_lines += size
         if self._told_lines >= PACK_LINES:
             self.pack()
 
@@ -84,21 +92,20 @@ class Buffer:
         self.dropped += lines
 
     def _pack(self) -> None:
-        told, self._told = self._told, []
+        calls, self._told = self._told, told.nothing()
         self._lines += self._told_lines
         self._told_lines = 0
         try:
-            self._packs.append(self._packed(told))
+            self._packs.append(told.packed(calls))
         except ValueError:
-            for one in told:
-                self._pack_alone(one)
+            for event, lines, call in told.one_by_one(calls):
+                self._pack_alone(event, lines, call)
 
-    def _pack_alone(self, told: Told) -> None:
+    def _pack_alone(self, event: str, lines: int, call: told.Told) -> None:
         try:
-            self._packs.append(self._packed([told]))
+            self._packs.append(told.packed(call))
         except ValueError as error:
-            lines = len(told[4])
-            _log.error("journal_call_unfit", call=told[0], reason=str(error))
+            _log.error("journal_call_unfit", call=event, reason=str(error))
             self._lines -= lines
             self.miss(lines)
 

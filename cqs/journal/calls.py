@@ -15,16 +15,10 @@ from __future__ import annotations
 
 import marshal
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
-
-if TYPE_CHECKING:
-    from cqs.queue import Queue
+from typing import Any, NamedTuple
 
 _FORMAT = 2
 Fields = list[list[Any] | bytes]
-Told = tuple[str, int, "Queue", Any, Sequence[Any]]
-"""A call as the event loop heard it: event, time in ms, queue, the value its events share (a receiver's id, or where a
-move goes), and the objects from which fields are made (`cqs.journal.fields`)."""
 Place = tuple[str, str, int, int, bool]
 """A queue: account, name, uid, generation, whether it is FIFO."""
 Group = tuple[str, list[Any], Fields]

@@ -22,7 +22,7 @@ _TOLD = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
 
 def _of_sent(messages: Sequence[Message]) -> Fields:
     """The messages' content, and what their senders state about them. Without sender and time: a call's messages share
-    them (`sender_of`)."""
+    them."""
     return [
         [one.address for one in messages],
         b"".join([one.md5 or raw_of_body(one.body) for one in messages]),
@@ -36,15 +36,10 @@ def _of_sent(messages: Sequence[Message]) -> Fields:
     ]
 
 
-def sender_of(message: Message) -> tuple[str, int]:
-    """What the messages of one send share."""
-    return message.sender_id, message.sent_ms
-
-
 def _of_moved(moves: Sequence[tuple[int, Message]]) -> Fields:
     """The old addresses; the messages as sent, and each one's sender."""
     news = [new for _, new in moves]
-    return [[old for old, _ in moves], list(map(sender_of, news)), *_of_sent(news)]
+    return [[old for old, _ in moves], [(new.sender_id, new.sent_ms) for new in news], *_of_sent(news)]
 
 
 def _of_received(received: Sequence[Received]) -> Fields:

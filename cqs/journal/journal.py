@@ -1,6 +1,5 @@
-"""The witness that writes the journal. For each call it appends a tuple to a buffer, which makes bytes of many calls at
-once (`_packed`); the rest is done by the recorder, a process of its own, because a thread would take the GIL from the
-event loop.
+"""The witness that writes the journal. It puts each call into a buffer, which makes bytes of many calls at once; the
+rest is done by the recorder, a process of its own, because a thread would take the GIL from the event loop.
 
 Sampling selects messages by a hash of their address: of each message either every event is written, or none. Events of
 a whole queue are always written.
@@ -9,15 +8,12 @@ a whole queue are always written.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 from zlib import crc32
 
 from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import EventName
-from cqs.journal import fields
 from cqs.journal.buffer import Buffer
-from cqs.journal.calls import Place, Told, pack_calls
 from cqs.journal.recorder_process import RecorderProcess
 from cqs.journal.rules import JournalRules
 from cqs.message import Message
@@ -43,8 +39,7 @@ class Journal:
         self._nothing: dict[int, tuple[Queue, int, int]] = {}
         """By uid: the queue, the number of empty receives, and the time of the last one."""
         self._nothing_since_ms = 0
-        self.buffer = Buffer(rules.buffer_bytes_max, self._packed)
-        self._put = self.buffer.put
+        self.buffer = Buffer(rules.buffer_bytes_max, clock)
         self._beaten_ms = clock.now_ms()
         self.recorder = RecorderProcess(rules, self.buffer, self.beat)
 
@@ -76,22 +71,20 @@ class Journal:
         if self._sample_every > 1:
             messages = [message for message in messages if self._is_chosen(message.address)]
         if messages:
-            self._put((_SENT, self._now_ms(), queue, fields.sender_of(messages[0]), messages))
+            self.buffer.put(_SENT, queue, messages, (messages[0].sender_id, messages[0].sent_ms))
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._tell(EventName.DEDUPLICATED.value, queue, self._chosen(addresses))
+        self.buffer.put(EventName.DEDUPLICATED.value, queue, self._chosen(addresses))
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._tell(EventName.DOUBTFUL.value, queue, self._chosen(addresses))
+        self.buffer.put(EventName.DOUBTFUL.value, queue, self._chosen(addresses))
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
         if self._sample_every > 1:
             received = self._sampled(received)
-        if received:
-            event = _FROM_STORE if is_from_store else _RECEIVED
-            self._put((event, self._now_ms(), queue, receiver_id, received))
+        self.buffer.put(_FROM_STORE if is_from_store else _RECEIVED, queue, received, receiver_id)
 
     def received_nothing(self, queue: Queue) -> None:
         now_ms = self._now_ms()
@@ -103,37 +96,36 @@ class Journal:
         self._nothing[queue.uid] = (queue, count + 1, now_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        self._tell(EventName.GIVEN_BACK.value, queue, self._sampled(received))
+        self.buffer.put(EventName.GIVEN_BACK.value, queue, self._sampled(received))
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         if self._sample_every > 1:
             addresses = self._chosen(addresses)
-        if addresses:
-            self._put((_DELETED, self._now_ms(), queue, begun_ms, addresses))
+        self.buffer.put(_DELETED, queue, addresses, begun_ms)
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         if self._is_chosen(receipt.address):
             told = (receipt.address, receipt.receive_number, receipt.received_ms, until_ms)
-            self._tell(EventName.HIDDEN.value, queue, [told])
+            self.buffer.put(EventName.HIDDEN.value, queue, [told])
 
     def revealed(self, queue: Queue, count: int) -> None:
-        self._tell(EventName.REVEALED.value, queue, [count])
+        self.buffer.put(EventName.REVEALED.value, queue, [count])
 
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._tell(EventName.EXPIRED.value, queue, self._chosen(addresses))
+        self.buffer.put(EventName.EXPIRED.value, queue, self._chosen(addresses))
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         chosen = [(old, new) for old, new in messages if self._is_chosen(old) or self._is_chosen(new.address)]
-        self._tell(EventName.MOVED.value, source, chosen, (target.name, target.uid, target.generation))
+        self.buffer.put(EventName.MOVED.value, source, chosen, (target.name, target.uid, target.generation))
 
     def purged(self, queue: Queue) -> None:
-        self._tell(EventName.PURGED.value, queue, [None])
+        self.buffer.put(EventName.PURGED.value, queue, [None])
 
     def queue_deleted(self, queue: Queue) -> None:
-        self._tell(EventName.QUEUE_DELETED.value, queue, [None])
+        self.buffer.put(EventName.QUEUE_DELETED.value, queue, [None])
 
     def queue_doubtful(self, queue: Queue) -> None:
-        self._tell(EventName.QUEUE_DOUBTFUL.value, queue, [None])
+        self.buffer.put(EventName.QUEUE_DOUBTFUL.value, queue, [None])
 
     def beat(self) -> None:
         """When due, writes that this node is alive, after everything reported before."""
@@ -141,39 +133,13 @@ class Journal:
         if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
             self._beaten_ms = now_ms
             self.tell_nothing()
-            self._tell(EventName.ALIVE.value, _NO_QUEUE, [None])
+            self.buffer.put(EventName.ALIVE.value, _NO_QUEUE, [None])
 
     def tell_nothing(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""
         for queue, count, last_ms in self._nothing.values():
-            self._tell(EventName.RECEIVED_NOTHING.value, queue, [(count, last_ms)])
+            self.buffer.put(EventName.RECEIVED_NOTHING.value, queue, [(count, last_ms)])
         self._nothing.clear()
-
-    def _tell(self, event: str, queue: Queue, things: Sequence[Any], common: Any = "") -> None:
-        if things:
-            self._put((event, self._now_ms(), queue, common, things))
-
-    def _packed(self, told: Sequence[Told]) -> bytes:
-        """Raises ValueError for values that can't be packed, or a text that is not valid Unicode."""
-        places: dict[int, int] = {}
-        queues: list[Place] = []
-        groups: dict[str, tuple[list[Any], list[Any]]] = {}
-        place, queue_place, last_queue = 0, 0, None
-        for event, at_ms, queue, common, things in told:
-            if queue is not last_queue:
-                last_queue, queue_place = queue, places.setdefault(id(queue), len(queues))
-                if queue_place == len(queues):
-                    queues.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
-            group = groups.get(event)
-            if group is None:
-                group = groups[event] = [], []
-            calls, all_things = group
-            size = len(things)
-            calls += (place, size, at_ms, queue_place, common)
-            all_things += things
-            place += size
-        made = [(event, calls, fields.MAKERS[event](told_of)) for event, (calls, told_of) in groups.items()]
-        return pack_calls((queues, made))
 
     def _chosen(self, addresses: Sequence[int]) -> Sequence[int]:
         if self._sample_every == 1:

@@ -44,6 +44,7 @@ def test_any_changed_head_reads_as_on_a_new_connection() -> None:
 
 def test_head_with_other_values_is_not_parsed_again(monkeypatch: pytest.MonkeyPatch) -> None:
     heads = PlainHeads(BOUNDS, Layouts())
+    heads.read(HEAD.replace(b"keep-alive", b"Keep-Alive"))
     heads.read(HEAD)
     monkeypatch.delattr(httptools, "HttpRequestParser")
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 LAYOUTS_MAX = 128
-"""Compiling one takes a millisecond, so clients must not cause it at will. Heads of further layouts are parsed."""
+"""Compiling one takes milliseconds, so clients must not cause it at will. Heads of further layouts are parsed."""
 NAMES_BYTES_MAX = 1_024
 TARGET = rb"/(?:[0-9]{12}/[A-Za-z0-9_.-]{1,80})?"
 LENGTH = rb"[0-9]{1,9}"
@@ -35,11 +35,12 @@ class Layouts:
     """The first LAYOUTS_MAX layouts that a process has seen. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        self._by_names: dict[tuple[bytes, ...], Layout] = {}
+        self._known: dict[tuple[bytes | None, ...], Layout] = {}
 
     def of(self, names: tuple[bytes, ...], fields: dict[bytes, bytes]) -> Layout | None:
         """The layout of a plain head (see `Layout`); None if there is no room for it."""
-        layout = self._by_names.get(names)
-        if layout is None and len(self._by_names) < LAYOUTS_MAX and sum(map(len, names)) <= NAMES_BYTES_MAX:
-            layout = self._by_names[names] = Layout(names, fields)
+        key = (*names, *map(fields.get, _DECISIVE))
+        layout = self._known.get(key)
+        if layout is None and len(self._known) < LAYOUTS_MAX and sum(map(len, names)) <= NAMES_BYTES_MAX:
+            layout = self._known[key] = Layout(names, fields)
         return layout
