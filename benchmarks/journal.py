@@ -2,14 +2,14 @@
 
 It is half of `make bench-spark`.
 
-    python -m benchmarks.journal [--starts 8] [--rounds 50] [--seconds 0.2] [--store sqlite|memory|cassandra]
+    python -m benchmarks.journal [--starts 5] [--rounds 100] [--seconds 0.2] [--store sqlite|memory|cassandra]
                                  [--shapes singles,batches]
 
 `cassandra`: uses a private Redis and starts a Cassandra node.
 
 The cost is a few percent, while a virtual machine's speed changes by a tenth from second to second, and two equal
 servers differ by a few percent for as long as they run. So there are many short rounds, on several pairs of servers.
-Journal files are small, so that they are compressed within the windows.
+Each pair runs long enough to finish and compress journal files of the default size.
 
 Single messages are sent by 64 clients, batches of ten by 16. Prints for each: messages per second, microseconds of CPU
 per call of the server and all its processes, and full relative to off: the geometric mean of the ratios within a round,
@@ -56,8 +56,8 @@ SHAPES = {"singles": (64, 1), "batches": (16, 10)}
 def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     """The command line, checked."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.journal", description=__doc__.partition("\n")[0])
-    parser.add_argument("--starts", type=int, default=8, help="pairs of servers, one after the other")
-    parser.add_argument("--rounds", type=int, default=50, help="for each pair and shape")
+    parser.add_argument("--starts", type=int, default=5, help="pairs of servers, one after the other")
+    parser.add_argument("--rounds", type=int, default=100, help="for each pair and shape")
     parser.add_argument("--seconds", type=float, default=0.2, help="length of a window")
     parser.add_argument("--store", choices=("sqlite", "memory", "cassandra"), default="sqlite")
     parser.add_argument("--shapes", default=",".join(SHAPES), help=f"some of {', '.join(SHAPES)} (default: all)")
@@ -66,7 +66,7 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
 
 def peer_of(mode: str, folder: Path, is_durable: bool, ring: Ring | None) -> Peer:
     """CQS with its journal in `journal` below the folder, or without a journal; on `ring` if it is given."""
-    journal = ["--journal", mode, "--journal-dir", str(folder / "journal"), "--journal-file-max", "4MB"]
+    journal = ["--journal", mode, "--journal-dir", str(folder / "journal")]
     if ring is not None:
         return cluster.peer_of(ring, mode, f"journal {mode}", journal)
 
