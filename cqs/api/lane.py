@@ -18,7 +18,7 @@ from typing import cast
 
 from cqs.api.http.connection import FULL, told
 from cqs.api.http.drive import Run, run_at_once
-from cqs.api.http.plain_head import PlainHead, PlainHeads
+from cqs.api.http.plain_head import PlainHead, read_plain_head
 from cqs.api.http.room import PLACE_FREE, Place
 from cqs.api.lanes import SLOW_S, Lanes
 from cqs.api.request import Reply, Request
@@ -31,8 +31,8 @@ class Lane(asyncio.Protocol):
     """One connection, for as long as its requests are plain."""
 
     __slots__ = (
-        "_behind", "_body_at", "_chunks", "_gone", "_has_served", "_head", "_heads", "_is_busy", "_is_full", "_lanes",
-        "_loop", "_need", "_place", "_run", "_size", "_transport", "_waiting", "address", "is_secure", "since_s",
+        "_behind", "_body_at", "_chunks", "_gone", "_has_served", "_head", "_is_busy", "_is_full", "_lanes", "_loop",
+        "_need", "_place", "_run", "_size", "_transport", "_waiting", "address", "is_secure", "since_s",
     )  # fmt: skip
 
     def __init__(self, lanes: Lanes) -> None:
@@ -46,7 +46,6 @@ class Lane(asyncio.Protocol):
         self._is_busy = self._is_full = self._has_served = False
         self._waiting: list[bytes] = []
         self._chunks: list[bytes] = []
-        self._heads = PlainHeads(lanes.bounds, lanes.layouts)
         self._head: PlainHead | None = None
         self._size = self._need = self._body_at = 0
         self.address = ""
@@ -150,7 +149,7 @@ class Lane(asyncio.Protocol):
                 self._hand_over()
             return False
         self._body_at = end + len(_HEAD_END)
-        self._head = self._heads.read(raw[: self._body_at])
+        self._head = read_plain_head(raw[: self._body_at], self._lanes.bounds)
         if self._head is None:
             self._hand_over()
             return False
@@ -175,13 +174,13 @@ class Lane(asyncio.Protocol):
         self._lanes.outbox.put(self._reply, await self._lanes.dispatcher.dispatch(request))
 
     def _reply(self, reply: Reply) -> None:
-        self.since_s = self._loop.time()
         if self._transport is not None:
-            self._transport.write(self._lanes.writer.bytes_of(reply, self.since_s))
+            self._transport.write(self._lanes.writer.bytes_of(reply, self._loop.time()))
         if reply.undelivered is not None and not self.is_client_there():
             run_at_once(told(reply.undelivered), self._loop)
         self._is_busy = False
         self._leave()
+        self.since_s = self._loop.time()
         if self._lanes.is_stopping and self._transport is not None:
             self._transport.close()
         elif self._waiting:

@@ -11,7 +11,6 @@ from cqs.api.dispatch import Dispatcher
 from cqs.api.http.bounds import Bounds
 from cqs.api.http.connection import Connection
 from cqs.api.http.connections import Connections, Guest
-from cqs.api.http.layout import Layouts
 from cqs.api.http.outbox import Outbox
 from cqs.api.http.plain_reply import ReplyWriter
 from cqs.api.http.room import Room
@@ -49,7 +48,6 @@ class Lanes:
         self.bounds = bounds
         self.room = room
         self.reference = reference
-        self.layouts = Layouts()
         self.writer = ReplyWriter()
         self.outbox = Outbox(asyncio.get_running_loop())
         self.is_stopping = False
