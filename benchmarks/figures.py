@@ -6,7 +6,7 @@ the ratio of two medians is not.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from statistics import median
@@ -109,6 +109,14 @@ def shown(runs: Iterable[Run], against: str | None = None) -> list[Cell]:
     known = list(runs)
     titled = {name for run in known for name in run.scenarios}
     return [cell for cell in cells(known, against) if cell.scenario in titled]
+
+
+def comparable(all_cells: Sequence[Cell]) -> list[Cell]:
+    """Returns for each title the cells of one run, since runs may be of different machines: of that with the most
+    servers, and of these the newest."""
+    sizes = Counter((cell.title, cell.run) for cell in all_cells)
+    chosen = dict(sorted(sizes, key=lambda group: (sizes[group], group[1])))
+    return [cell for cell in all_cells if cell.run == chosen[cell.title]]
 
 
 def _amount(value: float) -> str:

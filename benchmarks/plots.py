@@ -13,7 +13,7 @@ matplotlib.rcParams["svg.hashsalt"] = "benchmarks"
 from matplotlib import pyplot  # noqa: E402
 from matplotlib.axes import Axes  # noqa: E402
 
-from benchmarks.figures import CPU, THROUGHPUT, Cell, Metric, leading_metric, shown  # noqa: E402
+from benchmarks.figures import CPU, THROUGHPUT, Cell, Metric, comparable, leading_metric, shown  # noqa: E402
 from benchmarks.results import Run  # noqa: E402
 
 _COLOURS = ("#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b", "#7f7f7f")
@@ -23,7 +23,7 @@ _BAR = 0.8
 def draw(runs: Sequence[Run], against: str, folder: Path) -> list[tuple[str, str]]:
     """Writes the plots into the folder. Returns captions, and paths relative to the folder's parent."""
     folder.mkdir(parents=True, exist_ok=True)
-    all_cells = shown(runs, against)
+    all_cells = comparable(shown(runs, against))
     served = [cell for cell in all_cells if leading_metric(cell) is THROUGHPUT]
     parts = [
         ("Throughput", "throughput", lambda axes: _bars(axes, served, THROUGHPUT)),
@@ -47,7 +47,7 @@ def _save(folder: Path, name: str, caption: str, paint: Callable[[Axes], int]) -
 
 
 def _bars(axes: Axes, drawn: Sequence[Cell], metric: Metric) -> int:
-    """Draws a group of horizontal bars per scenario, from its newest run, with a bar per server and the range as a
+    """Draws a group of horizontal bars per scenario, all from one run, with a bar per server and the range as a
     whisker. Returns the number of bars."""
     titles = list(dict.fromkeys(cell.title for cell in drawn))
     servers = list(dict.fromkeys(cell.server for cell in drawn))

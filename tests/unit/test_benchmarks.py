@@ -85,6 +85,15 @@ def test_the_last_run_of_a_scenario_with_the_same_servers_counts_alone() -> None
     ]
 
 
+def test_bars_that_stand_side_by_side_are_of_one_run() -> None:
+    wide = run_of(sample("cqs", 0, 100), sample("goaws", 0, 150))
+    later = msgspec.structs.replace(run_of(sample("cqs", 0, 900), sample("cqs", 0, 7, scenario="new")), started="2027")
+
+    drawn = figures.comparable(figures.cells([wide, later]))
+
+    assert [cell.figure(THROUGHPUT).median for cell in drawn] == [100, 150, 7]
+
+
 def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> None:
     cell = figures.cells([run_of(sample("cqs", 0, 100))])[0]
 
