@@ -27,6 +27,10 @@ PLAN: dict[str, tuple[str, ...]] = {
         *("benchmarks", "--only", "mixed-64x1", "mixed-64x10", "mixed-16x10", "mixed-1x1", "rate-2000"),
         *("--servers", "cqs,cqs-signed,cqs-redis-sqlite,elasticmq,elasticmq-h2,goaws", "--window", "2", *_WARM),
     ),
+    "tens": (
+        *("benchmarks", "--only", "mixed-64x10", "mixed-16x10"),
+        *(*_US_AND_ELASTICMQ, "--window", "1.5", "--repetitions", "10", "--jvm-warm", "120"),
+    ),
     "matrix": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-100000", "mixed-16x10-after-100000"),
         *("mixed-256x1", "mixed-256x10", "body-256", "body-4096", "body-65536", "body-1048576"),
