@@ -34,12 +34,7 @@ class Context(msgspec.Struct, gc=False):
     async def queue(self, url: str) -> Queue:
         """The queue of a QueueUrl. Raises QueueDoesNotExist, what access control raises, and StoreUnavailable when the
         queue is unknown here and the store does not answer."""
-        name = self.name_of(url)
-        queue = self.engine.registry.get(name)
-        if queue is None:
-            return await self.queue_named(name)
-        self.access.authorize(self.caller, self.action, queue)
-        return queue
+        return await self.queue_named(self.name_of(url))
 
     def name_of(self, url: str) -> QueueName:
         """Which queue a QueueUrl names: that of the URL, whatever its host, or, for a bare name, which SQS accepts too,

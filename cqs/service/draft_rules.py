@@ -43,19 +43,22 @@ def size_of(draft: Draft) -> int:
     return size + sum(attribute.size for attribute in draft.attributes) if draft.attributes else size
 
 
-def check(draft: Draft, settings: Settings) -> int:
-    """Raises the error that SQS gives for this draft on a queue with these settings; returns its `size_of` if it can be
-    sent."""
+def check(draft: Draft, settings: Settings) -> None:
+    """Raises the error that SQS gives for this draft on a queue with these settings; returns if it can be sent."""
     body = draft.body
     if not body:
         raise MissingParameter.named("MessageBody")
     _check_text(body)
     if draft.trace_header is not None:
         _check_trace_header(draft.trace_header)
-    if draft.attributes:
-        _check_attributes(draft.attributes)
-    size = size_of(draft)
-    if size > settings.message_size_max:
+    if len(draft.attributes) > limits.ATTRIBUTES_MAX:
+        raise InvalidParameterValue(
+            f"Number of message attributes [{len(draft.attributes)}] exceeds the allowed maximum "
+            f"[{limits.ATTRIBUTES_MAX}]."
+        )
+    for attribute in draft.attributes:
+        _check_attribute(attribute)
+    if size_of(draft) > settings.message_size_max:
         raise InvalidParameterValue(
             f"One or more parameters are invalid. Reason: Message must be shorter than "
             f"{settings.message_size_max} bytes."
@@ -70,7 +73,6 @@ def check(draft: Draft, settings: Settings) -> int:
             "MessageDeduplicationId",
             "The request include parameter that is not valid for this queue type.",
         )
-    return size
 
 
 def check_attempt(settings: Settings, attempt_id: str) -> None:
@@ -127,15 +129,6 @@ def _check_text(text: str) -> None:
         return
     if limits.BAD_CHARACTER.search(text):
         raise InvalidMessageContents
-
-
-def _check_attributes(attributes: tuple[Attribute, ...]) -> None:
-    if len(attributes) > limits.ATTRIBUTES_MAX:
-        raise InvalidParameterValue(
-            f"Number of message attributes [{len(attributes)}] exceeds the allowed maximum [{limits.ATTRIBUTES_MAX}]."
-        )
-    for attribute in attributes:
-        _check_attribute(attribute)
 
 
 def _check_attribute(attribute: Attribute) -> None:

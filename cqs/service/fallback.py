@@ -169,8 +169,8 @@ async def _hold(engine: Engine, queue: Queue, free: list[Free], visibility_ms: i
     held = [(message, _received(engine, message, lease, now_ms, visibility_ms)) for message, lease in free]
     taken += held
     if visibility_ms:
-        for _, received in held:
-            engine.fallback.note(shard, *leases.of_received([received]))
+        for given in leases.of_received([received for _, received in held]):
+            engine.fallback.note(shard, given)
     present = {message.address for message in await engine.store.read(queue, [m.address for m, _ in held])}
     gone = [message.address for message, _ in held if message.address not in present]
     engine.fallback.forget(shard, gone)

@@ -75,25 +75,24 @@ async def send(engine: Engine, queue: Queue, draft: Draft, sender_id: str) -> Se
 async def send_batch(engine: Engine, queue: Queue, drafts: Sequence[Draft], sender_id: str) -> list[Sent | SqsError]:
     """As `send`, for up to ten drafts in one commit; answers in order. A draft that violates a rule fails alone, except
     for too many bytes in all and, on a FIFO queue, a missing group or deduplication id: these fail the whole call."""
-    size, settings = 0, queue.settings
-    good: list[Draft] = []
-    refused: list[tuple[int, SqsError]] = []
-    for draft in drafts:
-        try:
-            size += draft_rules.check(draft, settings)
-            good.append(draft)
-        except SqsError as error:
-            size += draft_rules.size_of(draft)
-            refused.append((len(good) + len(refused), error))
+    size = sum(map(draft_rules.size_of, drafts))
     if size > limits.BATCH_SIZE_MAX:
         raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
-    if settings.is_fifo:
+    if queue.settings.is_fifo:
         for draft in drafts:
             check_ids(queue, draft.group, draft.dedup_id)
-    answers: list[Sent | SqsError] = [*await _send_checked(engine, queue, good, sender_id)] if good else []
-    for place, refusal in refused:
-        answers.insert(place, refusal)
-    return answers
+    answers: list[Sent | SqsError | None] = []
+    good: list[Draft] = []
+    for draft in drafts:
+        try:
+            draft_rules.check(draft, queue.settings)
+        except SqsError as error:
+            answers.append(error)
+        else:
+            answers.append(None)
+            good.append(draft)
+    sent = iter(await _send_checked(engine, queue, good, sender_id) if good else [])
+    return [next(sent) if answer is None else answer for answer in answers]
 
 
 def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
@@ -108,8 +107,9 @@ def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
 async def _send_checked(engine: Engine, queue: Queue, drafts: Sequence[Draft], sender_id: str) -> list[Sent]:
     started_ns = perf_counter_ns()
     engine.cluster.membership.check()
+    now_ms = engine.clock.now_ms()
     addresses = engine.addresses.take(len(drafts), engine.store.rows)
-    messages = _messages(queue.settings, drafts, addresses, sender_id, engine.clock.now_ms())
+    messages = _messages(queue.settings, drafts, addresses, sender_id, now_ms)
     if queue.settings.is_fifo:
         sent = await _send_fifo(engine, queue, messages)
     else:

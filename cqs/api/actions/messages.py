@@ -89,12 +89,12 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
 def draft_of(request: SendMessageRequest | SendMessageBatchRequestEntry) -> Draft:
     """Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
     return Draft(
-        request.message_body,
-        attributes_of(request.message_attributes) if request.message_attributes else (),
-        None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),
-        trace_header_of(request.message_system_attributes) if request.message_system_attributes else None,
-        request.message_group_id,
-        request.message_deduplication_id,
+        body=request.message_body,
+        attributes=attributes_of(request.message_attributes) if request.message_attributes else (),
+        delay_ms=None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),
+        trace_header=trace_header_of(request.message_system_attributes) if request.message_system_attributes else None,
+        group=request.message_group_id,
+        dedup_id=request.message_deduplication_id,
     )
 
 

@@ -3,7 +3,6 @@ share."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import ClassVar, Protocol
 
@@ -20,9 +19,6 @@ from cqs.errors import (
     SqsError,
     TooManyEntriesInBatchRequest,
 )
-
-_IDS = [re.compile(",".join([limits.BATCH_ENTRY_ID.pattern] * count)) for count in range(limits.BATCH_ENTRIES_MAX + 1)]
-"""By number of entries: exactly that many IDs with commas between, which one match checks."""
 
 
 class Entry(Protocol):
@@ -80,7 +76,7 @@ def check_entries(batch: Batch) -> list[str]:
     if len(entries) > limits.BATCH_ENTRIES_MAX:
         raise TooManyEntriesInBatchRequest(len(entries))
     ids = [entry.id for entry in entries]
-    if not _IDS[len(ids)].fullmatch(",".join(ids)):
+    if not all(map(limits.BATCH_ENTRY_ID.fullmatch, ids)):
         raise InvalidBatchEntryId
     if len(set(ids)) < len(ids):
         raise BatchEntryIdsNotDistinct(next(one for place, one in enumerate(ids) if one in ids[:place]))
