@@ -16,8 +16,9 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from itertools import pairwise
 
 from cqs.clock import Clock
 
@@ -84,6 +85,26 @@ def texts_of(addresses: Iterable[int]) -> list[str]:
         texts.append(f"{first}{_middle(middle)}{last}")
         following = address + _STEP
     return texts
+
+
+def joined_texts(addresses: Sequence[int], separator: str) -> str:
+    """`separator.join(texts_of(addresses))`, without a text of its own for each address of a batch."""
+    starts = [at for at, (before, address) in enumerate(pairwise(addresses), 1) if address - before != _STEP]
+    runs = []
+    for start, end in pairwise([0, *starts, len(addresses)] if addresses else []):
+        address, count = addresses[start], end - start
+        middle = address >> 60 & _MIDDLE_MASK
+        if middle + count > _PARTS_MAX:
+            runs += texts_of(addresses[start:end])
+        else:
+            first, last = _first(address >> 74), _last(address & _TAIL_MASK)
+            runs.append(first + f"{last}{separator}{first}".join(_middles(middle, count)) + last)
+    return separator.join(runs)
+
+
+@lru_cache(_PARTS_MAX)
+def _middles(start: int, count: int) -> tuple[str, ...]:
+    return tuple(map(_middle, range(start, start + count)))
 
 
 @lru_cache(_PARTS_MAX)

@@ -16,6 +16,7 @@ server are lost, and detectably so: that file has no closing line. Numbers are a
 gap in them means lost events.
 
 journal.py, buffer.py, told.py, fields.py and recorder_process.py are the server's part; recording.py, recorder.py,
-lines.py, columns.py, writer.py and files.py the recorder's. calls.py is the protocol between the two, and blocks.py
-parses lines of text. This module imports nothing: the recorder's process needs only its own part.
+lines.py, columns.py, writer.py and files.py the recorder's. calls.py is the protocol between the two, members.py
+writes columns for both, and blocks.py parses lines of text. This module imports nothing: the recorder's process
+needs only its own part.
 """

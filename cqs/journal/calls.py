@@ -4,11 +4,12 @@ per pack.
 
     to the recorder    (events missing before, (pack, …))    or None: end of the stream
               pack     ([queue, …], [group for each kind of event, …])
-             group     (event, [place, events, time in ms, index of the queue, shared value, … per call], [field, …])
-             field     one value per event: a list, or equally long values joined (`cqs.journal.fields`)
+             group     (event, [place, events, time in ms, index of the queue, shared value, … per call],
+                        finished columns as JSON (`cqs.journal.members`), raw fields (`cqs.journal.fields`))
     back               (events done, number of these lost, [note, …], why no file can be written or "")
 
-A call's place is the position of its first event in the pack, in the order in which they were reported.
+A call's place is the position of its first event in the pack, in the order in which they were reported. The event
+loop writes numbers as JSON in half the time that `marshal` takes, and the recorder need not look at them.
 """
 
 from __future__ import annotations
@@ -18,10 +19,11 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 _FORMAT = 2
-Fields = list[list[Any] | bytes]
+Fields = dict[str, Any]
+"""By name, the values of several events."""
 Place = tuple[str, str, int, int, bool]
 """A queue: account, name, uid, generation, whether it is FIFO."""
-Group = tuple[str, list[Any], Fields]
+Group = tuple[str, list[Any], bytes, Fields]
 CALL = 5
 """Number of values per call in a group."""
 Pack = tuple[list[Place], list[Group]]
@@ -59,7 +61,7 @@ def unpack(data: bytes) -> tuple[int, list[Pack]]:
 
 def events_of(packs: Sequence[Pack]) -> int:
     """Number of events in the packs."""
-    return sum(sum(calls[1::CALL]) for _, groups in packs for _, calls, _ in groups)
+    return sum(sum(calls[1::CALL]) for _, groups in packs for _, calls, _, _ in groups)
 
 
 def pack_report(report: Report) -> bytes:

@@ -1,115 +1,69 @@
-"""Converts fields (`cqs.journal.fields`) to the columns of a line of text. This runs for every event of a busy server:
-the work per event is done by functions written in C."""
+"""The columns that the recorder writes: those of calls, and the raw fields (`cqs.journal.fields`). This runs for every
+event of a busy server, on a core that the server may share: the frequent columns are written without making an object
+for each event."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import lru_cache
+import operator
+from binascii import hexlify
+from collections.abc import Iterator, Sequence
+from itertools import chain, repeat
 from typing import Any
 
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
-from cqs.ids import text_of
-from cqs.journal.calls import Fields, Place
+from cqs.ids import joined_texts
+from cqs.journal.calls import CALL, Fields, Place
+from cqs.journal.members import members_of, shortened
 
-Columns = dict[str, Sequence[Any]]
-RECEIVES = {EventName.RECEIVED.value, EventName.FROM_STORE.value}
-_SENT, _DELETED, _MOVED = EventName.SENT.value, EventName.DELETED.value, EventName.MOVED.value
 _DIGEST_BYTES = 16
-_Rest = tuple[int, str | None, int, str | None, tuple[tuple[str, bytes], ...]]
-_NO_REST: _Rest = (0, None, 0, None, ())
-_NO_ORDER = (None, 0)
-_ADDRESSES_MAX = 2_048
-"""Each message is reported three times, mostly within this many others."""
-_text_of = lru_cache(_ADDRESSES_MAX)(text_of)
+_flat = chain.from_iterable
 
 
-def of_queues(queues: Sequence[Place]) -> Columns:
-    """Columns for the queue of each event, or for the one queue that all have."""
-    if queues.count(queues[0]) == len(queues):
-        queues = queues[:1]
-    return _named(("account", "queue", "uid", "generation", "is_fifo"), queues)
+def of_calls(event: str, start: int, queues: Sequence[Place], calls: list[Any]) -> Fields:
+    """Number, time, queue and shared values of each event, in a pack whose first event has the number `start`."""
+    places, sizes, at_ms, indexes, common = (calls[at::CALL] for at in range(CALL))
+    firsts = [start + place for place in places]
+    where = _named(("account", "queue", "uid", "generation", "is_fifo"), [queues[index] for index in indexes])
+    columns = shortened({"at_ms": at_ms} | where | _of_common(event, common, firsts))
+    if sum(sizes) == len(sizes):
+        return {"number": firsts} | columns
+    numbers = list(_flat(map(range, firsts, map(operator.add, firsts, sizes))))
+    each = {name: list(_flat(map(repeat, values, sizes))) for name, values in columns.items() if len(values) > 1}
+    return {"number": numbers} | columns | each
 
 
-def of_fields(event: str, common: Sequence[Any], fields: Fields) -> Columns:
-    """Columns for each event's own values, and for those shared by the events of a call."""
-    columns = _COLUMNS[event](*fields)
-    if event == _SENT:
-        columns |= _of_senders(common)
-    elif event in RECEIVES:
-        columns["receiver_id"] = common
-    elif event == _DELETED:
-        columns["begun_ms"] = common
-    elif event == _MOVED:
-        columns |= _named(("to_queue", "to_uid", "to_generation"), common)
-    return columns
+def of_raw(fields: Fields) -> Iterator[bytes]:
+    """The raw fields as members of a JSON object."""
+    for name in ("address", "to_address"):
+        if name in fields:
+            yield b'"%b":["%b"]' % (name.encode(), joined_texts(fields[name], '","').encode())
+    if digests := fields.get("md5"):
+        yield b'"md5":["%b"]' % hexlify(digests, ",", _DIGEST_BYTES).replace(b",", b'","')
+    if any(attributes := fields.get("attributes", ())):
+        yield members_of(shortened(_of_attributes([one or {} for one in attributes])))
 
 
-def _named(names: Sequence[str], rows: Sequence[Sequence[Any]]) -> Columns:
-    """Rows as columns."""
-    return dict(zip(names, zip(*rows, strict=True), strict=True))
-
-
-def _of_addresses(addresses: Sequence[int]) -> Columns:
-    return {"address": list(map(_text_of, addresses))}
-
-
-def _of_senders(senders: Sequence[tuple[str, int]]) -> Columns:
-    return _named(("sender_id", "sent_ms"), senders)
-
-
-def _of_sent(addresses: Sequence[int], digests: bytes, sizes: Sequence[int], rests: Sequence[_Rest | None]) -> Columns:
-    columns = _of_addresses(addresses) | {"md5": _hex_of(digests), "bytes": sizes}
-    if not any(rests):
-        return columns
-    visible_ms, groups, sequences, moved_ids, attributes = zip(*(one or _NO_REST for one in rests), strict=True)
-    columns |= {"visible_ms": visible_ms, "message_id": _texts(moved_ids)} | _of_order(groups, sequences)
-    return columns | _of_attributes(attributes) if any(attributes) else columns
-
-
-def _of_moved(olds: Sequence[int], senders: Sequence[tuple[str, int]], *fields: Any) -> Columns:
-    columns = _of_sent(*fields) | _of_senders(senders)
-    return columns | {"to_address": columns["address"]} | _of_addresses(olds)
-
-
-def _of_received(*fields: Any) -> Columns:
-    *receives, digests = fields
-    return _of_given_back(*receives) | {"md5": _hex_of(digests)}
-
-
-def _of_given_back(addresses: Sequence[int], *fields: Any) -> Columns:
-    *times_and_counts, orders = fields
-    names = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
-    columns = _of_addresses(addresses) | dict(zip(names, times_and_counts, strict=True))
-    if any(orders):
-        columns |= _of_order(*zip(*(one or _NO_ORDER for one in orders), strict=True))
-    return columns
-
-
-def _of_order(groups: Sequence[str | None], sequences: Sequence[int]) -> Columns:
-    return {"tenant": _texts(groups), "sequence": sequences}
-
-
-def _of_hidden(
-    addresses: Sequence[int], numbers: Sequence[int], received_ms: Sequence[int], until_ms: Sequence[int]
-) -> Columns:
-    times = {"receive_number": numbers, "received_ms": received_ms, "hidden_until_ms": until_ms}
-    return _of_addresses(addresses) | times
-
-
-def _of_counts(counts: Sequence[int]) -> Columns:
-    return {"count": counts}
-
-
-def _of_empty(counts: Sequence[int], last_ms: Sequence[int]) -> Columns:
-    return {"count": counts, "received_ms": last_ms}
-
-
-def _of_nothing(_: Sequence[None]) -> Columns:
+def _of_common(event: str, common: list[Any], firsts: list[int]) -> Fields:
+    match event:
+        case EventName.SENT:
+            return _named(("sender_id", "sent_ms"), common)
+        case EventName.RECEIVED | EventName.FROM_STORE:
+            return {"receiver_id": common, "call": firsts}
+        case EventName.DELETED:
+            return {"begun_ms": common}
+        case EventName.MOVED:
+            return _named(("to_queue", "to_uid", "to_generation"), common)
     return {}
 
 
-def _of_attributes(attributes: Sequence[tuple[tuple[str, bytes], ...]]) -> Columns:
-    told = [dict(one) for one in attributes]
+def _named(names: Sequence[str], rows: Sequence[Sequence[Any]]) -> Fields:
+    """Rows as columns; equal rows as one."""
+    if rows.count(rows[0]) == len(rows):
+        rows = rows[:1]
+    return dict(zip(names, zip(*rows, strict=True), strict=True))
+
+
+def _of_attributes(told: Sequence[dict[str, bytes]]) -> Fields:
     return {
         "run": [one.get(RUN_ATTRIBUTE, b"").decode(errors="replace") for one in told],
         "sender": [one.get(SENDER_ATTRIBUTE, b"").decode(errors="replace") for one in told],
@@ -119,32 +73,3 @@ def _of_attributes(attributes: Sequence[tuple[tuple[str, bytes], ...]]) -> Colum
 
 def _index_of(value: bytes) -> int:
     return int(value) if value.isdigit() and len(value) < 19 else -1
-
-
-def _texts(values: Sequence[str | None]) -> list[str]:
-    return [value or "" for value in values]
-
-
-def _hex_of(digests: bytes) -> list[str]:
-    return digests.hex(" ", _DIGEST_BYTES).split(" ")
-
-
-_BY_EVENT: dict[EventName, Callable[..., Columns]] = {
-    EventName.SENT: _of_sent,
-    EventName.DEDUPLICATED: _of_addresses,
-    EventName.DOUBTFUL: _of_addresses,
-    EventName.RECEIVED: _of_received,
-    EventName.FROM_STORE: _of_received,
-    EventName.RECEIVED_NOTHING: _of_empty,
-    EventName.GIVEN_BACK: _of_given_back,
-    EventName.DELETED: _of_addresses,
-    EventName.HIDDEN: _of_hidden,
-    EventName.REVEALED: _of_counts,
-    EventName.EXPIRED: _of_addresses,
-    EventName.MOVED: _of_moved,
-    EventName.PURGED: _of_nothing,
-    EventName.QUEUE_DELETED: _of_nothing,
-    EventName.QUEUE_DOUBTFUL: _of_nothing,
-    EventName.ALIVE: _of_nothing,
-}
-_COLUMNS = {event.value: columns for event, columns in _BY_EVENT.items()}

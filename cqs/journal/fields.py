@@ -1,9 +1,8 @@
-"""What the event loop reports about messages: each field as a list with one plain value per event. That is faster than
-a tuple per event, on both sides: the recorder (`cqs.journal.columns`) needs lists, too. Only these two modules know the
-order of the fields.
+"""What the event loop reports about messages: for each field of `cqs.events.Line`, a list with one value per event.
 
-Not the body but its length and its digest are sent. The digest is already known if the body has been in memory since it
-was sent; a body read from the store is hashed again. What few messages have is one field, None for the others.
+The fields named in RAW take work to write, which is left to the recorder (`cqs.journal.columns`). All others are
+written as they are. Not the body but its length and its digest are reported. The digest is already known if the body
+has been in memory since it was sent; a body read from the store is hashed again.
 """
 
 from __future__ import annotations
@@ -17,71 +16,88 @@ from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventNa
 from cqs.journal.calls import Fields
 from cqs.message import Message
 
+RAW = ("address", "to_address", "md5", "attributes")
+"""Addresses as numbers; digests, joined; and the attributes in which a sender states run, name and index."""
 _TOLD = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
+_Maker = Callable[[Sequence[Any]], Fields]
 
 
 def _of_sent(messages: Sequence[Message]) -> Fields:
     """The messages' content, and what their senders state about them. Without sender and time: a call's messages share
     them."""
-    return [
-        [one.address for one in messages],
-        b"".join([one.md5 or raw_of_body(one.body) for one in messages]),
-        [len(one.body) if one.body.isascii() else len(one.body.encode()) for one in messages],
-        [
-            (one.visible_ms, one.group, one.sequence, one.moved_id, _of_attributes(one))
-            if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id
-            else None
-            for one in messages
-        ],
-    ]
+    fields: Fields = {
+        "address": [one.address for one in messages],
+        "md5": b"".join([one.md5 or raw_of_body(one.body) for one in messages]),
+        "bytes": [len(one.body) if one.body.isascii() else len(one.body.encode()) for one in messages],
+    }
+    if any(True for one in messages if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id):
+        fields |= _of_order(messages)
+        fields["visible_ms"] = [one.visible_ms for one in messages]
+        fields["message_id"] = [one.moved_id or "" for one in messages]
+        fields["attributes"] = [_of_attributes(one) if one.attributes else None for one in messages]
+    return fields
 
 
 def _of_moved(moves: Sequence[tuple[int, Message]]) -> Fields:
     """The old addresses; the messages as sent, and each one's sender."""
     news = [new for _, new in moves]
-    return [[old for old, _ in moves], [(new.sender_id, new.sent_ms) for new in news], *_of_sent(news)]
+    fields = _of_sent(news)
+    return fields | {
+        "address": [old for old, _ in moves],
+        "to_address": fields["address"],
+        "sender_id": [new.sender_id for new in news],
+        "sent_ms": [new.sent_ms for new in news],
+    }
 
 
 def _of_received(received: Sequence[Received]) -> Fields:
     """Receives, with the digests of the delivered bodies."""
     digests = [one.message.md5 or raw_of_body(one.message.body) for one in received if one.message is not None]
-    return [*_of_given_back(received), b"".join(digests)]
+    return _of_given_back(received) | {"md5": b"".join(digests)}
 
 
 def _of_given_back(received: Sequence[Received]) -> Fields:
     """Receives that reached nobody."""
-    return [
-        [one.address for one in received],
-        [one.sent_ms for one in received],
-        [one.receive_number for one in received],
-        [one.receive_count for one in received],
-        [one.received_ms for one in received],
-        [one.hidden_until_ms for one in received],
-        [(one.group, one.sequence) if one.group or one.sequence else None for one in received],
-    ]
+    fields: Fields = {
+        "address": [one.address for one in received],
+        "sent_ms": [one.sent_ms for one in received],
+        "receive_number": [one.receive_number for one in received],
+        "receive_count": [one.receive_count for one in received],
+        "received_ms": [one.received_ms for one in received],
+        "hidden_until_ms": [one.hidden_until_ms for one in received],
+    }
+    return fields | _of_order(received) if any(True for one in received if one.group or one.sequence) else fields
 
 
-def _of_rows(rows: Sequence[Sequence[Any]]) -> Fields:
-    """Rows as fields."""
-    return list(map(list, zip(*rows, strict=True)))
+def _of_order(messages: Sequence[Message | Received]) -> Fields:
+    return {"tenant": [one.group or "" for one in messages], "sequence": [one.sequence for one in messages]}
 
 
-def _of_values(values: Sequence[Any]) -> Fields:
-    return [list(values)]
+def _of_attributes(message: Message) -> dict[str, bytes]:
+    return {one.name: one.value for one in message.attributes if one.name in _TOLD}
 
 
-def _of_attributes(message: Message) -> tuple[tuple[str, bytes], ...]:
-    return tuple((one.name, one.value) for one in message.attributes if one.name in _TOLD)
+def _of_rows(*names: str) -> _Maker:
+    return lambda rows: dict(zip(names, zip(*rows, strict=True), strict=True))
 
 
-_BY_EVENT: dict[EventName, Callable[[Sequence[Any]], Fields]] = {
+def _of_values(name: str) -> _Maker:
+    return lambda values: {name: values}
+
+
+_BY_EVENT: dict[EventName, _Maker] = {
     EventName.SENT: _of_sent,
+    EventName.DEDUPLICATED: _of_values("address"),
+    EventName.DOUBTFUL: _of_values("address"),
     EventName.RECEIVED: _of_received,
     EventName.FROM_STORE: _of_received,
+    EventName.RECEIVED_NOTHING: _of_rows("count", "received_ms"),
     EventName.GIVEN_BACK: _of_given_back,
+    EventName.DELETED: _of_values("address"),
+    EventName.HIDDEN: _of_rows("address", "receive_number", "received_ms", "hidden_until_ms"),
+    EventName.REVEALED: _of_values("count"),
+    EventName.EXPIRED: _of_values("address"),
     EventName.MOVED: _of_moved,
-    EventName.HIDDEN: _of_rows,
-    EventName.RECEIVED_NOTHING: _of_rows,
 }
-MAKERS = {event.value: _BY_EVENT.get(event, _of_values) for event in EventName}
+MAKERS: dict[str, _Maker] = {event.value: _BY_EVENT.get(event, lambda _: {}) for event in EventName}
 """For each event: makes fields of what it was reported with."""

@@ -107,7 +107,7 @@ class Recorder:
             if self._untold:
                 self._tell_missing()
                 mark = self._numberer.number
-            if packs:
+            if lines:
                 self._writer.write(self._numberer.encode(packs))
             self._failed_ms, self._reason = None, ""
         except OSError as error:

@@ -9,6 +9,7 @@ from typing import Any
 
 from cqs.journal import fields
 from cqs.journal.calls import CALL, Group, Place, pack_calls
+from cqs.journal.members import members_of, shortened
 
 Told = dict[str, tuple[list[Any], list[Any]]]
 """By event: the values of its calls, with the queue itself for its index; and the objects of which the fields of their
@@ -22,11 +23,13 @@ def nothing() -> Told:
 
 
 def packed(told: Told) -> bytes:
-    """Raises ValueError for values that can't be packed, or a text that is not valid Unicode."""
+    """Raises TypeError or ValueError for values that can't be packed, or a body that is not valid Unicode."""
     places: list[Place] = []
     known: dict[int, int] = {}
     groups: list[Group] = []
     for event, (calls, things) in told.items():
+        if not calls:
+            continue
         values, indexes, last = calls.copy(), [], None
         for queue in calls[_QUEUE]:
             if queue is not last:
@@ -35,7 +38,9 @@ def packed(told: Told) -> bytes:
                     places.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
             indexes.append(index)
         values[_QUEUE] = indexes
-        groups.append((event, values, fields.MAKERS[event](things)))
+        made = fields.MAKERS[event](things)
+        raw = {name: made.pop(name) for name in fields.RAW if name in made}
+        groups.append((event, values, members_of(shortened(made)), raw))
     return pack_calls((places, groups))
 
 

@@ -11,8 +11,8 @@ import pytest
 from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of
 from cqs.journal.blocks import block_of, lines_of
+from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
-from cqs.journal.lines import LINE_EVENTS_MAX
 from tests.unit.journal_bench import QUEUE, JournalBench
 
 HEAD = '{"v":2,"node":"api-1","incarnation":"a","event":"sent"'
@@ -51,13 +51,13 @@ def test_what_happened_meanwhile_elsewhere_stands_in_one_line_with_its_kind(tmp_
 
 def test_long_call_becomes_lines_of_so_many_events(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
-    bench.journal.expired(QUEUE, range(1, 2 * LINE_EVENTS_MAX + 2))
+    bench.journal.expired(QUEUE, range(1, 2 * LINES_MAX + 2))
     bench.flush()
 
     _, *texts = files_of(bench.folder)[0].path.read_bytes().splitlines()
-    assert [len(lines_of(text)) for text in texts] == [LINE_EVENTS_MAX, LINE_EVENTS_MAX, 1]
-    assert [line.number for line in bench.lines()] == list(range(1, 2 * LINE_EVENTS_MAX + 3))
-    assert bench.lines()[-1].address == text_of(2 * LINE_EVENTS_MAX + 1)
+    assert [len(lines_of(text)) for text in texts] == [LINES_MAX, LINES_MAX, 1]
+    assert [line.number for line in bench.lines()] == list(range(1, 2 * LINES_MAX + 3))
+    assert bench.lines()[-1].address == text_of(2 * LINES_MAX + 1)
 
 
 def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
