@@ -82,6 +82,7 @@ def test_texts_of_batches_are_those_of_their_addresses(starts: list[tuple[int, i
     addresses = [ids.pack((high << 14) + low + step, tail) for high, low, tail in starts for step in range(4)]
 
     assert ids.texts_of(addresses) == list(map(ids.text_of, addresses))
+    assert ids.joined_texts(addresses, '","') == '","'.join(map(ids.text_of, addresses))
 
 
 def test_addresses_taken_together_are_those_taken_one_by_one() -> None:

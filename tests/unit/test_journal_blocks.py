@@ -60,6 +60,19 @@ def test_long_call_becomes_lines_of_so_many_events(tmp_path: Path) -> None:
     assert bench.lines()[-1].address == text_of(2 * LINES_MAX + 1)
 
 
+def test_call_that_does_not_fit_into_a_line_begins_the_next(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    bench.journal.deleted(QUEUE, range(1, LINES_MAX - 4))
+    bench.journal.purged(QUEUE)
+    bench.journal.deleted(QUEUE, range(1, 11))
+    bench.journal.expired(QUEUE, range(1, LINES_MAX + 2))
+    bench.flush()
+
+    _, *texts = files_of(bench.folder)[0].path.read_bytes().splitlines()
+    assert [len(lines_of(text)) for text in texts] == [LINES_MAX - 5, 1, 10, LINES_MAX, 1]
+    assert [line.number for text in texts for line in lines_of(text)] == list(range(2, 2 * LINES_MAX + 9))
+
+
 def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
     text = f'{HEAD},"number":[4,9],"at_ms":[7],"queue":["orders"],"bytes":[10,20]}}'.encode()
 
