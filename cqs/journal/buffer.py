@@ -1,30 +1,29 @@
 """A bounded buffer for what the event loop has reported and the recorder has not been given yet.
 
 put(call) put(call) … ──────────► frame │ frame │ frame ──► take()
-at most LINES_MAX events of       as bytes, at most about bytes_max; what does not fit is counted, and the next frame
-a kind, as they came              has the count
+up to about LINES_MAX events      as bytes, at most about bytes_max; what does not fit is counted, and the next frame
+of a kind, as plain values        has the count
 
-Fields are made for a whole frame at once. Between two frames, requests drive that code out of the CPU caches, and each
-frame wakes the recorder: so a frame has a cost of its own, and frames are large.
+Between two frames, requests drive the code that makes them out of the CPU caches, and each frame wakes the recorder: so
+a frame has a cost of its own, and frames are large.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import Any, NamedTuple
 
 import structlog
 
 from cqs.clock import Clock
-from cqs.journal import told
-from cqs.journal.calls import frame_of
+from cqs.events import EventName
+from cqs.journal.calls import CALL, RAW, Group, Place, events_of, frame_of
+from cqs.journal.members import members_of, shortened
+from cqs.journal.told import KINDS, LINES_MAX
 from cqs.queue import Queue
 
-LINES_MAX = 1_000
-"""Maximum number of events of one kind in a frame. They become one line of text, which a reader must hold in memory.
-Their messages are kept until `pack` is called."""
+_QUEUE = slice(3, None, CALL)
 _log = structlog.get_logger("cqs.journal")
 
 
@@ -40,41 +39,25 @@ class Buffer:
 
     def __init__(self, bytes_max: int, clock: Clock) -> None:
         self._bytes_max = bytes_max
-        self._clock = clock
-        self._told = told.nothing()
-        self._told_lines = 0
+        self._calls: list[Any] = []
+        self.told = {event: kind(event, self._calls, clock.now_ms, self._full) for event, kind in KINDS.items()}
+        """By kind. A short call may be added there directly."""
         self._frames: deque[Frame] = deque()
         self._bytes = 0
         self._untold = 0
         self.dropped = 0
         self.is_ready: Callable[[], None] = lambda: None
-        """Called when `pack` has made a frame."""
+        """Called when a frame is full."""
 
-    def put(self, event: str, queue: Queue, things: Sequence[Any], common: Any = "") -> None:
-        """A call of now: an event for each of the things (`cqs.journal.fields`), and the value that they share, such as
-        a receiver's id. Never waits and never raises."""
-        size = len(things)
-        if not size:
-            return
-        calls, all_things = self._told[event]
-        if len(all_things) + size > LINES_MAX:
-            self._put_apart(event, queue, things, common)
-            return
-        calls += self._told_lines, size, self._clock.now_ms(), queue, common
-        all_things += things
-        self._told_lines += size
-        if len(all_things) == LINES_MAX:
-            self.pack()
-
-    def pack(self) -> None:
-        """Makes a frame of what was told, and so lets go of its messages. Never raises."""
-        if self._told_lines:
-            self._frame()
-            self.is_ready()
+    def put(self, event: EventName, queue: Queue, things: Sequence[Any], common: Any = "") -> None:
+        """A call of now: an event for each of the things (`cqs.journal.told`), however many, and the value that they
+        share. Never waits."""
+        for at in range(0, len(things), LINES_MAX):
+            self.told[event].add(queue, things[at : at + LINES_MAX], common)
 
     def take(self) -> Frame | None:
         """The oldest frame, possibly a partial one; None when there is nothing to report."""
-        if not self._frames and (self._told_lines or self._untold):
+        if not self._frames and (self._calls or self._untold):
             self._frame()
         if not self._frames:
             return None
@@ -87,34 +70,57 @@ class Buffer:
         self._untold += lines
         self.dropped += lines
 
-    def _put_apart(self, event: str, queue: Queue, things: Sequence[Any], common: Any) -> None:
-        """A call that does not fit into this frame begins the next one, and is split only if it fits into none."""
-        self.pack()
-        for at in range(0, len(things), LINES_MAX):
-            self.put(event, queue, things[at : at + LINES_MAX], common)
+    def _full(self) -> None:
+        self._frame()
+        self.is_ready()
 
     def _frame(self) -> None:
-        packs, lines = self._packed()
-        data = frame_of(self._untold, packs)
-        if self._bytes + len(data) > self._bytes_max:
-            self.miss(lines)
+        calls = self._calls.copy()
+        self._calls.clear()
+        places, calls[_QUEUE] = _indexed(calls[_QUEUE])
+        pack = places, calls, self._groups()
+        try:
+            frame = Frame(frame_of(self._untold, pack), events_of(pack))
+        except ValueError as error:
+            self._unfit(", ".join(pack[2]), events_of(pack), error)
+            return
+        if self._bytes + len(frame.data) > self._bytes_max:
+            self.miss(frame.lines)
         else:
             self._untold = 0
-            self._frames.append(Frame(data, lines))
-            self._bytes += len(data)
+            self._frames.append(frame)
+            self._bytes += len(frame.data)
 
-    def _packed(self) -> tuple[list[bytes], int]:
-        """Takes what was told, as one pack; if a call can't be packed, the others as a pack each. And their events."""
-        calls, lines = self._told, self._told_lines
-        self._told, self._told_lines = told.nothing(), 0
-        with suppress(TypeError, ValueError):
-            return [told.packed(calls)], lines
-        packs = []
-        for event, size, call in told.one_by_one(calls):
+    def _groups(self) -> dict[str, Group]:
+        """Takes the events that were told."""
+        groups: dict[str, Group] = {}
+        for event, told in self.told.items():
+            if not told.things:
+                continue
             try:
-                packs.append(told.packed(call))
+                fields = told.fields()
+                raw = {name: fields.pop(name) for name in RAW if name in fields}
+                groups[event.value] = len(told.things), members_of(shortened(fields)), raw
             except (TypeError, ValueError) as error:
-                _log.error("journal_call_unfit", call=event, reason=str(error))
-                lines -= size
-                self.miss(size)
-        return packs, lines
+                self._unfit(event.value, len(told.things), error)
+            told.clear()
+        return groups
+
+    def _unfit(self, call: str, lines: int, error: Exception) -> None:
+        """A value of the wrong type is a bug, which must not fail the request that happens to end the frame."""
+        _log.error("journal_call_unfit", call=call, reason=str(error))
+        self.miss(lines)
+
+
+def _indexed(queues: Sequence[Queue]) -> tuple[list[Place], list[int]]:
+    """The different queues, and the index of each given one among them."""
+    places: list[Place] = []
+    known: dict[int, int] = {}
+    indexes, last = [], None
+    for queue in queues:
+        if queue is not last:
+            last, index = queue, known.setdefault(id(queue), len(places))
+            if index == len(places):
+                places.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
+        indexes.append(index)
+    return places, indexes

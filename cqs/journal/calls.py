@@ -1,21 +1,20 @@
 """The witness's calls as bytes, between the server and its recorder: flat lists for `marshal`. Version 2 of its format
 does not search for repetitions, which would take longer than writing them; values that many calls share are stored once
-per pack.
+per frame.
 
-    to the recorder    (events missing before, (pack, …))    or None: end of the stream
-              pack     ([queue, …], [group for each kind of event, …])
-             group     (event, [place, events, time in ms, index of the queue, shared value, … per call],
-                        finished columns as JSON (`cqs.journal.members`), raw fields (`cqs.journal.fields`))
+    to the recorder    (events missing before, pack)    or None: end of the stream
+              pack     ([queue, …], [event, events, time in ms, index of the queue, shared value, … per call, in order],
+                        {event: group})
+             group     (events, finished columns as JSON, RAW fields)
     back               (events done, number of these lost, [note, …], why no file can be written or "")
 
-A call's place is the position of its first event in the pack, in the order in which they were reported. The event
-loop writes numbers as JSON in half the time that `marshal` takes, and the recorder need not look at them.
+The event loop writes numbers as JSON in half the time that `marshal` takes, and the recorder need not look at them.
+Calls of a kind that has no group are not written: their events are among the missing ones.
 """
 
 from __future__ import annotations
 
 import marshal
-from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 _FORMAT = 2
@@ -23,10 +22,14 @@ Fields = dict[str, Any]
 """By name, the values of several events."""
 Place = tuple[str, str, int, int, bool]
 """A queue: account, name, uid, generation, whether it is FIFO."""
-Group = tuple[str, list[Any], bytes, Fields]
+Group = tuple[int, bytes, Fields]
+RAW = ("address", "to_address", "md5", "attributes")
+"""Fields that take work to write, which is left to the recorder: addresses as numbers; digests, joined; and the
+attributes in which a sender states run, name and index."""
 CALL = 5
-"""Number of values per call in a group."""
-Pack = tuple[list[Place], list[Group]]
+"""Number of values per call."""
+Pack = tuple[list[Place], list[Any], dict[str, Group]]
+NOTHING: Pack = [], [], {}
 Note = tuple[str, str, dict[str, Any]]
 """For the server's log: level, event, fields."""
 GOODBYE = marshal.dumps(None, _FORMAT)
@@ -43,25 +46,20 @@ class Report(NamedTuple):
     """Why nothing can be written now; "" = it can."""
 
 
-def pack_calls(pack: Pack) -> bytes:
+def frame_of(missing: int, pack: Pack) -> bytes:
     """Raises ValueError for values that marshal can't write."""
-    return marshal.dumps(pack, _FORMAT)
+    return marshal.dumps((missing, pack), _FORMAT)
 
 
-def frame_of(missing: int, packs: Sequence[bytes]) -> bytes:
-    """A frame of packed calls."""
-    return marshal.dumps((missing, tuple(packs)), _FORMAT)
-
-
-def unpack(data: bytes) -> tuple[int, list[Pack]]:
+def unpack(data: bytes) -> tuple[int, Pack]:
     """How many events are missing before the calls of a frame, and the calls."""
-    missing, packs = marshal.loads(data)
-    return missing, list(map(marshal.loads, packs))
+    missing, pack = marshal.loads(data)
+    return missing, pack
 
 
-def events_of(packs: Sequence[Pack]) -> int:
-    """Number of events in the packs."""
-    return sum(sum(calls[1::CALL]) for _, groups in packs for _, calls, _, _ in groups)
+def events_of(pack: Pack) -> int:
+    """Number of events in the pack."""
+    return sum(events for events, _, _ in pack[2].values())
 
 
 def pack_report(report: Report) -> bytes:

@@ -1,4 +1,4 @@
-"""The columns that the recorder writes: those of calls, and the raw fields (`cqs.journal.fields`). This runs for every
+"""The columns that the recorder writes: those of calls, and the raw fields (`cqs.journal.calls`). This runs for every
 event of a busy server, on a core that the server may share: the frequent columns are written without making an object
 for each event."""
 
@@ -12,18 +12,19 @@ from typing import Any
 
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
 from cqs.ids import joined_texts
-from cqs.journal.calls import CALL, Fields, Place
+from cqs.journal.calls import Fields, Place
 from cqs.journal.members import members_of, shortened
 
 _DIGEST_BYTES = 16
 _flat = chain.from_iterable
+Call = tuple[int, int, int, Place, Any]
+"""The number of its first event, how many it has, its time, its queue, and the value that they share."""
 
 
-def of_calls(event: str, start: int, queues: Sequence[Place], calls: list[Any]) -> Fields:
-    """Number, time, queue and shared values of each event, in a pack whose first event has the number `start`."""
-    places, sizes, at_ms, indexes, common = (calls[at::CALL] for at in range(CALL))
-    firsts = [start + place for place in places]
-    where = _named(("account", "queue", "uid", "generation", "is_fifo"), [queues[index] for index in indexes])
+def of_calls(event: str, calls: Sequence[Call]) -> Fields:
+    """Number, time, queue and shared values of each event."""
+    firsts, sizes, at_ms, queues, common = zip(*calls, strict=True)
+    where = _named(("account", "queue", "uid", "generation", "is_fifo"), queues)
     columns = shortened({"at_ms": at_ms} | where | _of_common(event, common, firsts))
     if sum(sizes) == len(sizes):
         return {"number": firsts} | columns
@@ -43,7 +44,7 @@ def of_raw(fields: Fields) -> Iterator[bytes]:
         yield members_of(shortened(_of_attributes([one or {} for one in attributes])))
 
 
-def _of_common(event: str, common: list[Any], firsts: list[int]) -> Fields:
+def _of_common(event: str, common: Sequence[Any], firsts: Sequence[int]) -> Fields:
     match event:
         case EventName.SENT:
             return _named(("sender_id", "sent_ms"), common)

@@ -25,8 +25,6 @@ NOTHING_MS = 1_000
 BEAT_MS = 10_000
 """At least this often, a line says that everything reported before is written (`spark_jobs.window`)."""
 _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_ms=0)
-_SENT, _RECEIVED, _FROM_STORE = EventName.SENT.value, EventName.RECEIVED.value, EventName.FROM_STORE.value
-_DELETED = EventName.DELETED.value
 
 
 class Journal:
@@ -40,6 +38,9 @@ class Journal:
         """By uid: the queue, the number of empty receives, and the time of the last one."""
         self._nothing_since_ms = 0
         self.buffer = Buffer(rules.buffer_bytes_max, clock)
+        told = self.buffer.told
+        self._sent, self._deleted = told[EventName.SENT], told[EventName.DELETED]
+        self._received, self._from_store = told[EventName.RECEIVED], told[EventName.FROM_STORE]
         self._beaten_ms = clock.now_ms()
         self.recorder = RecorderProcess(rules, self.buffer, self.beat)
 
@@ -71,20 +72,21 @@ class Journal:
         if self._sample_every > 1:
             messages = [message for message in messages if self._is_chosen(message.address)]
         if messages:
-            self.buffer.put(_SENT, queue, messages, (messages[0].sender_id, messages[0].sent_ms))
+            self._sent.add(queue, messages, (messages[0].sender_id, messages[0].sent_ms))
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.DEDUPLICATED.value, queue, self._chosen(addresses))
+        self.buffer.put(EventName.DEDUPLICATED, queue, self._chosen(addresses))
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.DOUBTFUL.value, queue, self._chosen(addresses))
+        self.buffer.put(EventName.DOUBTFUL, queue, self._chosen(addresses))
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
         if self._sample_every > 1:
             received = self._sampled(received)
-        self.buffer.put(_FROM_STORE if is_from_store else _RECEIVED, queue, received, receiver_id)
+        if received:
+            (self._from_store if is_from_store else self._received).add(queue, received, receiver_id)
 
     def received_nothing(self, queue: Queue) -> None:
         now_ms = self._now_ms()
@@ -96,36 +98,37 @@ class Journal:
         self._nothing[queue.uid] = (queue, count + 1, now_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        self.buffer.put(EventName.GIVEN_BACK.value, queue, self._sampled(received))
+        self.buffer.put(EventName.GIVEN_BACK, queue, self._sampled(received))
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         if self._sample_every > 1:
             addresses = self._chosen(addresses)
-        self.buffer.put(_DELETED, queue, addresses, begun_ms)
+        if addresses:
+            self._deleted.add(queue, addresses, begun_ms)
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         if self._is_chosen(receipt.address):
             told = (receipt.address, receipt.receive_number, receipt.received_ms, until_ms)
-            self.buffer.put(EventName.HIDDEN.value, queue, [told])
+            self.buffer.put(EventName.HIDDEN, queue, [told])
 
     def revealed(self, queue: Queue, count: int) -> None:
-        self.buffer.put(EventName.REVEALED.value, queue, [count])
+        self.buffer.put(EventName.REVEALED, queue, [count])
 
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.buffer.put(EventName.EXPIRED.value, queue, self._chosen(addresses))
+        self.buffer.put(EventName.EXPIRED, queue, self._chosen(addresses))
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         chosen = [(old, new) for old, new in messages if self._is_chosen(old) or self._is_chosen(new.address)]
-        self.buffer.put(EventName.MOVED.value, source, chosen, (target.name, target.uid, target.generation))
+        self.buffer.put(EventName.MOVED, source, chosen, (target.name, target.uid, target.generation))
 
     def purged(self, queue: Queue) -> None:
-        self.buffer.put(EventName.PURGED.value, queue, [None])
+        self.buffer.put(EventName.PURGED, queue, [None])
 
     def queue_deleted(self, queue: Queue) -> None:
-        self.buffer.put(EventName.QUEUE_DELETED.value, queue, [None])
+        self.buffer.put(EventName.QUEUE_DELETED, queue, [None])
 
     def queue_doubtful(self, queue: Queue) -> None:
-        self.buffer.put(EventName.QUEUE_DOUBTFUL.value, queue, [None])
+        self.buffer.put(EventName.QUEUE_DOUBTFUL, queue, [None])
 
     def beat(self) -> None:
         """When due, writes that this node is alive, after everything reported before."""
@@ -133,12 +136,12 @@ class Journal:
         if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
             self._beaten_ms = now_ms
             self.tell_nothing()
-            self.buffer.put(EventName.ALIVE.value, _NO_QUEUE, [None])
+            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [None])
 
     def tell_nothing(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""
         for queue, count, last_ms in self._nothing.values():
-            self.buffer.put(EventName.RECEIVED_NOTHING.value, queue, [(count, last_ms)])
+            self.buffer.put(EventName.RECEIVED_NOTHING, queue, [(count, last_ms)])
         self._nothing.clear()
 
     def _chosen(self, addresses: Sequence[int]) -> Sequence[int]:

@@ -10,15 +10,13 @@ order of their last events, so that a file's last line has its highest number.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from cqs.events import VERSION, EventName, Line
 from cqs.journal import columns
 from cqs.journal.blocks import block_of
-from cqs.journal.calls import Pack
+from cqs.journal.calls import CALL, Pack
 from cqs.journal.members import members_of
 from cqs.store.crc import crc32
 
@@ -43,20 +41,21 @@ class Numberer:
         self.number = 0
         self._head = f'{{"v":{VERSION},"node":"{node}","incarnation":"{incarnation}","event":"'
 
-    def encode(self, packs: Sequence[Pack]) -> Encoded:
-        """A line for each kind of event in each pack."""
-        by_last: dict[int, bytes] = {}
-        counts: Counter[str] = Counter()
-        for queues, groups in packs:
-            start = self.number + 1
-            for event, calls, members, raw in groups:
-                of_calls = columns.of_calls(event, start, queues, calls)
-                numbers = of_calls["number"]
-                pieces = (f'{self._head}{event}"'.encode(), members_of(of_calls), *columns.of_raw(raw), members)
-                by_last[numbers[-1]] = b",".join(filter(None, pieces)) + b"}"
-                counts[event] += len(numbers)
-                self.number += len(numbers)
-        return _encoded([by_last[last] for last in sorted(by_last)], counts)
+    def encode(self, pack: Pack) -> Encoded:
+        """A line for each kind of event in the pack."""
+        queues, calls, groups = pack
+        by_kind: dict[str, list[columns.Call]] = {event: [] for event in groups}
+        for event, size, at_ms, index, common in zip(*(calls[at::CALL] for at in range(CALL)), strict=True):
+            if event in by_kind:
+                by_kind[event].append((self.number + 1, size, at_ms, queues[index], common))
+                self.number += size
+        lines = []
+        for event in sorted(by_kind, key=lambda event: by_kind[event][-1]):
+            _, members, raw = groups[event]
+            of_calls = members_of(columns.of_calls(event, by_kind[event]))
+            pieces = (f'{self._head}{event}"'.encode(), of_calls, *columns.of_raw(raw), members)
+            lines.append(b",".join(filter(None, pieces)) + b"}")
+        return _encoded(lines, {event: events for event, (events, _, _) in groups.items()})
 
     def one(self, event: EventName, at_ms: int, **fields: Any) -> Encoded:
         """A line about the journal itself."""

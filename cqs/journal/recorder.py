@@ -7,12 +7,11 @@ writes how many are missing.
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
 
 from cqs.clock import Clock
 from cqs.events import EventName
 from cqs.journal import files
-from cqs.journal.calls import Note, Pack, Report, events_of, unpack
+from cqs.journal.calls import NOTHING, Note, Pack, Report, events_of, unpack
 from cqs.journal.lines import Numberer
 from cqs.journal.rules import JournalRules
 from cqs.journal.writer import Writer
@@ -54,9 +53,9 @@ class Recorder:
 
     def record(self, frame: bytes) -> None:
         """Writes the calls of a frame. Never raises OSError."""
-        missing, packs = unpack(frame)
+        missing, pack = unpack(frame)
         self._untold += missing
-        self._write(packs)
+        self._write(pack)
         self.tick()
 
     def tick(self) -> None:
@@ -67,7 +66,7 @@ class Recorder:
             self._fail("its file was deleted", deleted)
             self._failed_ms = None
         if self._untold:
-            self._write([])
+            self._write(NOTHING)
         if self._writer.is_due:
             self._rotate()
 
@@ -92,10 +91,10 @@ class Recorder:
         self._notes = []
         return report
 
-    def _write(self, packs: Sequence[Pack]) -> None:
+    def _write(self, pack: Pack) -> None:
         """Writes how many events are missing before these calls, and the calls; if the disk fails, counts them as
         missing."""
-        lines = events_of(packs)
+        lines = events_of(pack)
         self._lines += lines
         if self._failed_ms is not None and 0 <= self._clock.now_ms() - self._failed_ms < RETRY_MS:
             self._miss(lines)
@@ -108,7 +107,7 @@ class Recorder:
                 self._tell_missing()
                 mark = self._numberer.number
             if lines:
-                self._writer.write(self._numberer.encode(packs))
+                self._writer.write(self._numberer.encode(pack))
             self._failed_ms, self._reason = None, ""
         except OSError as error:
             self._numberer.number = mark

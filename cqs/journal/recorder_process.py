@@ -108,7 +108,6 @@ class RecorderProcess:
         if self._child is None and self._loop.time() - self._started_s >= RESTART_S:
             self._start()
         self._ticked()
-        self._buffer.pack()
         self._hand_over()
 
     def _hand_over(self) -> None:

@@ -1,56 +1,146 @@
-"""The calls that the event loop has told since the last pack, kept as a pack has them (`cqs.journal.calls`): by kind,
-in flat lists. So a call leaves nothing for the garbage collector to count, and packing has nothing to sort."""
+"""What the event loop has told since the last frame: one list of all calls, and for each kind of event its values.
+
+Values are copied out of messages at once, into flat lists. Then the messages are still in the CPU's cache, which makes
+it a third cheaper than later; the journal keeps no body alive; and the garbage collector has nothing to count.
+
+Not the body but its length and its digest are kept. The digest is already known if the body has been in memory since it
+was sent; a body read from the store is hashed again.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Sequence
 from typing import Any
 
-from cqs.journal import fields
-from cqs.journal.calls import CALL, Group, Place, pack_calls
-from cqs.journal.members import members_of, shortened
+from cqs.cache.interface import Received
+from cqs.digests import raw_of_body
+from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
+from cqs.journal.calls import Fields
+from cqs.message import Message
+from cqs.queue import Queue
 
-Told = dict[str, tuple[list[Any], list[Any]]]
-"""By event: the values of its calls, with the queue itself for its index; and the objects of which the fields of their
-events are made (`cqs.journal.fields`)."""
-_QUEUE = slice(3, None, CALL)
-
-
-def nothing() -> Told:
-    """No calls yet; there are lists for any event."""
-    return defaultdict(lambda: ([], []))
-
-
-def packed(told: Told) -> bytes:
-    """Raises TypeError or ValueError for values that can't be packed, or a body that is not valid Unicode."""
-    places: list[Place] = []
-    known: dict[int, int] = {}
-    groups: list[Group] = []
-    for event, (calls, things) in told.items():
-        if not calls:
-            continue
-        values, indexes, last = calls.copy(), [], None
-        for queue in calls[_QUEUE]:
-            if queue is not last:
-                last, index = queue, known.setdefault(id(queue), len(places))
-                if index == len(places):
-                    places.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
-            indexes.append(index)
-        values[_QUEUE] = indexes
-        made = fields.MAKERS[event](things)
-        raw = {name: made.pop(name) for name in fields.RAW if name in made}
-        groups.append((event, values, members_of(shortened(made)), raw))
-    return pack_calls((places, groups))
+LINES_MAX = 1_000
+"""So many events of one kind end a frame. They become one line of text, which a reader must hold in memory."""
+_ATTRIBUTES = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
+_OF_A_RECEIVE = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
+_ORDER = {"tenant": "", "sequence": 0}
+_RARE_OF_A_SEND = _ORDER | {"visible_ms": 0, "message_id": "", "attributes": None}
+_NAMES = {
+    EventName.DEDUPLICATED: ("address",),
+    EventName.DOUBTFUL: ("address",),
+    EventName.DELETED: ("address",),
+    EventName.EXPIRED: ("address",),
+    EventName.REVEALED: ("count",),
+    EventName.RECEIVED_NOTHING: ("count", "received_ms"),
+    EventName.HIDDEN: ("address", "receive_number", "received_ms", "hidden_until_ms"),
+}
 
 
-def one_by_one(told: Told) -> Iterator[tuple[str, int, Told]]:
-    """Each call alone, with its event and its number of events, in the order in which they were told."""
-    by_place: dict[int, tuple[str, int, Told]] = {}
-    for event, (calls, things) in told.items():
-        start = 0
-        for at in range(0, len(calls), CALL):
-            place, size, *rest = calls[at : at + CALL]
-            by_place[place] = event, size, {event: ([0, size, *rest], things[start : start + size])}
-            start += size
-    return (by_place[place] for place in sorted(by_place))
+class Told:
+    """The events of one kind, each told as nothing, a plain value, or a tuple of them (_NAMES)."""
+
+    def __init__(self, event: EventName, calls: list[Any], now_ms: Callable[[], int], full: Callable[[], None]) -> None:
+        """`calls`: the list that all kinds share, as in a pack (`cqs.journal.calls`), but with the queue itself for its
+        index. `full` is called when there are LINES_MAX events or more."""
+        self._event = event.value
+        self._names = _NAMES.get(event, ())
+        self._calls = calls
+        self._now_ms = now_ms
+        self._full = full
+        self.clear()
+
+    def clear(self) -> None:
+        self.things: list[Any] = []
+        """One for each event; of messages, the address."""
+        self._digests = bytearray()
+        self._numbers: list[int] = []
+        self._rare: dict[int, tuple[Any, ...]] = {}
+        """What few messages have, by their place."""
+
+    def add(self, queue: Queue, things: Sequence[Any], common: Any) -> None:
+        """A call of now: an event for each of the things, at least one, and the value that they share."""
+        self.things += things
+        self._calls += self._event, len(things), self._now_ms(), queue, common
+        if len(self.things) >= LINES_MAX:
+            self._full()
+
+    def fields(self) -> Fields:
+        """For each field of `cqs.events.Line` one value per event, except as `cqs.journal.calls.RAW` says."""
+        if len(self._names) > 1:
+            return dict(zip(self._names, zip(*self.things, strict=True), strict=True))
+        return dict.fromkeys(self._names, self.things)
+
+    def _of_rare(self, usual: dict[str, Any]) -> Fields:
+        if not self._rare:
+            return {}
+        nothing = tuple(usual.values())
+        rows = [self._rare.get(place, nothing) for place in range(len(self.things))]
+        return dict(zip(usual, zip(*rows, strict=True), strict=True))
+
+
+class _Sends(Told):
+    """Told as messages. Without sender and time: a call's messages share them."""
+
+    def add(self, queue: Queue, things: Sequence[Message], common: Any) -> None:
+        addresses, digests, sizes = self.things, self._digests, self._numbers
+        for one in things:
+            if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id:
+                stated = {each.name: each.value for each in one.attributes if each.name in _ATTRIBUTES}
+                self._rare[len(addresses)] = one.group or "", one.sequence, one.visible_ms, one.moved_id or "", stated
+            body = one.body
+            addresses.append(one.address)
+            digests += one.md5 or raw_of_body(body)
+            sizes.append(len(body) if body.isascii() else len(body.encode()))
+        self._calls += self._event, len(things), self._now_ms(), queue, common
+        if len(addresses) >= LINES_MAX:
+            self._full()
+
+    def fields(self) -> Fields:
+        return {"address": self.things, "md5": self._digests, "bytes": self._numbers} | self._of_rare(_RARE_OF_A_SEND)
+
+
+class _Moves(_Sends):
+    """Told as pairs of the old address and the new message."""
+
+    def clear(self) -> None:
+        super().clear()
+        self._origins: list[tuple[int, str, int]] = []
+
+    def add(self, queue: Queue, things: Sequence[Any], common: Any) -> None:
+        self._origins += [(old, new.sender_id, new.sent_ms) for old, new in things]
+        super().add(queue, [new for _, new in things], common)
+
+    def fields(self) -> Fields:
+        olds, senders, sent_ms = zip(*self._origins, strict=True)
+        return super().fields() | {"address": olds, "to_address": self.things, "sender_id": senders, "sent_ms": sent_ms}
+
+
+class _Receives(Told):
+    """Told as `Received`. Those that were given back reached nobody, and are written without a digest."""
+
+    def add(self, queue: Queue, things: Sequence[Received], common: Any) -> None:
+        addresses, digests, numbers = self.things, self._digests, self._numbers
+        for one in things:
+            if one.group or one.sequence:
+                self._rare[len(addresses)] = one.group or "", one.sequence
+            if (message := one.message) is not None:
+                digests += message.md5 or raw_of_body(message.body)
+            addresses.append(one.address)
+            numbers += one.sent_ms, one.receive_number, one.receive_count, one.received_ms, one.hidden_until_ms
+        self._calls += self._event, len(things), self._now_ms(), queue, common
+        if len(addresses) >= LINES_MAX:
+            self._full()
+
+    def fields(self) -> Fields:
+        numbers = {name: self._numbers[at :: len(_OF_A_RECEIVE)] for at, name in enumerate(_OF_A_RECEIVE)}
+        digests = b"" if self._event == EventName.GIVEN_BACK else self._digests
+        return {"address": self.things, "md5": digests, **numbers, **self._of_rare(_ORDER)}
+
+
+KINDS: dict[EventName, type[Told]] = dict.fromkeys(EventName, Told) | {
+    EventName.SENT: _Sends,
+    EventName.MOVED: _Moves,
+    EventName.RECEIVED: _Receives,
+    EventName.FROM_STORE: _Receives,
+    EventName.GIVEN_BACK: _Receives,
+}

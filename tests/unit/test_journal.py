@@ -16,8 +16,8 @@ import pytest
 from cqs.cache.interface import Received
 from cqs.events import EventName
 from cqs.ids import text_of
-from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
+from cqs.journal.told import LINES_MAX
 from cqs.message import Attribute, Message
 from cqs.receipt import Receipt
 from tests.unit.journal_bench import QUEUE, JournalBench
@@ -197,6 +197,15 @@ def test_what_can_not_be_packed_is_counted_and_fails_nobody(
     assert bench.names() == ["opened", "dropped_events", "sent", "sent", "sent"]
     assert bench.journal.dropped == 1
     assert "journal_call_unfit" in capsys.readouterr().out
+
+
+def test_frame_that_can_not_be_packed_is_counted_and_the_next_one_tells(bench: JournalBench) -> None:
+    bench.journal.deleted(QUEUE, [1, 2], object())  # type: ignore[arg-type]
+    bench.flush()
+    bench.send("after")
+    bench.flush()
+
+    assert (bench.names(), bench.journal.dropped) == (["opened", "dropped_events", "sent"], 2)
 
 
 def test_full_disk_loses_whole_lines_and_says_how_many(bench: JournalBench, monkeypatch: pytest.MonkeyPatch) -> None:

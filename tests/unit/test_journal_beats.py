@@ -36,14 +36,14 @@ def test_what_is_missing_is_told_before_anything_that_came_later(tmp_path: Path)
     assert bench.names() == ["opened", "dropped_events", "sent"]
 
 
-def test_calls_beside_one_that_can_not_be_packed_keep_their_order_and_their_messages(tmp_path: Path) -> None:
+def test_calls_beside_a_kind_that_can_not_be_packed_keep_their_order_and_their_messages(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
     bench.journal.deleted(QUEUE, [1, 2])
     bench.journal.expired(QUEUE, [3])
-    bench.journal.deleted(QUEUE, [object(), 9])  # type: ignore[list-item]
+    bench.journal.revealed(QUEUE, object())  # type: ignore[arg-type]
     bench.journal.deleted(QUEUE, [4])
     bench.flush()
 
     told = sorted(bench.lines(), key=lambda line: line.number)[2:]
     assert [line.address for line in told] == texts_of([1, 2, 3, 4])
-    assert bench.journal.dropped == 2
+    assert bench.journal.dropped == 1

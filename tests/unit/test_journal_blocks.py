@@ -11,8 +11,8 @@ import pytest
 from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of
 from cqs.journal.blocks import block_of, lines_of
-from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
+from cqs.journal.told import LINES_MAX
 from tests.unit.journal_bench import QUEUE, JournalBench
 
 HEAD = '{"v":2,"node":"api-1","incarnation":"a","event":"sent"'
@@ -60,7 +60,7 @@ def test_long_call_becomes_lines_of_so_many_events(tmp_path: Path) -> None:
     assert bench.lines()[-1].address == text_of(2 * LINES_MAX + 1)
 
 
-def test_call_that_does_not_fit_into_a_line_begins_the_next(tmp_path: Path) -> None:
+def test_call_that_fills_a_line_stays_whole_and_ends_it(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
     bench.journal.deleted(QUEUE, range(1, LINES_MAX - 4))
     bench.journal.purged(QUEUE)
@@ -69,8 +69,8 @@ def test_call_that_does_not_fit_into_a_line_begins_the_next(tmp_path: Path) -> N
     bench.flush()
 
     _, *texts = files_of(bench.folder)[0].path.read_bytes().splitlines()
-    assert [len(lines_of(text)) for text in texts] == [LINES_MAX - 5, 1, 10, LINES_MAX, 1]
-    assert [line.number for text in texts for line in lines_of(text)] == list(range(2, 2 * LINES_MAX + 9))
+    assert [len(lines_of(text)) for text in texts] == [1, LINES_MAX + 5, LINES_MAX, 1]
+    assert [line.number for line in bench.lines()] == list(range(1, 2 * LINES_MAX + 9))
 
 
 def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
