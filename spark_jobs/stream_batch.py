@@ -29,6 +29,7 @@ from spark_jobs.integrity import FileSummary, Integrity, condensed, judge
 from spark_jobs.lives import gone_in, lives_of, with_fate
 from spark_jobs.staged import staged, united
 from spark_jobs.stream_place import Gone, Memory, Place
+from spark_jobs.stream_shares import remembered, with_shares
 from spark_jobs.tables import QUEUE, moment_schema, moments_of, steps_of, with_time
 
 STATES_KEPT = 3
@@ -106,18 +107,19 @@ class _Step:
         closing = staged(stream_state.closing(heard, gone, self.marks.settled_ms), f"{self.stage}/closing")
         steps = steps_of(heard, self.skew_ms).join(closing, "address").persist(StorageLevel.DISK_ONLY)
         lives = staged(with_fate(lives_of(steps), gone).join(closing, "address"), f"{self.stage}/lives")
-        counts = staged(stream_state.counted(lives, steps, self.skew_ms), f"{self.stage}/counts")
-        found = self._fifo(steps, lives, gone)
+        shared = staged(with_shares(lives), f"{self.stage}/shared")
+        known = staged(remembered(self.before.read("totals", stream_state.TOTALS)), f"{self.stage}/known")
+        counts = staged(stream_state.counted(shared, with_shares(steps), self.skew_ms), f"{self.stage}/counts")
+        found = with_shares(self._fifo(steps, lives, gone))
         stepped_ms = int(steps.agg(F.max("stepped_ms")).collect()[0][0] or 0)
         steps.unpersist()
-        order = self._order(lives)
-        self._latencies(lives)
+        order = self._order(shared, known)
+        self._latencies(shared, known)
         by = [*QUEUE, "is_closed"]
         found_by = findings_by(found.withColumnRenamed("is_settled", "is_closed"), by)
         parts = counts, order, found_by.drop("never_stored"), self._answered(lives, heard, events)
         new = staged(stream_state.added(*parts, by=by), f"{self.stage}/new")
-        known, calls = self.before.read("totals", stream_state.TOTALS), empties(events, QUEUE)
-        self.here.write("totals", stream_state.added(new.where("is_closed"), known, calls))
+        self.here.write("totals", stream_state.added(new.where("is_closed"), known, empties(events, QUEUE)))
         self.here.write("begun", stream_state.added(new.where("NOT is_closed")))
         still_open = closing.where("NOT is_closed").select("address")
         self.here.write("open", heard.join(still_open, "address", "left_semi"))
@@ -142,19 +144,19 @@ class _Step:
         self.here.write("lately", stream_answered.lately_of(lately, lives, settled_ms))
         return stream_answered.counts_of(unknown, settled_ms, self.now.began_ms)
 
-    def _order(self, lives: DataFrame) -> DataFrame:
+    def _order(self, lives: DataFrame, known: DataFrame) -> DataFrame:
         pending = self.before.read("pending", stream_order.PENDING)
-        floors = self.before.read("floors", stream_order.FLOORS)
+        floors = self.before.read("floors", stream_order.FLOORS).join(known, "uid", "left_semi")
         part = stream_order.part_of(pending, floors, lives, self.marks, f"{self.stage}/order")
         self.here.write("pending", part.pending)
         self.here.write("floors", part.floors)
         return part.totals
 
-    def _latencies(self, lives: DataFrame) -> None:
+    def _latencies(self, lives: DataFrame, known: DataFrame) -> None:
         new = staged(stream_latency.latencies_in(lives), f"{self.stage}/latencies")
-        known = self.before.read("latencies", stream_latency.LATENCIES)
+        before = self.before.read("latencies", stream_latency.LATENCIES).join(known, "uid", "left_semi")
         over, begun = (new.where(F.col("is_closed") == is_over).drop("is_closed") for is_over in (True, False))
-        self.here.write("latencies", stream_latency.added(known, over, self.now.latest_ms))
+        self.here.write("latencies", stream_latency.added(before, over, self.now.latest_ms))
         self.here.write("latencies_begun", begun)
 
 

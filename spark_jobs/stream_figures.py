@@ -17,14 +17,15 @@ from pyspark.sql import functions as F
 
 from spark_jobs.counted import counted
 from spark_jobs.findings import Kind
-from spark_jobs.groups import column_of
+from spark_jobs.groups import GROUPS, column_of
 from spark_jobs.integrity import Integrity
 from spark_jobs.latency import PERCENTILES
 from spark_jobs.prometheus import text_of
 from spark_jobs.staged import united
 from spark_jobs.stream_latency import LATENCIES, percentiles
 from spark_jobs.stream_place import Memory, Place, replace_text
-from spark_jobs.stream_state import COUNTS, MOST, TOTALS, added
+from spark_jobs.stream_shares import SHARES_MAX, is_share, shares_of
+from spark_jobs.stream_state import COUNTS, MOST, OF_QUEUES_ONLY, TOTALS, added
 from spark_jobs.tables import QUEUE
 from spark_jobs.totals import Totals
 from spark_jobs.verdict import State, Verdict, judge
@@ -47,15 +48,19 @@ def publish(state: Place, output: Path, integrity: Integrity) -> None:
     memory = state.memory()
     settled, begun = state.read("totals", TOTALS), state.read("begun", TOTALS)
     latencies = united(state.read("latencies", LATENCIES), state.read("latencies_begun", LATENCIES))
-    rows = _rows(added(settled, begun), latencies)
-    over, all_of = _summed(settled), _summed(united(settled, begun))
+    totals, is_queue = united(settled, begun), ~is_share()
+    rows = _rows(totals.where(is_queue), latencies.where(is_queue), QUEUE)
+    over, all_of = _summed(settled.where(is_queue)), _summed(totals.where(is_queue))
     verdict = _judged(all_of, over, memory, integrity)
-    spans = percentiles(latencies, ["from_ms"]).orderBy("from_ms").collect()
+    spans = percentiles(latencies.where(is_queue), ["from_ms"]).orderBy("from_ms").collect()
     figures = {
         "verdict": asdict(verdict),
         "totals": all_of | _order_of(all_of) | {"late_lines": memory.late_lines},
         "waiting": all_of["waiting"],
         "queues": rows,
+        "tenants": _of_shares(totals, latencies, "tenant"),
+        "runs": _of_shares(totals, latencies, "run"),
+        "forgets_small_groups": settled.where(is_share()).count() >= SHARES_MAX,
         "latencies": [row.asDict() for row in spans],
         "watermark_ms": memory.mark_ms,
         "bad_lines": integrity.bad,
@@ -65,17 +70,22 @@ def publish(state: Place, output: Path, integrity: Integrity) -> None:
     replace_text(output / METRICS, _metrics(rows, all_of["waiting"], verdict, integrity, memory))
 
 
-def _rows(totals: DataFrame, latencies: DataFrame) -> list[dict[str, Any]]:
-    """One per queue, largest first."""
+def _of_shares(totals: DataFrame, latencies: DataFrame, label: str) -> list[dict[str, Any]]:
+    own = shares_of(totals, label)
+    rows = [] if own.isEmpty() else _rows(own, shares_of(latencies, label), GROUPS[f"{label}s"])
+    return [{name: value for name, value in row.items() if name not in OF_QUEUES_ONLY} for row in rows]
+
+
+def _rows(totals: DataFrame, latencies: DataFrame, by: list[str]) -> list[dict[str, Any]]:
+    """One per group, largest first."""
     rates = {
         "duplicate_rate": _of("duplicates", F.col("acknowledged")),
         "out_of_order": _of(F.col("placed") - F.col("in_order"), F.col("placed")),
         "displacement": _of("displaced", F.col("placed") - F.col("overtaken")),
         "latency_mean": _of("latency_sum", F.col("received")),
     }
-    cuts = percentiles(latencies, QUEUE).drop("messages", "account", "queue")
-    told = totals.withColumns(rates).join(cuts, "uid", "left")
-    return [row.asDict() for row in told.orderBy(F.desc("acknowledged"), *QUEUE).limit(QUEUES_SHOWN).collect()]
+    told = added(totals, by=by).withColumns(rates).join(percentiles(latencies, by).drop("messages"), by, "left")
+    return [row.asDict() for row in told.orderBy(F.desc("acknowledged"), *by).limit(QUEUES_SHOWN).collect()]
 
 
 def _of(count: Column | str, whole: Column) -> Column:

@@ -10,6 +10,7 @@ from pyspark.sql import functions as F
 
 from spark_jobs.latency import HOUR_MS, PERCENTILES, is_received, waited_ms
 from spark_jobs.staged import united
+from spark_jobs.stream_shares import is_share
 from spark_jobs.tables import QUEUE
 
 _EXACT_BITS = 11
@@ -27,9 +28,9 @@ def latencies_in(lives: DataFrame) -> DataFrame:
 
 
 def added(before: DataFrame, new: DataFrame, latest_ms: int) -> DataFrame:
-    """The sum of both, as LATENCIES. Hours older than HOURS_KEPT are merged into one, with start 0."""
+    """The sum of both, as LATENCIES. Hours older than HOURS_KEPT, and those of shares, are merged: start 0."""
     is_old = F.col("from_ms") < latest_ms - HOURS_KEPT * HOUR_MS
-    rows = united(before, new).withColumn("from_ms", F.when(is_old, 0).otherwise(F.col("from_ms")))
+    rows = united(before, new).withColumn("from_ms", F.when(is_old | is_share(), 0).otherwise(F.col("from_ms")))
     return rows.groupBy(*QUEUE, "from_ms", "latency_ms").agg(F.sum("messages").alias("messages"))
 
 

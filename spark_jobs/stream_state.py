@@ -40,6 +40,8 @@ _OF_FIFO = (column_of(Kind.FIFO_ORDER), column_of(Kind.FIFO_TWO_CONSUMERS))
 _OF_ORDER = ("placed", "in_order", "displaced", "overtaken")
 _OF_RECEIVES = ("receives", "empty", "given_back")
 COUNTS = (*_OF_LIVES, *_OF_STEPS, *_OF_ANSWERS, *_OF_FIFO, *_OF_ORDER, *_OF_RECEIVES, "latency_sum")
+OF_QUEUES_ONLY = (*_OF_ANSWERS, *_OF_RECEIVES)
+"""Counts of calls, which have no tenant and no run."""
 MOST = "latency_max"
 TOTALS = ", ".join(("account string", "queue string", *(f"{name} long" for name in ("uid", *COUNTS, MOST))))
 _ENDS = (EventName.DELETED, EventName.EXPIRED, EventName.MOVED)

@@ -80,7 +80,7 @@ def steps_of(moments: DataFrame, skew_ms: int = 0) -> DataFrame:
     """What happened to messages, with clocks that differ by up to `skew_ms`: each step with `time_ms`, `is_delivery`,
     `is_replay`; from the previous step that hid the message, `previous_until_ms` (null: none) and `previous_event`;
     `deleted_before_ms`: when it had been deleted or moved to another queue; `stepped_ms`: by how much that is earlier
-    than this receive, although the same server logged it later."""
+    than this receive, although the same server logged it later. Each has the `run` that only its send states."""
     given_back = moments.where(is_event(EventName.GIVEN_BACK)).select("address", "receive_number").distinct()
     own = moments.where(~is_event(EventName.GIVEN_BACK))
     timed = with_time(own.join(given_back, ["address", "receive_number"], "left_anti"))
@@ -100,7 +100,7 @@ def steps_of(moments: DataFrame, skew_ms: int = 0) -> DataFrame:
         is_told_first &= F.col(name) == gone[name]
     is_replay = F.coalesce(receives & (number == F.col("receive_number")), F.lit(False))
     return timed.select(
-        *_STEP_COLUMNS,
+        *[F.max(name).over(by_message).alias(name) if name == "run" else name for name in _STEP_COLUMNS],
         "time_ms",
         (receives & ~is_replay).alias("is_delivery"),
         is_replay.alias("is_replay"),

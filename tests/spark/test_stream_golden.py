@@ -151,6 +151,18 @@ def test_settled_figures_are_those_of_the_audit_of_the_whole(streamed: Streamed)
     assert told == {reason: streamed.settled["totals"][name] for reason, name in REASONS.items()}
 
 
+@pytest.mark.parametrize("label", ["tenant", "run"])
+def test_so_are_those_of_tenants_and_runs(streamed: Streamed, label: str) -> None:
+    names = [name for name in (*COUNTS, *MEASURES) if name not in ("receives", "empty", "given_back")]
+    rows = {row[label]: row for row in streamed.settled[f"{label}s"]}
+    wanted = {row[label]: row for row in streamed.audit.tables[f"{label}s"] if row[label]}
+
+    assert wanted and rows.keys() == wanted.keys()
+    for group, row in wanted.items():
+        assert [rows[group][name] for name in names] == pytest.approx([row[name] for name in names], rel=0.001), group
+    assert not streamed.settled["forgets_small_groups"]
+
+
 def test_state_keeps_what_may_still_come(streamed: Streamed) -> None:
     waiting = FAULTS["lost"] + FAULTS["unexpected"]
 
