@@ -47,6 +47,7 @@ bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure everything in docs/benchm
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)
 	$(PY) -m benchmarks.journal
 	$(PY) -m benchmarks.spark
+	$(PY) -m benchmarks.spark --order --millions 10
 
 pictures: $(VENV)/.dev ## recreate the pictures of the console in docs/images (needs chromium)
 	$(PY) -m tests.console.browser.pictures

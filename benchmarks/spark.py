@@ -31,8 +31,9 @@ from benchmarks.spark_memory import SETTINGS, peaks
 MILLION = 1_000_000
 RESULTS = Path("benchmarks/results")
 EVENTS_A_FILE = 500_000
-EVENTS_A_LINE = 333
-"""A third of a frame of the recorder; its other lines are the receives and the deletes."""
+EVENTS_A_LINE = 1_000
+"""As of a busy server."""
+TASK_MB_MAX = 512
 _HEAD = {"v": 2, "node": "bench", "incarnation": "0000000000001"}
 _QUEUE: dict[str, list[Any]] = {"account": ["000000000000"], "queue": ["orders"], "uid": [7]}
 _START_MS = 1_790_000_000_000
@@ -108,6 +109,7 @@ def _ordered(messages: int, folder: Path) -> dict[str, float]:
         shutil.rmtree(folder, ignore_errors=True)
     assert (found["messages"], found["longest"]) == (messages, messages - 1), found
     assert abs(found["displacement"] - 2 * (messages - 1) / messages) < 1e-9, found
+    assert peak["task_mb"] + peak["worker_mb"] <= TASK_MB_MAX, peak
     return _told(messages, took_s, peak)
 
 

@@ -19,6 +19,9 @@ from pyspark.sql import SparkSession
 
 DRIVER_MEMORY = "1g"
 """Shared by two concurrent tasks. The whole JVM takes about twice as much."""
+_TASKS_SHARE = "0.4"
+"""Of the heap above 300 MB, for sorts, joins and sums; what does not fit goes to disk. With 1 GB, a task that has all
+of it stays below 512 MB together with its Python worker; with Spark's 0.6 it does not."""
 ARCHIVE = Path(pyspark.__file__).parent / "cqs-classes"
 """The classes of Spark's JVM, if `spark_jobs.kept_classes` has kept them."""
 _SILENCE_S_MAX = 2.0
@@ -89,6 +92,7 @@ def session(
         builder = (
             builder.master(master)
             .config("spark.driver.memory", memory)
+            .config("spark.memory.fraction", _TASKS_SHARE)
             .config("spark.driver.host", "127.0.0.1")
             .config("spark.driver.bindAddress", "127.0.0.1")
             .config("spark.ui.enabled", "false")
