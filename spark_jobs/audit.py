@@ -20,16 +20,15 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from spark_jobs.absence import signs_of, skew_of
-from spark_jobs.arguments import literal
 from spark_jobs.duplicates import duplicates, sent_again
 from spark_jobs.empties import empties
 from spark_jobs.events import Journal, read_journal
 from spark_jobs.fifo import fifo_violations
 from spark_jobs.findings import Kind
-from spark_jobs.groups import COUNTS, GROUPS, gone_of, group_figures
+from spark_jobs.groups import COUNTS, GROUPS, gone_of, group_figures, group_latencies, without_loss
 from spark_jobs.hiding import hidden_too_short
 from spark_jobs.integrity import Integrity
-from spark_jobs.latency import HOUR_MS
+from spark_jobs.latency import HOUR_MS, distribution
 from spark_jobs.lives import eventful, gone_in, lives_of, plain_lives_of, sums_of, with_fate
 from spark_jobs.loss import asked_of, corrupted, not_received, unexpected
 from spark_jobs.order import ORDER_RECEIVED, ORDER_SENT, order_by, order_of, places_of
@@ -122,16 +121,14 @@ def _audited(journal: Journal, output: str, rules: Rules, stored: DataFrame | No
         places = places_of(
             lives.where("is_known AND deliveries > 0"), ["uid"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/order"
         )
-        order = staged(order_of(places, ["uid"], f"{stage}/order"), f"{stage}/by_queue")
         lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
-        tables = _tables(events, told, lives, found, order, output, rules, lost_kinds)
-        spans = kept(over_time(lives, told, places, rules.bucket_ms), f"{output}/spans")
-        tables["spans"] = _rows(spans.orderBy("from_ms").limit(ROWS_SHOWN))
+        groups = _groups(events, lives, found, places, stage, lost_kinds)
+        tables = _tables(told, lives, found, places, output, rules)
         skew_ms = skew_of(journal.events, steps)
     finally:
         steps.unpersist()
     kept(journal.bad, f"{output}/bad_lines")
-    totals = _totals(found, lost_kinds, lives.sparkSession.read.parquet(literal(f"{output}/queues")))
+    totals = _totals(found, lost_kinds, groups["queues"])
     if totals.found and not rules.has_all_nodes:
         totals = replace(totals, signs=signs_of(events, happened_in(journal.events, window, "received_ms"), lives))
     if skew_ms > rules.skew_ms:
@@ -142,7 +139,7 @@ def _audited(journal: Journal, output: str, rules: Rules, stored: DataFrame | No
     if window is not None and journal.unread:
         totals = replace(totals, too_old=too_old_for(window, journal.events, there))
     store = counts_of(found, there) if there is not None else None
-    return _judged(journal, totals, rules, tables, store)
+    return _with_groups(_judged(journal, totals, rules, tables, store), groups, output)
 
 
 def _judged(
@@ -190,28 +187,41 @@ def _findings(
     )
 
 
-def _tables(
-    events: DataFrame,
-    steps: DataFrame,
-    lives: DataFrame,
-    found: DataFrame,
-    order: DataFrame,
-    output: str,
-    rules: Rules,
-    lost_kinds: Sequence[Kind],
-) -> dict[str, list[dict[str, Any]]]:
+def _groups(
+    events: DataFrame, lives: DataFrame, found: DataFrame, places: DataFrame, stage: str, lost_kinds: Sequence[Kind]
+) -> dict[str, DataFrame]:
     first = lives.where("is_known AND deliveries > 0")
-    tables: dict[str, list[dict[str, Any]]] = {}
+    order = staged(order_of(places, ["uid"], f"{stage}/order"), f"{stage}/by_queue")
+    groups = {}
     for name, by in GROUPS.items():
-        ranked = order if by == QUEUE else order_by(order, first, by, f"{output}/stage/order_{name}")
+        ranked = order if by == QUEUE else order_by(order, first, by, f"{stage}/order_{name}")
         called = empties(events, ["uid"]) if by == QUEUE else None
         figures = group_figures(lives, found, by, order=ranked.drop("messages"), called=called, lost_kinds=lost_kinds)
-        figures = kept(figures, f"{output}/{name}")
-        tables[name] = _rows(figures.orderBy(F.desc("acknowledged"), *by).limit(ROWS_SHOWN))
-    again = kept(redeliveries(steps, ["queue", "uid"], rules.skew_ms), f"{output}/redeliveries")
-    tables["redeliveries"] = _rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason"))
-    tables["findings"] = _rows(found.orderBy("kind", "at_ms", "address").limit(_FINDINGS_SHOWN))
-    return tables
+        groups[name] = staged(figures, f"{stage}/{name}")
+    return groups
+
+
+def _with_groups(judged: Audit, groups: dict[str, DataFrame], output: str) -> Audit:
+    """Writes the groups' figures, once it is known whether they may tell a loss rate."""
+    tables = {}
+    for name, figures in groups.items():
+        told = kept(without_loss(figures) if judged.verdict.lost is None else figures, f"{output}/{name}")
+        tables[name] = _rows(told.orderBy(F.desc("acknowledged"), *GROUPS[name]).limit(ROWS_SHOWN))
+    return replace(judged, tables=tables | judged.tables)
+
+
+def _tables(
+    steps: DataFrame, lives: DataFrame, found: DataFrame, places: DataFrame, output: str, rules: Rules
+) -> dict[str, list[dict[str, Any]]]:
+    again = kept(redeliveries(steps, [*QUEUE, "tenant", "run"], rules.skew_ms), f"{output}/redeliveries")
+    spans = kept(over_time(lives, steps, places, rules.bucket_ms), f"{output}/spans")
+    kept(group_latencies(lives, rules.bucket_ms), f"{output}/latencies")
+    return {
+        "redeliveries": _rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason")),
+        "findings": _rows(found.orderBy("kind", "at_ms", "address").limit(_FINDINGS_SHOWN)),
+        "spans": _rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
+        "waits": _rows(distribution(lives).orderBy("below_ms")),
+    }
 
 
 def _totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> Totals:

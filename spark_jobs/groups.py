@@ -8,7 +8,8 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from spark_jobs.findings import Kind
-from spark_jobs.latency import is_received, latency_columns, named_cuts
+from spark_jobs.latency import is_received, latencies_over_time, latency_columns, named_cuts
+from spark_jobs.staged import united
 from spark_jobs.tables import QUEUE
 
 GROUPS = {"queues": QUEUE, "tenants": ["account", "tenant"], "runs": ["run"]}
@@ -66,8 +67,19 @@ def group_figures(
         figures = figures.join(called, "uid", "left")
     ordered = [*by, *(name for name in figures.columns if name not in by)]
     rated = figures.select(*ordered).fillna(0).withColumn("duplicate_rate", _rate(F.col("duplicates")))
-    loss_rate = _rate(F.col("gone")) if lost_kinds else F.lit(None).cast("double")
-    return rated.withColumn("loss_rate", loss_rate).drop("gone")
+    rated = rated.withColumn("loss_rate", _rate(F.col("gone"))).drop("gone")
+    return rated if lost_kinds else without_loss(rated)
+
+
+def without_loss(figures: DataFrame) -> DataFrame:
+    """For an audit that can't tell how many were lost: a rate of 0 would claim a proof."""
+    return figures.withColumn("loss_rate", F.lit(None).cast("double"))
+
+
+def group_latencies(lives: DataFrame, span_ms: int) -> DataFrame:
+    """`latencies_over_time` of each queue, tenant and run; the columns that name other kinds of group are null."""
+    named = {"queues": lives, "tenants": lives.where("tenant != ''"), "runs": lives.where("run != ''")}
+    return united(*(latencies_over_time(named[name], span_ms, by) for name, by in GROUPS.items()))
 
 
 def gone_of(found: DataFrame, lost_kinds: Sequence[Kind]) -> DataFrame:

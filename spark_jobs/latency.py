@@ -3,6 +3,8 @@ was taken. Exact to a millisecond on one node; between nodes as exact as their c
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
@@ -34,8 +36,15 @@ def named_cuts(summed: DataFrame) -> DataFrame:
     return summed.withColumns({name: F.col("cut")[place] for place, name in enumerate(PERCENTILES)}).drop("cut")
 
 
-def latencies_over_time(lives: DataFrame, span_ms: int) -> DataFrame:
-    """For each span of first deliveries (`from_ms`): `messages`, `mean`, the percentiles, `max`."""
+def latencies_over_time(lives: DataFrame, span_ms: int, by: Sequence[str] = ()) -> DataFrame:
+    """For each group and span of first deliveries (`from_ms`): `messages`, `mean`, the percentiles, `max`."""
     from_ms = (F.floor(F.col("first_received_ms") / span_ms) * span_ms).alias("from_ms")
-    summed = lives.where(is_received()).groupBy(from_ms).agg(F.count("*").alias("messages"), *latency_columns())
+    summed = lives.where(is_received()).groupBy(*by, from_ms).agg(F.count("*").alias("messages"), *latency_columns())
     return named_cuts(summed)
+
+
+def distribution(lives: DataFrame) -> DataFrame:
+    """`messages` by `below_ms`, the smallest power of two above their latency."""
+    bits = F.when(waited_ms() > 0, F.length(F.bin(waited_ms()))).otherwise(0)
+    below_ms = F.pow(F.lit(2), bits).cast("long").alias("below_ms")
+    return lives.where(is_received()).groupBy(below_ms).agg(F.count("*").alias("messages"))

@@ -16,38 +16,20 @@ from spark_jobs.comparison import FIGURES, compared
 from spark_jobs.findings import Kind
 from spark_jobs.gaps import Gap
 from spark_jobs.page import STYLE, facts, section, table, tiles
+from spark_jobs.report_groups import groups
 from spark_jobs.svg import Series, bars, lines, number
 from spark_jobs.totals import Totals
 from spark_jobs.verdict import State, Verdict
 
 PAGE = "report.html"
 SPANS_DRAWN_MAX = 2_000
-_QUEUES_SHOWN = 20
+_EXAMPLES_SHOWN = 20
 _DAY_MS = 86_400_000
 _MEANING = {
     State.PROVEN: "Nothing was lost, and the journal proves it.",
     State.VIOLATED: "Something happened that must not happen.",
     State.UNPROVEN: "Nothing is certain to be wrong, but not everything could be proven.",
 }
-_QUEUE_COLUMNS = {
-    "queue": "queue",
-    "acknowledged": "acknowledged",
-    "received": "received",
-    "duplicates": "duplicates",
-    "not_received": "not received",
-    "held": "held",
-    "corrupted": "corrupted",
-    "loss_rate": "ε",
-    "out_of_order": "out of order",
-    "displacement": "displacement",
-    "p50": "p50 ms",
-    "p99": "p99 ms",
-    "max": "max ms",
-    "receives": "receives",
-    "empty": "empty",
-}
-_GROUP_NAMES = ("acknowledged", "duplicates", "not_received", "loss_rate", "out_of_order", "displacement", "p50", "p99")
-_GROUP_COLUMNS = {name: _QUEUE_COLUMNS[name] for name in _GROUP_NAMES}
 
 
 def forget_report(output: str) -> None:
@@ -95,8 +77,9 @@ def _page(found: Audit, figures: Mapping[str, Any], before: Mapping[str, Any] | 
         compared(found.totals, verdict.lost, before) if before else "",
         _clients(figures),
         _faults(figures),
+        _waits(found),
         _time(found, figures),
-        _queues(found),
+        groups(found.tables),
         _findings(found),
         _journal(found, figures),
     ]
@@ -187,34 +170,22 @@ def without_holes(spans: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]
     return [there.get(moment, zeros | {"from_ms": moment}) for moment in moments]
 
 
-def _queues(found: Audit) -> str:
-    queues = found.tables["queues"]
-    shown = queues[:_QUEUES_SHOWN]
-    if not shown:
+def _waits(found: Audit) -> str:
+    """A histogram, with the empty classes between the first and the last."""
+    counts = {row["below_ms"].bit_length() - 1: row["messages"] for row in found.tables["waits"]}
+    if not counts:
         return ""
-    names = [str(row["queue"]) for row in shown]
-    plots = [
-        ("Displacement, places", "displacement", "b"),
-        ("Duplicates", "duplicates", "c"),
-        ("Send to receive, p99 ms", "p99", "a"),
-    ]
-    drawn = "".join(
-        f"<h3>{heading}</h3>{bars(names, Series(heading, [float(row[column]) for row in shown], css))}"
-        for heading, column, css in plots
-        if any(row[column] for row in shown)
-    )
-    tenants = table(
-        {"account": "account", "tenant": "tenant", **_GROUP_COLUMNS}, found.tables["tenants"][:_QUEUES_SHOWN]
-    )
-    more = f"<p>The {len(shown)} largest of {len(queues)}; all are in queues/ beside this page.</p>"
-    return section("Queues", drawn + more + table(_QUEUE_COLUMNS, shown)) + section("Tenants", tenants)
+    powers = range(min(counts), max(counts) + 1)
+    labels = [f"{2 ** (power - 1):,} to {2**power - 1:,} ms" if power > 1 else f"{power} ms" for power in powers]
+    drawn = bars(labels, Series("messages", [counts.get(power, 0) for power in powers]))
+    return section("Latency", f"<h3>Messages by the time from send to receive</h3>{drawn}")
 
 
 def _findings(found: Audit) -> str:
     kinds = [{"kind": kind.value, "count": found.totals.of(kind)} for kind in Kind if found.totals.of(kind)]
     again = found.tables["redeliveries"]
     reasons = table({"reason": "redelivered because", "count": "times"}, again) if again else "<p>None.</p>"
-    shown = [row for row in found.tables["findings"] if row["kind"] != Kind.DUPLICATE.value][:_QUEUES_SHOWN]
+    shown = [row for row in found.tables["findings"] if row["kind"] != Kind.DUPLICATE.value][:_EXAMPLES_SHOWN]
     rows = table({"kind": "finding", "queue": "queue", "address": "message", "detail": "detail"}, shown)
     counts = table({"kind": "finding", "count": "count"}, kinds) if kinds else "<p>Nothing.</p>"
     return section("Findings", counts + (f"<h3>Examples</h3>{rows}" if shown else "")) + section(

@@ -58,6 +58,15 @@ def test_each_redelivery_has_its_reason(played: Played) -> None:
     assert found == dict(played.golden.redelivered)
 
 
+def test_wrong_and_repeated_deliveries_count_for_the_run_that_sent(played: Played, spark: SparkSession) -> None:
+    [run] = [row for row in played.audit.tables["runs"] if row["run"] == "golden"]
+    again = spark.read.parquet(str(played.output / "redeliveries")).where("run = 'golden'").collect()
+
+    assert (run["resurrected"], run["hidden_too_short"]) == (2, 6)
+    reasons = {"timeout ran out": 7, "made visible": 5, "hidden too short": 6, "after its delete": 2}
+    assert {row["reason"]: row["count"] for row in again} == reasons
+
+
 def test_order_is_measured_as_the_oracle_does(played: Played) -> None:
     queues = {row["queue"]: row for row in played.audit.tables["queues"]}
 

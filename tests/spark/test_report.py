@@ -57,6 +57,7 @@ def found(*, has_gap: bool = False) -> Audit:
         "queues": [row],
         "tenants": [row],
         "runs": [],
+        "waits": [{"below_ms": 1, "messages": 3}, {"below_ms": 8, "messages": 7}],
         "spans": [span, span | {"from_ms": 2_000}],
         "redeliveries": [{"reason": "timeout ran out", "count": 1}],
         "findings": [finding],
@@ -158,6 +159,23 @@ def test_spans_that_are_not_drawn_are_told(tmp_path: Path) -> None:
 
     assert told in page_of(ROWS_SHOWN)
     assert told not in page_of(ROWS_SHOWN - 1)
+
+
+def test_latencies_are_drawn_as_a_histogram(tmp_path: Path) -> None:
+    page = Path(write_report(found(), str(tmp_path), title="t", command="c")).read_text()
+
+    assert re.findall(r"<title>([\d to]+ ms: \d+)<", page) == ["0 ms: 3", "1 ms: 0", "2 to 3 ms: 0", "4 to 7 ms: 7"]
+
+
+@pytest.mark.parametrize("kind", ["queue", "tenant", "run"])
+def test_largest_groups_are_drawn_and_the_rest_is_told(tmp_path: Path, kind: str) -> None:
+    run = found()
+    run.tables[f"{kind}s"] = [run.tables["queues"][0] | {kind: f"<i>{place}"} for place in range(21)]
+
+    page = Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()
+
+    assert re.findall("The 20 largest; all are in (.*?)/", page) == [f"{kind}s"]
+    assert ("<title>&lt;i&gt;19: 1.5<" in page, "&lt;i&gt;20" in page, "<i>" in page) == (True, False, False)
 
 
 def test_spans_without_a_delivery_are_drawn_as_such() -> None:
