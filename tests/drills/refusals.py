@@ -12,10 +12,8 @@ from math import inf
 
 from tests.drills.history import Call, History
 
-REFUSED_S_MAX = 8.0
-"""A send that can't be stored is refused after 3 s at most (`request_ms`), or 6 s if it had to wait for another write
-to the same partition; the rest is for a machine that also starts two Cassandra nodes meanwhile. A short version, which
-shares the machine with all other tests, has no such limit."""
+REFUSED_S_MAX = 3.0
+"""For a send that can't be stored. A short version, which shares the machine with all other tests, has no limit."""
 REFUSED, THROTTLED = "sends refused with 503", "calls throttled"
 """Names of counts (`History.told`) that a drill must not find to be 0, or its fault has hit nothing."""
 _SEND = "SendMessageBatch"

@@ -42,16 +42,16 @@ def test_send_that_nobody_can_store_is_refused_with_503_and_nothing_else(error: 
 
 
 def test_send_that_began_before_or_got_no_response_may_have_been_stored() -> None:
-    assert broken(send(9, 11), send(17, 21), send(13, 14, "ConnectionLost()"), send(21, 22)) == []
+    assert broken(send(9, 11), send(19, 21), send(13, 14, "ConnectionLost()"), send(21, 22)) == []
 
 
 @pytest.mark.parametrize("error", ["", UNAVAILABLE, "TimeoutError()"])
 def test_send_that_nobody_can_store_is_not_kept_waiting(error: str) -> None:
-    assert broken(send(9, 18), send(19, 27, error), send(21, 29)) == []
-    assert broken(send(19, 27.1, error), send(21, 29)) == [
-        "1 sends that took longer than 8 s while none could be stored, at most 0"
+    assert broken(send(9, 18), send(19, 22, error), send(21, 29)) == []
+    assert broken(send(19, 22.1, error), send(21, 29)) == [
+        "1 sends that took longer than 3 s while none could be stored, at most 0"
     ]
-    assert broken(send(19, 27.1, error), send(21, 29), is_long=False) == []
+    assert broken(send(19, 22.1, error), send(21, 29), is_long=False) == []
 
 
 def test_sends_must_succeed_afterwards() -> None:

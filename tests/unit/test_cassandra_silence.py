@@ -110,11 +110,11 @@ async def test_while_all_nodes_seem_to_be_up_silence_is_longer_than_one_attempt(
 
 
 async def test_a_retry_gets_what_the_first_attempt_has_left_of_the_time() -> None:
-    nodes = Nodes((2.0, TOO_FEW_ANSWERS), (0.1, []))
+    nodes = Nodes((1.5, TOO_FEW_ANSWERS), (0.1, []))
 
     await session_of(nodes).write(WRITE)
 
-    assert [timeout for _, timeout in nodes.asked] == [REQUEST_S, pytest.approx(REQUEST_S - 2.0)]
+    assert [timeout for _, timeout in nodes.asked] == pytest.approx([2.0, 0.5])
 
 
 async def test_a_call_that_used_up_its_time_is_not_tried_again() -> None:
@@ -129,11 +129,11 @@ async def test_a_write_that_waited_for_others_gets_what_they_left_of_the_time() 
     nodes = Nodes((9.0, NO_ANSWER))
     session = session_of(nodes)
 
-    for waited_s in (2.0, 9.0):
+    for waited_s in (1.5, 9.0):
         began_s = nodes.now_s
         assert isinstance(await outcome_of(session.write(WRITE, began_s - waited_s)), OutcomeUnknown)
 
-    assert [timeout for _, timeout in nodes.asked] == [pytest.approx(REQUEST_S - 2.0), RETRY_S_MIN]
+    assert [timeout for _, timeout in nodes.asked] == [pytest.approx(0.5), RETRY_S_MIN]
 
 
 async def test_while_all_nodes_seem_to_be_up_a_write_that_waited_gets_as_long_as_any() -> None:
@@ -165,7 +165,7 @@ async def test_calls_are_refused_unsent_after_one_that_nobody_answered() -> None
         session.decide([Write(cql.CREATE_QUEUE, ())]),
         session.write([Write(cql.MARK_DIRTY, ())]),
     ):
-        with pytest.raises(StoreUnavailable, match=r"no request was answered for 3 s\. Nothing was written"):
+        with pytest.raises(StoreUnavailable, match=r"no request was answered for 2 s\. Nothing was written"):
             await call
 
     assert len(nodes.asked) == sent

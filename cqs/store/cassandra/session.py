@@ -3,7 +3,8 @@
 Reads and plain writes are idempotent by their stamps: they are also sent to a second node when the first one is slow,
 and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes for as
 long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
-together get `request_ms`, less what a write has waited for others to its partition. Conditional writes are sent once.
+together get two thirds of it, less what a write has waited for others to its partition, so that a call of several steps
+is refused within `request_ms`. Conditional writes are sent once.
 """
 
 from __future__ import annotations
@@ -33,7 +34,6 @@ from cqs.store.group_commit import CLOSED
 
 Row = tuple[Any, ...]
 Named = dict[str, Any]
-
 PREPARE_AT_ONCE = 8
 PAGE_ROWS = 1_000
 RETRY_S_MIN = 0.1
@@ -202,8 +202,8 @@ class Session(Link):
         raise AssertionError
 
     def _left_s(self, began_s: float, since_s: float | None) -> float:
-        until_s = (since_s or began_s) + self._request_s if self.is_half_down else began_s + 2 * self._request_s
-        return min(self._request_s, until_s - self._now_s())
+        since_s, share = (since_s or began_s, 2 / 3) if self.is_half_down else (began_s, 2)
+        return min(self._request_s, since_s + share * self._request_s - self._now_s())
 
     async def _probe(self) -> None:
         """Another partition each time: for some of them there may be a quorum."""
