@@ -17,7 +17,6 @@ from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.comparison import read_figures
 from spark_jobs.errors import JobError
 from spark_jobs.failures import SPARK_FAILURES, refused, why
-from spark_jobs.latency import HOUR_MS
 from spark_jobs.report import forget_report, write_report
 from spark_jobs.running import Asked, add_window_arguments, now_ms, read_in_order, refuse_ahead
 from spark_jobs.session import DRIVER_MEMORY, ended, interruptible, session, settings_for
@@ -99,7 +98,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
         "--clock-skew-ms", type=duration_ms, default=0, help="tolerated difference between clocks (default: 0)"
     )
     parser.add_argument(
-        "--span-ms", type=span_ms, default=HOUR_MS, help="interval of the plots over time (default: an hour)"
+        "--span-ms", type=span_ms, default=0, help="interval of the plots (default: an hour; less for a short journal)"
     )
     parser.add_argument("--compare", metavar="FOLDER", help="output directory of an earlier run to compare with")
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")

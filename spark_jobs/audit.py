@@ -35,7 +35,7 @@ from spark_jobs.order import ORDER_RECEIVED, ORDER_SENT, order_by, order_of, pla
 from spark_jobs.reconcile import Reconciled, counts_of, reconcile
 from spark_jobs.redelivery import redeliveries
 from spark_jobs.resurrected import resurrected
-from spark_jobs.spans import over_time
+from spark_jobs.spans import over_time, span_for
 from spark_jobs.staged import kept, staged, united
 from spark_jobs.tables import QUEUE, moments_of, plain_steps_of, steps_of
 from spark_jobs.totals import Totals
@@ -63,7 +63,7 @@ class Rules:
     dropped_ms: int | None = None
     """The store may have dropped by itself what was sent before this; 0 = it drops nothing, None = unknown."""
     bucket_ms: int = HOUR_MS
-    """Latencies are reported for spans of this length."""
+    """Latencies are reported for spans of this length; 0 = as fits the period."""
     window: Window | None = None
     """The period that is judged; None: everything, of servers that have stopped."""
 
@@ -98,7 +98,8 @@ def audit(
     try:
         reach = rules.window.reach if rules.window else None
         journal = read_journal(spark, folders, f"{output}/stage", reach)
-        return _audited(journal, output, rules, stored)
+        bucket_ms = rules.bucket_ms or span_for(journal.began_ms, journal.ended_ms, rules.window)
+        return _audited(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
     finally:
         shutil.rmtree(Path(output) / "stage", ignore_errors=True)
 

@@ -8,7 +8,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from spark_jobs.findings import Kind
-from spark_jobs.latency import is_received, latencies_over_time, latency_columns, named_cuts
+from spark_jobs.latency import PERCENTILES, is_received, latencies_over_time, latency_columns, named_cuts
 from spark_jobs.staged import united
 from spark_jobs.tables import QUEUE
 
@@ -58,7 +58,7 @@ def group_figures(
 ) -> DataFrame:
     """Everything that is known about each group. `order` is by `uid` for queues, and by the group for others; `called`,
     the receives by `uid`, is for queues only. `lost_kinds`: findings of lost messages, some of which both receivers and
-    the store report; if empty, `loss_rate` is null."""
+    the store report; if empty, `loss_rate` is null. Latencies are null where nothing was received."""
     summed = named_cuts(lives.groupBy(*by).agg(*fate_columns(), *latency_columns()))
     figures = summed.join(findings_by(found, by), list(by), "left")
     figures = figures.join(_gone_by(found, by, lost_kinds), list(by), "left")
@@ -66,7 +66,8 @@ def group_figures(
     if called is not None:
         figures = figures.join(called, "uid", "left")
     ordered = [*by, *(name for name in figures.columns if name not in by)]
-    rated = figures.select(*ordered).fillna(0).withColumn("duplicate_rate", _rate(F.col("duplicates")))
+    counts = [name for name in ordered if name not in ("mean", "max", *PERCENTILES)]
+    rated = figures.select(*ordered).fillna(0, counts).withColumn("duplicate_rate", _rate(F.col("duplicates")))
     rated = rated.withColumn("loss_rate", _rate(F.col("gone"))).drop("gone")
     return rated if lost_kinds else without_loss(rated)
 

@@ -29,7 +29,8 @@ h2{font-size:20px;margin:36px 0 8px;border-bottom:1px solid var(--edge);padding-
 h3{font-size:14px;color:var(--soft);font-weight:600;margin:18px 0 4px}
 .wide{overflow-x:auto}table{border-collapse:collapse;width:100%;font-variant-numeric:tabular-nums}
 th,td{text-align:right;padding:5px 10px;border-bottom:1px solid var(--edge);white-space:nowrap}
-th{color:var(--soft);font-weight:600}th.text,td.text{text-align:left;max-width:340px;overflow:hidden;
+th{color:var(--soft);font-weight:600;font-size:12px;white-space:normal}
+th.text,td.text{text-align:left;max-width:340px;overflow:hidden;
 text-overflow:ellipsis}
 .plot{width:100%;min-width:600px;max-width:760px;height:auto;display:block}.label{font-size:11px;fill:var(--soft)}.end{text-anchor:end}
 .grid{stroke:var(--edge)}.fill-a{fill:var(--a)}.fill-b{fill:var(--b)}.fill-c{fill:var(--c)}

@@ -18,8 +18,7 @@ from spark_jobs.gaps import Gap
 from spark_jobs.page import STYLE, facts, section, table, tiles
 from spark_jobs.report_groups import groups
 from spark_jobs.svg import Series, bars, lines, number
-from spark_jobs.totals import Totals
-from spark_jobs.verdict import State, Verdict
+from spark_jobs.verdict import State
 
 PAGE = "report.html"
 SPANS_DRAWN_MAX = 2_000
@@ -73,7 +72,7 @@ def _page(found: Audit, figures: Mapping[str, Any], before: Mapping[str, Any] | 
     body = [
         f'<header class="{verdict.state.value}"><p class="run">{escape(str(figures["title"]))}</p>'
         f"<h1>{verdict.state.value}</h1><p>{_MEANING[verdict.state]}</p><ul>{reasons}</ul></header>",
-        tiles(_tiles(found.totals, verdict)),
+        tiles(_tiles(found)),
         compared(found.totals, verdict.lost, before) if before else "",
         _clients(figures),
         _faults(figures),
@@ -90,15 +89,19 @@ def _page(found: Audit, figures: Mapping[str, Any], before: Mapping[str, Any] | 
     )
 
 
-def _tiles(totals: Totals, verdict: Verdict) -> list[tuple[str, str, str]]:
+def _tiles(found: Audit) -> list[tuple[str, str, str]]:
+    totals, verdict, store = found.totals, found.verdict, found.store
+    fifo = totals.of(Kind.FIFO_ORDER) + totals.of(Kind.FIFO_TWO_CONSUMERS)
     loss_rate = verdict.loss_rate(totals)
     return [
         ("acknowledged", number(totals.acknowledged), "messages sent or moved in"),
         ("lost", verdict.lost_text, "acknowledged, then lost" if loss_rate is None else f"ε = {loss_rate:.2g}"),
         ("duplicates", number(totals.duplicates), f"λ = {totals.duplicate_rate:.2g}"),
-        ("out of order", f"{totals.out_of_order:.2%}", "would have to move to be in order"),
+        ("out of order", f"{totals.out_of_order:.2%}", "within a queue, across groups"),
         ("displacement", number(totals.displacement), "places, on average"),
-        ("deleted", number(totals.deleted), "acknowledged deletes"),
+        ("FIFO violations", number(fifo), "found within groups"),
+        ("deleted", number(totals.deleted), f"and {number(totals.ended_otherwise)} moved, expired or purged"),
+        ("in the store", *((number(store.stored), "compared with the journal") if store else ("-", "it was not read"))),
     ]
 
 

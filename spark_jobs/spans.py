@@ -5,7 +5,17 @@ from __future__ import annotations
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.latency import latencies_over_time
+from spark_jobs.latency import HOUR_MS, latencies_over_time
+from spark_jobs.window import Window
+
+_SPANS_MAX = 300
+
+
+def span_for(began_ms: int, ended_ms: int, window: Window | None) -> int:
+    """An hour; or a minute or a second, if the judged part of a journal of this period is too short to plot hours."""
+    if window is not None:
+        began_ms, ended_ms = max(began_ms, window.since_ms), min(ended_ms, window.until_ms)
+    return next((span_ms for span_ms in (1_000, 60_000) if ended_ms - began_ms <= _SPANS_MAX * span_ms), HOUR_MS)
 
 
 def over_time(lives: DataFrame, steps: DataFrame, places: DataFrame, span_ms: int) -> DataFrame:

@@ -82,7 +82,7 @@ def _rows(totals: DataFrame, latencies: DataFrame, by: list[str]) -> list[dict[s
         "duplicate_rate": _of("duplicates", F.col("acknowledged")),
         "out_of_order": _of(F.col("placed") - F.col("in_order"), F.col("placed")),
         "displacement": _of("displaced", F.col("placed") - F.col("overtaken")),
-        "latency_mean": _of("latency_sum", F.col("received")),
+        "latency_mean": F.try_divide("latency_sum", "received"),
     }
     told = added(totals, by=by).withColumns(rates).join(percentiles(latencies, by).drop("messages"), by, "left")
     return [row.asDict() for row in told.orderBy(F.desc("acknowledged"), *by).limit(QUEUES_SHOWN).collect()]

@@ -10,6 +10,7 @@ to `cqs_audit.prom`, for node_exporter's textfile collector (`spark_jobs.stream_
 from __future__ import annotations
 
 import argparse
+import json
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
@@ -28,6 +29,7 @@ from spark_jobs.staged import gathered
 from spark_jobs.stream_batch import Delays, settle
 from spark_jobs.stream_figures import FIGURES, publish
 from spark_jobs.unread_files import UnreadFiles
+from spark_jobs.verdict import EXIT_CODES, State
 
 DELAY_MS = 1_200_000
 """Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
@@ -84,7 +86,7 @@ def main(given: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m spark_jobs.streaming", description=__doc__.partition("\n")[0])
     parser.add_argument("folders", nargs="+", metavar="FOLDER", help="journal directory; name those of all nodes")
     parser.add_argument("--output", default="build/audit-stream", help="output directory (default: build/audit-stream)")
-    parser.add_argument("--once", action="store_true", help="stop after the files that exist now")
+    parser.add_argument("--once", action="store_true", help="stop after the files that exist now, with the verdict")
     parser.add_argument(
         "--delay-ms",
         type=duration_ms,
@@ -98,11 +100,21 @@ def main(given: Sequence[str] | None = None) -> int:
     options = parser.parse_args(given)
     try:
         _run(options)
+        return say_verdict(Path(options.output) / FIGURES)
     except JobError as error:
         return refused(str(error))
     except SPARK_FAILURES as error:
         return refused(why(error, DRIVER_MEMORY))
-    return 0
+
+
+def say_verdict(path: Path) -> int:
+    """Prints the verdict of the published figures, and returns its exit code. Raises JobError without any."""
+    if not path.exists():
+        raise JobError("No finished journal file was found: a server finishes one when it stops, or every ten minutes.")
+    verdict = json.loads(path.read_text())["verdict"]
+    sys.stdout.write("".join(f"- {reason}\n" for reason in verdict["reasons"]))
+    sys.stdout.write(f"verdict: {verdict['state']} figures {path}\n")
+    return EXIT_CODES[State(verdict["state"])]
 
 
 def _run(options: argparse.Namespace) -> None:

@@ -3,6 +3,7 @@ tooltip."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 from html import escape
@@ -31,12 +32,12 @@ def bars(labels: Sequence[str], series: Series, unit: str = "") -> str:
     for place, (label, given) in enumerate(zip(labels, series.values, strict=True)):
         value = given or 0.0
         y, length = place * row + 4, max(1.0, (WIDTH - left - 90) * value / top)
-        text = escape(_short(label))
+        text, figure = escape(_short(label)), "-" if given is None else f"{number(value)}{unit}"
         parts.append(
             f'<text x="{left - 8}" y="{y + 12}" class="label end">{text}</text>'
             f'<rect x="{left}" y="{y}" width="{length:.1f}" height="14" rx="2" class="fill-{series.css}">'
-            f"<title>{escape(label)}: {number(value)}{unit}</title></rect>"
-            f'<text x="{left + length + 6:.1f}" y="{y + 12}" class="label">{number(value)}{unit}</text>'
+            f"<title>{escape(label)}: {figure}</title></rect>"
+            f'<text x="{left + length + 6:.1f}" y="{y + 12}" class="label">{figure}</text>'
         )
     return "".join([*parts, "</svg></div>"])
 
@@ -44,7 +45,7 @@ def bars(labels: Sequence[str], series: Series, unit: str = "") -> str:
 def lines(moments: Sequence[float], labels: Sequence[str], every: Sequence[Series], unit: str = "") -> str:
     """Values over time, one line per series, placed at `moments`, in any unit. A missing value (None) interrupts the
     line."""
-    top = max([value for series in every for value in series.values if value is not None] or [0.0]) or 1.0
+    top = _round_top(max((value or 0.0 for series in every for value in series.values), default=0.0) or 1.0)
     name = ", ".join(series.name for series in every)
     parts = [
         _begun(name, HEIGHT),
@@ -98,6 +99,12 @@ def _point(moment: float, value: float, moments: Sequence[float], top: float) ->
     share = (moment - first) / span if span else 0.5
     x = _LEFT + (WIDTH - _LEFT - _RIGHT) * share
     return x, HEIGHT - _BOTTOM - (HEIGHT - _TOP - _BOTTOM) * value / top
+
+
+def _round_top(most: float) -> float:
+    """The lowest end of an axis whose ticks are multiples of a number of one digit."""
+    unit = 10.0 ** math.floor(math.log10(most / _TICKS))
+    return math.ceil(most / _TICKS / unit) * unit * _TICKS
 
 
 def _grid(top: float, unit: str) -> str:

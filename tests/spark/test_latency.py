@@ -9,6 +9,7 @@ import pytest
 
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.latency import HOUR_MS
+from spark_jobs.spans import span_for
 from tests.spark.golden import Golden
 
 if TYPE_CHECKING:
@@ -68,3 +69,7 @@ def test_no_group_has_a_loss_rate_over_a_gap(found: Audit, spark: SparkSession, 
     assert found.verdict.lost is None
     assert {row["loss_rate"] for row in found.tables[table]} == {None}
     assert {row.loss_rate for row in spark.read.parquet(str(output / table)).collect()} == {None}
+
+
+def test_short_journal_is_plotted_in_short_spans() -> None:
+    assert [span_for(7, 7 + ms, None) for ms in (13_000, HOUR_MS, 12 * HOUR_MS)] == [1_000, 60_000, HOUR_MS]

@@ -15,6 +15,7 @@ from spark_jobs.audit import ROWS_SHOWN, Audit
 from spark_jobs.comparison import NoFigures, read_figures
 from spark_jobs.gaps import Gap, GapKind
 from spark_jobs.integrity import Integrity
+from spark_jobs.reconcile import Reconciled
 from spark_jobs.report import moment_text, without_holes, write_report
 from spark_jobs.svg import Series, bars, lines, number
 from spark_jobs.totals import Totals
@@ -49,7 +50,7 @@ def found(*, has_gap: bool = False) -> Audit:
     integrity = Integrity(gaps=[gap] if has_gap else [], lines=10, kept=["a"])
     totals = Totals(acknowledged=1_000, received=1_000, deleted=1_000, duplicates=1, found={"corrupted": 0})
     row: dict[str, Any] = {name: 1.5 for name in ("displacement", "duplicates", "p50", "p95", "p99", "max")}
-    row |= {"queue": HOSTILE, "account": "1", "tenant": HOSTILE, "acknowledged": 5}
+    row |= {"queue": HOSTILE, "account": "1", "tenant": HOSTILE, "acknowledged": 5, "out_of_order": 0.375}
     span: dict[str, Any] = {"from_ms": 1_000, "messages": 5, "again": 2, "displacement": 0.5}
     span |= {"p50": 1, "p95": 2, "p99": 3}
     finding = {"kind": "corrupted", "queue": HOSTILE, "address": HOSTILE, "detail": HOSTILE}
@@ -161,6 +162,14 @@ def test_spans_that_are_not_drawn_are_told(tmp_path: Path) -> None:
     assert told not in page_of(ROWS_SHOWN - 1)
 
 
+def test_store_and_fifo_have_their_tiles_and_order_is_in_percent(tmp_path: Path) -> None:
+    run = replace(found(), store=Reconciled(stored=3))
+
+    page = Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()
+
+    assert all(text in page for text in ("in the store</span><b>3<", "FIFO violations</span><b>0<", "<td>37.5<"))
+
+
 def test_latencies_are_drawn_as_a_histogram(tmp_path: Path) -> None:
     page = Path(write_report(found(), str(tmp_path), title="t", command="c")).read_text()
 
@@ -217,6 +226,8 @@ def test_plots_of_nothing_one_and_zeros_are_drawn() -> None:
     broken = lines([1, 2, 3, 9, 10], list("abcde"), [Series("a", [1, 2, None, 3, 4])])
     assert broken.count("<polyline") == 2
     assert "<svg" in bars([], Series("a", []))
+    assert "<title>x: -<" in bars(["x"], Series("a", [None]))
+    assert re.findall(r'end">(\d+)<', lines([1], ["x"], [Series("a", [195])])) == ["0", "50", "100", "150", "200"]
 
 
 def test_bars_of_queues_whose_long_names_begin_or_end_alike_are_told_apart() -> None:

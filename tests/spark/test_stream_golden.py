@@ -97,7 +97,7 @@ class Streamed:
         golden.consume(after, *golden.send(after, 1))
         golden.close()
         stream = Stream(spark, folder / "journal", folder)
-        self.early = []
+        self.early, self.output = [], stream.output
         for piece in range(1, PIECES):
             until_ms = begin_ms + (end_ms - begin_ms) * piece // PIECES
             delay_ms = 2 * DELAY_MS if piece == 2 else DELAY_MS
@@ -144,8 +144,8 @@ def test_settled_figures_are_those_of_the_audit_of_the_whole(streamed: Streamed)
         row = rows[queue["queue"]]
         assert {name: row[name] for name in COUNTS} == {name: queue[name] for name in COUNTS}
         for name in MEASURES:
-            assert (row[name] or 0) == pytest.approx(queue[name], rel=0.001), (queue["queue"], name)
-        assert (row["latency_max"] or 0, row["latency_mean"]) == (queue["max"], pytest.approx(queue["mean"]))
+            assert row[name] == pytest.approx(queue[name], rel=0.001), (queue["queue"], name)
+        assert (row["latency_max"], row["latency_mean"]) == (queue["max"], pytest.approx(queue["mean"]))
         assert row["overtaken"] == 0
     told = {row["reason"]: row["count"] for row in found.tables["redeliveries"]}
     assert told == {reason: streamed.settled["totals"][name] for reason, name in REASONS.items()}
@@ -169,3 +169,13 @@ def test_state_keeps_what_may_still_come(streamed: Streamed) -> None:
     assert streamed.settled["waiting"] == waiting
     of_the_run = streamed.still_open.where("queue != 'after'")
     assert of_the_run.select("address").distinct().count() == waiting
+
+
+def test_command_ends_with_the_verdict_and_its_code(streamed: Streamed, capsys: pytest.CaptureFixture[str]) -> None:
+    from spark_jobs.errors import JobError
+    from spark_jobs.streaming import say_verdict
+
+    assert say_verdict(streamed.output / "figures.json") == 1
+    assert capsys.readouterr().out.splitlines()[-1].startswith("verdict: violated figures ")
+    with pytest.raises(JobError, match="No finished journal file"):
+        say_verdict(streamed.output / "none.json")
