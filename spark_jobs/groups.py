@@ -58,7 +58,7 @@ def group_figures(
 ) -> DataFrame:
     """Everything that is known about each group. `order` is by `uid` for queues, and by the group for others; `called`,
     the receives by `uid`, is for queues only. `lost_kinds`: findings of lost messages, some of which both receivers and
-    the store report; if empty, `loss_rate` is null. Latencies are null where nothing was received."""
+    the store report; if empty, the loss is null. So are latencies where nothing was received."""
     summed = named_cuts(lives.groupBy(*by).agg(*fate_columns(), *latency_columns()))
     figures = summed.join(findings_by(found, by), list(by), "left")
     figures = figures.join(_gone_by(found, by, lost_kinds), list(by), "left")
@@ -73,8 +73,8 @@ def group_figures(
 
 
 def without_loss(figures: DataFrame) -> DataFrame:
-    """For an audit that can't tell how many were lost: a rate of 0 would claim a proof."""
-    return figures.withColumn("loss_rate", F.lit(None).cast("double"))
+    """For an audit that can't tell how many were lost: a count or rate of 0 would claim a proof."""
+    return figures.withColumns({"lost": F.lit(None).cast("long"), "loss_rate": F.lit(None).cast("double")})
 
 
 def group_latencies(lives: DataFrame, span_ms: int) -> DataFrame:

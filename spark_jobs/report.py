@@ -50,7 +50,7 @@ def write_report(
 ) -> str:
     """Writes page and figures to `output`, and returns the page's path. `before`: the figures of an earlier run to
     compare with; `faults`: descriptions of injected faults, and `faults_by_span` their number, by the span's start."""
-    figures = found.as_dict() | {
+    figures: dict[str, Any] = found.as_dict() | {
         "title": title,
         "command": command,
         "made": datetime.now(UTC).isoformat(timespec="seconds"),
@@ -58,6 +58,8 @@ def write_report(
         "faults": list(faults),
         "faults_by_span": dict(faults_by_span or {}),
     }
+    if found.store is not None and found.verdict.lost is None:
+        figures["store"]["lost"] = None
     folder = Path(output)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / FIGURES).write_text(json.dumps(figures, indent=1, default=str))

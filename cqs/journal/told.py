@@ -21,6 +21,8 @@ from cqs.queue import Queue
 
 LINES_MAX = 1_000
 """So many events of one kind end a frame. They become one line of text, which a reader must hold in memory."""
+STATED_MAX = 128
+"""Bytes kept of what a sender states in an attribute, or one sender could fill the buffer, and every report."""
 _ATTRIBUTES = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
 _OF_A_RECEIVE = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
 _ORDER = {"tenant": "", "sequence": 0}
@@ -85,12 +87,12 @@ class _Sends(Told):
         addresses, digests, sizes = self.things, self._digests, self._numbers
         for one in things:
             if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id:
-                stated = {each.name: each.value for each in one.attributes if each.name in _ATTRIBUTES}
+                stated = {each.name: each.value[:STATED_MAX] for each in one.attributes if each.name in _ATTRIBUTES}
                 self._rare[len(addresses)] = one.group or "", one.sequence, one.visible_ms, one.moved_id or "", stated
             body = one.body
             addresses.append(one.address)
-            digests += one.md5 or raw_of_body(body)
-            sizes.append(len(body) if body.isascii() else len(body.encode()))
+            digests += one.md5 or _digest_of(body)
+            sizes.append(len(body) if body.isascii() else len(body.encode(errors="replace")))
         self._calls += self._event, len(things), self._now_ms(), queue, common
         if len(addresses) >= LINES_MAX:
             self._full()
@@ -124,7 +126,7 @@ class _Receives(Told):
             if one.group or one.sequence:
                 self._rare[len(addresses)] = one.group or "", one.sequence
             if (message := one.message) is not None:
-                digests += message.md5 or raw_of_body(message.body)
+                digests += message.md5 or _digest_of(message.body)
             addresses.append(one.address)
             numbers += one.sent_ms, one.receive_number, one.receive_count, one.received_ms, one.hidden_until_ms
         self._calls += self._event, len(things), self._now_ms(), queue, common
@@ -135,6 +137,11 @@ class _Receives(Told):
         numbers = {name: self._numbers[at :: len(_OF_A_RECEIVE)] for at, name in enumerate(_OF_A_RECEIVE)}
         digests = b"" if self._event == EventName.GIVEN_BACK else self._digests
         return {"address": self.things, "md5": digests, **numbers, **self._of_rare(_ORDER)}
+
+
+def _digest_of(body: str) -> bytes:
+    """Also of a text that is not valid Unicode: a witness never raises."""
+    return raw_of_body(body if body.isascii() else body.encode(errors="replace").decode())
 
 
 KINDS: dict[EventName, type[Told]] = dict.fromkeys(EventName, Told) | {

@@ -67,7 +67,7 @@ def test_distribution_counts_the_waits_below_each_power_of_two(found: Audit) -> 
 @pytest.mark.parametrize("table", ["queues", "tenants", "runs"])
 def test_no_group_has_a_loss_rate_over_a_gap(found: Audit, spark: SparkSession, output: Path, table: str) -> None:
     assert found.verdict.lost is None
-    assert {row["loss_rate"] for row in found.tables[table]} == {None}
+    assert {(row["lost"], row["loss_rate"]) for row in found.tables[table]} == {(None, None)}
     assert {row.loss_rate for row in spark.read.parquet(str(output / table)).collect()} == {None}
 
 

@@ -88,8 +88,10 @@ def test_page_is_whole_and_nothing_in_it_runs(tmp_path: Path, has_gap: bool) -> 
 
 
 def test_nothing_lost_is_not_shown_over_a_gap(tmp_path: Path) -> None:
-    text = Path(write_report(found(has_gap=True), str(tmp_path), title="t", command="c")).read_text()
+    run = replace(found(has_gap=True), store=Reconciled())
+    text = Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()
 
+    assert json.loads((tmp_path / "report.json").read_text())["store"]["lost"] is None
     assert "<span>lost</span><b>unproven</b>" in text
     gap = text.partition(">missing events<")[2].partition("</tr>")[0]
     assert re.sub("<[^>]*>", " ", gap).count("1970-01-01 00:00:00 UTC") == 2

@@ -13,6 +13,7 @@ from cqs.ids import text_of
 from cqs.journal.blocks import block_of, lines_of
 from cqs.journal.files import files_of
 from cqs.journal.told import LINES_MAX
+from cqs.message import Attribute
 from tests.unit.journal_bench import QUEUE, JournalBench
 
 HEAD = '{"v":2,"node":"api-1","incarnation":"a","event":"sent"'
@@ -71,6 +72,16 @@ def test_call_that_fills_a_line_stays_whole_and_ends_it(tmp_path: Path) -> None:
     _, *texts = files_of(bench.folder)[0].path.read_bytes().splitlines()
     assert [len(lines_of(text)) for text in texts] == [1, LINES_MAX + 5, LINES_MAX, 1]
     assert [line.number for line in bench.lines()] == list(range(1, 2 * LINES_MAX + 9))
+
+
+def test_no_message_swells_or_breaks_its_line(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    huge = tuple(Attribute(name, "Binary", b"7" * 300_000) for name in ("cqs.run", "cqs.sender", "cqs.index"))
+    bench.journal.sent(QUEUE, [msgspec.structs.replace(bench.message("\ud800"), attributes=huge), bench.message("?")])
+    bench.flush()
+
+    _, odd, plain = bench.lines()
+    assert (odd.run, odd.sender, odd.index, odd.md5) == ("7" * 128, "7" * 128, -1, plain.md5)
 
 
 def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
