@@ -123,7 +123,8 @@ def _print(what: str, row: Mapping[str, float], first: Mapping[str, float]) -> N
     sys.stdout.write(
         f"{row['count']:>12,} {what}  {row['seconds']:8.1f} s  {row['per_s']:>9,.0f} {what}/s"
         f"  time for one x {ratio:.2f}  heap {row['heap_mb']:.0f} of {row['heap_max_mb']:.0f} MB"
-        f"  a task's sorts and sums {row['task_mb']:.0f} MB  a Python worker {row['worker_mb']:.0f} MB"
+        f"  a task's sorts and sums {row['task_mb']:.0f} MB  all tasks' at once {row['at_once_mb']:.0f} MB"
+        f"  a Python worker {row['worker_mb']:.0f} MB"
         f"  JVM resident {row['resident_mb']:.0f} MB\n"
     )
     sys.stdout.flush()

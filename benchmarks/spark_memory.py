@@ -1,7 +1,9 @@
 """Memory of a running Spark session: Spark's own figures, and the kernel's figures for its processes.
 
 heap_mb       peak of the JVM's heap, which driver and executor share locally; heap_max_mb is its limit
-task_mb       largest memory that one task held at a time for sorts, joins and sums (Spark's peakExecutionMemory)
+task_mb       the peaks of one task's sorts, joins and sums, added up even if they follow each other (Spark's
+              peakExecutionMemory): an upper bound
+at_once_mb    what the sorts, joins and sums of all tasks held at one time, sampled (OnHeapExecutionMemory)
 worker_mb     peak resident memory of a single Python worker
 resident_mb   of the whole JVM: heap, code, threads, and the buffers of Arrow, Parquet and the shuffle
 """
@@ -46,18 +48,17 @@ def peaks(spark: SparkSession) -> Iterator[dict[str, float]]:
     finally:
         ending.set()
         thread.join()
-    found["heap_mb"] = _heap_mb(spark)
+    found["heap_mb"] = _peak_mb(spark, "JVMHeapMemory")
+    found["at_once_mb"] = _peak_mb(spark, "OnHeapExecutionMemory")
     jvm: Any = spark.sparkContext._jvm
     found["heap_max_mb"] = jvm.java.lang.Runtime.getRuntime().maxMemory() / _MB
     found["task_mb"] = _task_mb(spark)
 
 
-def _heap_mb(spark: SparkSession) -> float:
+def _peak_mb(spark: SparkSession, metric: str) -> float:
     executors = spark.sparkContext._jsc.sc().statusStore().executorList(False)
     peaks = [executors.apply(place).peakMemoryMetrics() for place in range(executors.length())]
-    return max(
-        (float(peak.get().getMetricValue("JVMHeapMemory")) / _MB for peak in peaks if peak.isDefined()), default=0
-    )
+    return max((float(peak.get().getMetricValue(metric)) / _MB for peak in peaks if peak.isDefined()), default=0)
 
 
 def _task_mb(spark: SparkSession) -> float:
