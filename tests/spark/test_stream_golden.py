@@ -144,7 +144,8 @@ def test_settled_figures_are_those_of_the_audit_of_the_whole(streamed: Streamed)
         row = rows[queue["queue"]]
         assert {name: row[name] for name in COUNTS} == {name: queue[name] for name in COUNTS}
         for name in MEASURES:
-            assert row[name] == pytest.approx(queue[name], rel=0.001), (queue["queue"], name)
+            wanted = None if queue[name] is None else pytest.approx(queue[name], rel=0.001)
+            assert row[name] == wanted, (queue["queue"], name)
         assert (row["latency_max"], row["latency_mean"]) == (queue["max"], pytest.approx(queue["mean"]))
         assert row["overtaken"] == 0
     told = {row["reason"]: row["count"] for row in found.tables["redeliveries"]}
@@ -172,10 +173,11 @@ def test_state_keeps_what_may_still_come(streamed: Streamed) -> None:
 
 
 def test_command_ends_with_the_verdict_and_its_code(streamed: Streamed, capsys: pytest.CaptureFixture[str]) -> None:
+    """Unproven in spite of its faults: `Stream.feed` writes the files anew, so their checksums differ."""
     from spark_jobs.errors import JobError
     from spark_jobs.streaming import say_verdict
 
-    assert say_verdict(streamed.output / "figures.json") == 1
-    assert capsys.readouterr().out.splitlines()[-1].startswith("verdict: violated figures ")
+    assert say_verdict(streamed.output / "figures.json") == 3
+    assert capsys.readouterr().out.splitlines()[-1].startswith("verdict: unproven figures ")
     with pytest.raises(JobError, match="No finished journal file"):
         say_verdict(streamed.output / "none.json")
