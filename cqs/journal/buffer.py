@@ -18,7 +18,7 @@ import structlog
 
 from cqs.clock import Clock
 from cqs.events import EventName
-from cqs.journal.calls import CALL, RAW, Group, Place, events_of, frame_of
+from cqs.journal.calls import CALL, NOTHING, RAW, Group, Place, events_of, frame_of
 from cqs.journal.members import members_of, shortened
 from cqs.journal.told import KINDS, LINES_MAX
 from cqs.queue import Queue
@@ -83,7 +83,7 @@ class Buffer:
             frame = Frame(frame_of(self._untold, pack), events_of(pack))
         except ValueError as error:
             self._unfit(", ".join(pack[2]), events_of(pack), error)
-            return
+            frame = Frame(frame_of(self._untold, NOTHING), 0)
         if self._bytes + len(frame.data) > self._bytes_max:
             self.miss(frame.lines)
         else:

@@ -47,3 +47,11 @@ def test_calls_beside_a_kind_that_can_not_be_packed_keep_their_order_and_their_m
     told = sorted(bench.lines(), key=lambda line: line.number)[2:]
     assert [line.address for line in told] == texts_of([1, 2, 3, 4])
     assert bench.journal.dropped == 1
+
+
+def test_last_frame_that_can_not_be_packed_leaves_its_gap(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    bench.journal.deleted(QUEUE, [1, 2], object())  # type: ignore[arg-type]
+    bench.journal.finish()
+
+    assert bench.names() == ["opened", "dropped_events", "closed"]
