@@ -4,8 +4,7 @@
 
 Each message causes three events: sent, received, deleted; calls use the queues in turn. Prints microseconds of CPU per
 event, the minimum over the runs, with warm CPU caches; in a server, between two requests, the event loop's step takes
-two to three times as long. There are more messages than the recorder remembers addresses of, so that none is known from
-the run before.
+two to three times as long.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from typing import Any
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
 from cqs.ids import joined_texts
 from cqs.journal.calls import Fields, Place
-from cqs.journal.members import members_of, shortened
+from cqs.journal.members import columns_of, members_of, shortened
 
 _DIGEST_BYTES = 16
 _flat = chain.from_iterable
@@ -61,7 +61,7 @@ def _named(names: Sequence[str], rows: Sequence[Sequence[Any]]) -> Fields:
     """Rows as columns; equal rows as one."""
     if rows.count(rows[0]) == len(rows):
         rows = rows[:1]
-    return dict(zip(names, zip(*rows, strict=True), strict=True))
+    return columns_of(names, rows)
 
 
 def _of_attributes(told: Sequence[dict[str, bytes]]) -> Fields:

@@ -3,6 +3,7 @@ by the recorder."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import msgspec
@@ -11,6 +12,11 @@ from cqs.events import Line
 from cqs.journal.calls import Fields
 
 _DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Line)}
+
+
+def columns_of(names: Iterable[str], rows: Iterable[Sequence[Any]]) -> Fields:
+    """Rows, at least one, as columns. Raises ValueError unless each has a value for each name."""
+    return dict(zip(names, zip(*rows, strict=True), strict=True))
 
 
 def shortened(columns: Fields) -> Fields:

@@ -1,7 +1,8 @@
 """What the event loop has told since the last frame: one list of all calls, and for each kind of event its values.
 
 Values are copied out of messages at once, into flat lists. Then the messages are still in the CPU's cache, which makes
-it a third cheaper than later; the journal keeps no body alive; and the garbage collector has nothing to count.
+it cheaper than later, and the journal keeps no body alive. Each `add` notes its call itself, to spare every request
+one more function call.
 
 Not the body but its length and its digest are kept. The digest is already known if the body has been in memory since it
 was sent; a body read from the store is hashed again.
@@ -16,6 +17,7 @@ from cqs.cache.interface import Received
 from cqs.digests import raw_of_body
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
 from cqs.journal.calls import Fields
+from cqs.journal.members import columns_of
 from cqs.message import Message
 from cqs.queue import Queue
 
@@ -69,7 +71,7 @@ class Told:
     def fields(self) -> Fields:
         """For each field of `cqs.events.Line` one value per event, except as `cqs.journal.calls.RAW` says."""
         if len(self._names) > 1:
-            return dict(zip(self._names, zip(*self.things, strict=True), strict=True))
+            return columns_of(self._names, self.things)
         return dict.fromkeys(self._names, self.things)
 
     def _of_rare(self, usual: dict[str, Any]) -> Fields:
@@ -77,7 +79,7 @@ class Told:
             return {}
         nothing = tuple(usual.values())
         rows = [self._rare.get(place, nothing) for place in range(len(self.things))]
-        return dict(zip(usual, zip(*rows, strict=True), strict=True))
+        return columns_of(usual, rows)
 
 
 class _Sends(Told):
@@ -113,8 +115,8 @@ class _Moves(_Sends):
         super().add(queue, [new for _, new in things], common)
 
     def fields(self) -> Fields:
-        olds, senders, sent_ms = zip(*self._origins, strict=True)
-        return super().fields() | {"address": olds, "to_address": self.things, "sender_id": senders, "sent_ms": sent_ms}
+        origins = columns_of(("address", "sender_id", "sent_ms"), self._origins)
+        return super().fields() | {"to_address": self.things} | origins
 
 
 class _Receives(Told):

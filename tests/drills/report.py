@@ -56,7 +56,7 @@ machine.
   included; clients give up after 10 s. It is empty in older rows.
 - **calls throttled**, **sends refused with 503**: the drill fails if there are none. No send may be acknowledged while
   none can be stored (no quorum), in a long version none may take longer than 3 s then, and sends must succeed
-  afterwards. Slower calls in that row come when the nodes are back.
+  afterwards. Rows of commits before December 25, 2026 had a limit of 8 s.
 - **MB more memory in an API process**: from the start of the fault to its maximum until 3 s after it; at most 50.
 """
 

@@ -3,8 +3,7 @@
 Reads and plain writes are idempotent by their stamps: they are also sent to a second node when the first one is slow,
 and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes for as
 long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
-together get two thirds of it, less what a write has waited for others to its partition, so that a call of several steps
-is refused within `request_ms`. Conditional writes are sent once.
+get two thirds of it in all, less what a write has waited for others to its partition. Conditional writes are sent once.
 """
 
 from __future__ import annotations
@@ -34,6 +33,7 @@ from cqs.store.group_commit import CLOSED
 
 Row = tuple[Any, ...]
 Named = dict[str, Any]
+
 PREPARE_AT_ONCE = 8
 PAGE_ROWS = 1_000
 RETRY_S_MIN = 0.1
