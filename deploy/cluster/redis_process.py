@@ -45,19 +45,19 @@ class RedisProcess(Started):
         command = ["redis-server", "--port", str(self.port), "--save", "", "--appendonly", "no"]
         command += ["--bind", "127.0.0.1"] if self.port else ["--unixsocket", self.path]
         command += ["--dir", str(self.folder), "--daemonize", "no", *self._options]
-        with signals_held():
+        log = self.folder / "redis.log"
+        with log.open("wb") as output, signals_held():
             self._process = subprocess.Popen(
                 command,
-                stdout=subprocess.DEVNULL,
-                stderr=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
                 start_new_session=True,
                 preexec_fn=ends_with_parent(),
             )
         deadline = time.monotonic() + START_S
         while not self._answers():
-            assert self._process.poll() is None, f"{' '.join(command)} ended with {self._process.returncode}"
+            assert self._process.poll() is None, f"{' '.join(command)} ended: {log.read_text()[-800:]}"
             assert time.monotonic() < deadline, f"no answer on {self.url} for {START_S} s"
-            self._process.poll()
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._process.wait(0.01)
 

@@ -158,8 +158,9 @@ def test_a_cluster_that_signs_needs_a_master_key(folder: str) -> None:
     ],
 )
 def test_redis_with_one_fault(folder: str, options: list[str], login: str, level: str, words: str) -> None:
-    (port,) = free_ports(["127.0.0.1"], 1)
-    with RedisProcess(*options, port=port):
+    """The cluster bus would take port + 10,000, which Linux may have given to any client."""
+    port, bus = free_ports(["127.0.0.1"], 2)
+    with RedisProcess(*options, "--cluster-port", str(bus), port=port):
         told = doctor("--data-dir", folder, "--redis", f"redis://{login}127.0.0.1:{port}")
 
     ((found, text),) = told.about("redis")
