@@ -17,6 +17,8 @@ import pyspark
 from py4j.protocol import Py4JError
 from pyspark.sql import SparkSession
 
+from spark_jobs.java_names import remember_names
+
 DRIVER_MEMORY = "1g"
 """Shared by two concurrent tasks. The whole JVM takes about twice as much."""
 _TASKS_SHARE = "0.4"
@@ -28,17 +30,23 @@ _SILENCE_S_MAX = 2.0
 _JAVA = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
 SMALL = {
-    _JAVA: "-XX:+UseParallelGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=256m",
+    _JAVA: "-XX:+UseParallelGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=256m"
+    " -XX:MaxJavaStackTraceDepth=32",
     "spark.sql.shuffle.partitions": "1",
     "spark.sql.autoBroadcastJoinThreshold": "-1",
     "spark.sql.adaptive.enabled": "false",
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
+    "spark.sql.constraintPropagation.enabled": "false",
+    "spark.sql.artifact.isolation.enabled": "false",
+    "spark.sql.ui.explainMode": "simple",
+    "spark.sql.maxPlanStringLength": "1024",
 }
 """Settings for many queries over few rows: little is compiled, and nothing is shuffled
 (`spark_jobs.staged.gathered`). With one compiler the JVM would reserve 48 MB for compiled code, which are full after
 two minutes of CPU, so that it throws code away and compiles it again; and it would collect all garbage each time that
-the classes outgrow a threshold which begins at 21 MB."""
+the classes outgrow a threshold which begins at 21 MB. Spark takes a stack trace for each column and each RDD, prints
+each plan for a UI that is off, and gives each stream a class loader of its own."""
 
 SMALL_BYTES_MAX = 4_000_000
 """Compressed journals below this size have at most a few 100,000 lines, and are read before Spark's compilers
@@ -108,6 +116,7 @@ def session(
     builder = builder.config("spark.sql.session.timeZone", "UTC").config("spark.sql.ansi.enabled", "false")
     started = builder.getOrCreate()
     started.sparkContext.setLogLevel("ERROR")
+    remember_names(started)
     return started
 
 
