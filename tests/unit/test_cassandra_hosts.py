@@ -2,38 +2,40 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
+import pytest
+
 from cqs.store.cassandra import Options
+from cqs.store.cassandra.hosts import is_half_down
 from cqs.store.cassandra.link import Link
-from cqs.store.report import StoreHost
 
 
-class _Known(Link):
-    """Knows these hosts, without a connection to them."""
+@pytest.mark.parametrize(
+    ("states", "broken", "expected"),
+    [
+        ([], 0, False),
+        ([True], 0, False),
+        ([False], 0, True),
+        ([None, None, False], 0, False),
+        ([True, False], 0, True),
+        ([True, True, False], 0, False),
+        ([True, False, False], 0, True),
+        ([True, True, True], 1, False),
+        ([True, True, False], 1, True),
+    ],
+)
+def test_half_of_the_hosts_of_this_data_centre_are_down_or_not(
+    states: list[bool | None], broken: int, expected: bool
+) -> None:
+    """The connections to the first `broken` hosts broke, and the driver has not called them down yet."""
+    here = [Mock(datacenter="dc1", is_up=is_up) for is_up in states]
+    far = [Mock(datacenter="dc2", is_up=False) for _ in range(3)]
+    session = Mock(_pools={host: Mock(is_shutdown=place < broken) for place, host in enumerate(here)})
+    session.cluster.metadata.all_hosts.return_value = [*here, *far]
 
-    datacenter = "dc1"
-
-    def __init__(self, hosts: list[StoreHost]) -> None:
-        super().__init__(Options())
-        self._known = tuple(hosts)
-
-    def hosts(self) -> tuple[StoreHost, ...]:
-        return self._known
+    assert is_half_down(session, "dc1") is expected
 
 
-def test_half_of_the_hosts_of_this_data_centre_are_down_or_not() -> None:
-    link = Link(Options(datacenter="dc1"))
-    assert not link.is_half_down
-
-    for states, is_half_down in (
-        ([True], False),
-        ([False], True),
-        ([None, None, False], False),
-        ([True, False], True),
-        ([True, True, False], False),
-        ([True, False, False], True),
-    ):
-        hosts = [StoreHost(address=str(number), datacenter="dc1", is_up=is_up) for number, is_up in enumerate(states)]
-        link = _Known(
-            [*hosts, *[StoreHost(address=f"far-{number}", datacenter="dc2", is_up=False) for number in "abc"]]
-        )
-        assert link.is_half_down is is_half_down, states
+def test_without_a_connection_no_host_is_down() -> None:
+    assert not Link(Options(datacenter="dc1")).is_half_down

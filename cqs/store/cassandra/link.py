@@ -13,7 +13,7 @@ from cassandra.cluster import Session as DriverSession
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.cluster import make_cluster, quiet_driver
 from cqs.store.cassandra.failures import reason_of_node, told
-from cqs.store.cassandra.hosts import hosts_of
+from cqs.store.cassandra.hosts import hosts_of, is_half_down
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.reactor import LoopConnection, connections_of
 from cqs.store.cassandra.statements import Kind
@@ -90,8 +90,7 @@ class Link:
     @property
     def is_half_down(self) -> bool:
         """Whether half of the hosts of this data centre or more are down, as the driver knows them now."""
-        here = [host for host in self.hosts() if host.datacenter == self.datacenter]
-        return 2 * sum(host.is_up is False for host in here) >= len(here) > 0
+        return self._cluster is not None and is_half_down(self._opened(), self.datacenter)
 
     async def close(self) -> None:
         """Idempotent."""
