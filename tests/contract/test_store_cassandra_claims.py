@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -76,6 +77,24 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
 
         assert not done
         assert await waiting == Claim(message.address, first.sequence, False)
+
+    async def test_a_claim_that_waits_makes_one_conditional_write_however_often_it_asks(
+        self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker
+    ) -> None:
+        message = make.message(group="g", dedup_id="d")
+        await claim(store, queue, Wanted("", "d", message.address))
+
+        with (
+            patch.object(other.session, "decide", wraps=other.session.decide) as decide,
+            patch.object(other.takeovers, "seen", wraps=other.takeovers.seen) as seen,
+        ):
+            waiting = asyncio.ensure_future(claim(other, queue, make.wanted("d")))
+            while seen.await_count < 4 and not waiting.done():
+                await asyncio.wait({waiting}, timeout=0.05)
+            await store.append(queue, [message])
+
+            assert (await waiting).address == message.address
+            assert decide.await_count == 1
 
     async def test_a_claim_that_another_node_released_is_free(
         self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker

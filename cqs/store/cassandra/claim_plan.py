@@ -22,11 +22,12 @@ class Refused(Enum):
 
 
 class Call:
-    """The claims one caller requests."""
+    """The claims one caller requests. `has_waited`: another node held one of them when it last asked."""
 
-    __slots__ = ("answer", "queue", "wanted", "window_ms")
+    __slots__ = ("answer", "has_waited", "queue", "wanted", "window_ms")
 
-    def __init__(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> None:
+    def __init__(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, *, has_waited: bool = False) -> None:
+        self.has_waited = has_waited
         self.queue = queue
         self.wanted = wanted
         self.window_ms = window_ms

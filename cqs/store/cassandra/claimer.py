@@ -8,7 +8,9 @@ call ─┘  (all or none)     └─ refused: by another node's sequence, or by
                                  taken and pending   ──► the call backs off, holding nothing
                                  pending for too long ─► fenced, taken over, next try
 
-While a call must wait it holds none of its ids, so no two calls can wait for each other.
+While a call must wait it holds none of its ids, so no two calls can wait for each other. It asks again by
+reading. Conditional writes that are bound to be refused would compete with those of other nodes (Paxos), which then
+time out and leave more pending claims to wait for.
 
 Nodes that send to one queue cause each other's writes to be refused, by the sequence. The node whose write was applied
 knows the new sequence first and would win again and again. So after a refusal it backs off for as long as a write
@@ -114,6 +116,8 @@ class _Round:
     async def run(self) -> None:
         now_s = asyncio.get_running_loop().time
         began_s, unknown, refused = now_s(), 0, 0
+        if any(call.has_waited for call in self._calls):
+            await self._look(self._plan())
         while True:
             plan = self._plan()
             try:

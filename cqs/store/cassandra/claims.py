@@ -18,7 +18,7 @@ or taken over can't result in a second message.
     outcome unknown to its client,
     whose retry gets B's answer
 
-Within a process, calls wait for each other's appends; for those of other nodes they poll every POLL_S.
+Within a process, calls wait for each other's appends; for those of other nodes they poll, less and less often.
 
 Nothing is decided about a claim whose window is over: its confirmation ends soon after, and by that alone, a message
 that was found and acknowledged although its append had no answer could not be told from one that was never stored.
@@ -42,7 +42,7 @@ from cqs.store.interface import Claim, Wanted
 from cqs.store.settling import Settling
 
 APPEND_MS_MAX = 8_000
-POLL_S = 0.05
+POLL_S_MIN, POLL_S_MAX = 0.05, 0.5
 
 
 class _Pending(Settling):
@@ -78,6 +78,7 @@ class Claims:
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
         """See `MessageStore.claim`."""
+        polls = 0
         while True:
             blocker = self._blocker(queue.storage_id, wanted)
             if blocker is not None:
@@ -87,11 +88,12 @@ class Claims:
                     await blocker.settled()
                 continue
             asked_ms = self._clock.now_ms()
-            answer = await self._claimer.claim(Call(queue, wanted, window_ms))
+            answer = await self._claimer.claim(Call(queue, wanted, window_ms, has_waited=polls > 0))
             if answer is Refused.BY_THIS_PROCESS:
                 continue
             if isinstance(answer, Refused):
-                await asyncio.sleep(POLL_S)
+                polls += 1
+                await asyncio.sleep(min(POLL_S_MAX, polls * POLL_S_MIN))
                 continue
             return self._keep(queue, wanted, answer, window_ms, asked_ms)
 
