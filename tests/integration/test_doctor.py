@@ -158,9 +158,10 @@ def test_a_cluster_that_signs_needs_a_master_key(folder: str) -> None:
     ],
 )
 def test_redis_with_one_fault(folder: str, options: list[str], login: str, level: str, words: str) -> None:
-    """The cluster bus would take port + 10,000, which Linux may have given to any client."""
-    port, bus = free_ports(["127.0.0.1"], 2)
-    with RedisProcess(*options, "--cluster-port", str(bus), port=port):
+    """The cluster bus takes port + 10,000, so that must be free too, and none that Linux gives to clients."""
+    free = set(free_ports(["127.0.0.1"], 1_500))
+    port = next(port for port in free if port + 10_000 in free)
+    with RedisProcess(*options, port=port):
         told = doctor("--data-dir", folder, "--redis", f"redis://{login}127.0.0.1:{port}")
 
     ((found, text),) = told.about("redis")
