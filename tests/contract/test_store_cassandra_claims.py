@@ -91,10 +91,11 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
             waiting = asyncio.ensure_future(claim(other, queue, make.wanted("d")))
             while seen.await_count < 4 and not waiting.done():
                 await asyncio.wait({waiting}, timeout=0.05)
+            writes = decide.await_count
             await store.append(queue, [message])
 
             assert (await waiting).address == message.address
-            assert decide.await_count == 1
+            assert writes == 1
 
     async def test_a_claim_that_another_node_released_is_free(
         self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker

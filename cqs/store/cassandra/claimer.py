@@ -114,10 +114,9 @@ class _Round:
         """How long to let other nodes go first."""
 
     async def run(self) -> None:
+        await self._poll()
         now_s = asyncio.get_running_loop().time
         began_s, unknown, refused = now_s(), 0, 0
-        if any(call.has_waited for call in self._calls):
-            await self._look(self._plan())
         while True:
             plan = self._plan()
             try:
@@ -143,6 +142,17 @@ class _Round:
                 self._last[self._queue.uid] = None
             if plan.takes and (self._old or any(row.get("dedup_id") is not None for row in rows)):
                 await self._look(plan)  # An old claim may have been given up since it was seen.
+
+    async def _poll(self) -> None:
+        """Refuses the calls whose claims are still left to another node. Only reads: all else is decided after a
+        conditional write, which tells the last sequence and completes any unfinished one before it."""
+        keys = {(wish.scope, wish.dedup_id) for call in self._calls if call.has_waited for wish in call.wanted}
+        if not keys:
+            return
+        found = await claim_rows.read(self._session, self._queue, list(keys))
+        confirmed, notices = await self._takeovers.seen(self._queue, [one.address for one in found.values()])
+        settling, now_ms = confirmed | notices.keys(), self._clock.now_ms()
+        self._refuse({key for key, one in found.items() if one.address not in settling and _is_young(one, now_ms)})
 
     def _plan(self) -> Plan:
         now_ms = self._clock.now_ms()
@@ -176,7 +186,7 @@ class _Round:
                 self._old[key] = one
             elif one.address in self._confirmed or one.address == wish.address:
                 self._taken[key] = one
-            elif one.address not in notices and now_ms - one.claimed_ms < PENDING_MS:
+            elif one.address not in notices and _is_young(one, now_ms):
                 waited_for.add(key)
             else:
                 ruling = await self._takeovers.rule(self._queue, one.address, wish.address)
@@ -187,9 +197,16 @@ class _Round:
                 else:
                     self._confirmed.add(one.address)
                     self._taken[key] = one
+        self._refuse(waited_for)
+
+    def _refuse(self, waited_for: set[Id]) -> None:
         for call in self._calls:
             if not call.answer.done() and not waited_for.isdisjoint((w.scope, w.dedup_id) for w in call.wanted):
                 call.answer.set_result(Refused.BY_ANOTHER_NODE)
+
+
+def _is_young(claim: Found, now_ms: int) -> bool:
+    return now_ms < min(claim.claimed_ms + PENDING_MS, claim.expires_ms)
 
 
 def _next_batch(line: list[Call]) -> list[Call]:
