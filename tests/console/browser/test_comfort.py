@@ -18,11 +18,12 @@ pytestmark = needs("chromium", "npm")
 
 
 def test_the_keyboard_is_enough(eye: Eye) -> None:
+    """Rows are walked in the order of their names: in that of their figures a refresh may move the marked one."""
     page = eye.open("/")
     page.keyboard.press("g")
     page.keyboard.press("q")
     page.wait_for_url("**/ADMIN/queues")
-    eye.wait_for_scripts()
+    eye.open("/queues?sort=name")
     for _ in range(3):
         page.keyboard.press("j")
     page.keyboard.press("k")
