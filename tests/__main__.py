@@ -39,6 +39,7 @@ FAULTS = [
     "tests/integration/test_make_test.py",
     "tests/integration/test_workers.py",
     "tests/spark/test_stream_late.py",
+    "tests/spark/test_stream_order.py",
 ]
 WAITS = [
     "tests/drills/test_datacenters.py",
