@@ -15,6 +15,7 @@ import click
 import msgspec
 
 from cqs.commands.options import loaded_settings
+from cqs.commands.server_command import table
 from cqs.config import values
 from cqs.errors import CannotStart
 from cqs.events import EventName, Line
@@ -73,9 +74,12 @@ def list_files(folder: Path) -> None:
     """List the files, oldest first."""
     _refuse_missing(folder)
     found = files_of(folder)
-    for file in found:
-        state = "finished" if file.is_finished else "open"
-        click.echo(f"{file.start}  {file.node}  {file.incarnation}  {file.file:6}  {file.size:12}  {state}")
+    rows = [
+        (file.start, file.node, file.incarnation, file.file, file.size, "finished" if file.is_finished else "open")
+        for file in found
+    ]
+    if rows:
+        click.echo(table(("begun", "node", "incarnation", "file", "bytes", "state"), rows))
     click.echo(f"{counted(len(found), 'file')}, {counted(sum(file.size for file in found), 'byte')} in {folder}")
 
 
@@ -94,6 +98,8 @@ def tail(folder: Path, count: int, follow: bool) -> None:
         shown, read = _shown(_text_of_file(found[-1], 0), count)
         for text in shown:
             click.echo(text)
+    elif not follow:
+        click.echo(f"There are no journal files in {folder}.", err=True)
     if follow:
         for text in _followed(folder, _ends_of(found, read)):
             click.echo(text)

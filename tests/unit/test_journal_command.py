@@ -38,8 +38,14 @@ def run(folder: Path, *arguments: str) -> str:
 def test_list_shows_every_file_and_the_sum(folder: Path) -> None:
     lines = run(folder, "list").splitlines()
 
-    assert [line.split()[-1] for line in lines[:2]] == ["finished", "open"]
-    assert lines[2].startswith("2 files, ")
+    assert [line.split()[-1].lower() for line in lines[:3]] == ["state", "finished", "open"]
+    assert lines[3].startswith("2 files, ")
+
+
+def test_tail_says_when_there_are_no_files(tmp_path: Path) -> None:
+    result = CliRunner().invoke(cli, ["journal", "tail", "--dir", str(tmp_path)])
+
+    assert (result.exit_code, result.stdout, result.stderr) == (0, "", f"There are no journal files in {tmp_path}.\n")
 
 
 def test_tail_prints_the_latest_lines(folder: Path) -> None:
@@ -179,10 +185,6 @@ def test_files_that_begin_and_end_between_two_looks_are_followed(tmp_path: Path)
 
     assert len(files_of(tmp_path)) > 3
     assert told == list(range(1, 31))
-
-
-def test_tail_of_nothing_is_nothing(tmp_path: Path) -> None:
-    assert run(tmp_path, "tail") == ""
 
 
 @pytest.mark.parametrize("given", [["list"], ["tail"], ["prune", "--keep", "1GB"]])
