@@ -185,8 +185,10 @@ def _value_of(name: str) -> Column:
 
 
 def refuse_unknown_versions(lines: DataFrame) -> None:
-    """Raises UnknownVersion."""
-    others = lines.where(~F.col("is_bad") & (F.col("v") != VERSION))
+    """Raises UnknownVersion; also for a bad line that is JSON and names a later version, whose layout may be any."""
+    named = F.get_json_object("text", "$.v").try_cast("long")
+    version = F.when(~F.col("is_bad"), F.col("v")).when(named > VERSION, named)
+    others = lines.withColumn("v", version).where(F.col("v") != VERSION)
     foreign = others.select("path", "v").distinct().limit(100).collect()
     if foreign:
         versions = ", ".join(str(version) for version in sorted({row["v"] for row in foreign}))

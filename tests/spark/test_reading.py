@@ -189,6 +189,14 @@ def test_another_version_is_refused_by_name(spark: SparkSession, tmp_path: Path)
         read(spark, tmp_path / "journal")
 
 
+def test_later_version_is_refused_whatever_its_layout(spark: SparkSession, tmp_path: Path) -> None:
+    path, _ = play(tmp_path / "journal", 3)
+    rewritten(path, tail=b'{"node":{"id":"z"},"v":3}\n{"v":27,"torn\n')
+
+    with pytest.raises(UnknownVersion, match=r"version 3 in "):
+        read(spark, tmp_path / "journal")
+
+
 def test_folder_that_is_named_twice_is_read_once(spark: SparkSession, tmp_path: Path) -> None:
     from spark_jobs.events import read_journal
 
