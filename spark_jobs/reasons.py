@@ -85,8 +85,9 @@ def doubts_of(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
     """Why nothing can be proven, whatever was found."""
     doubts: list[str] = []
     if integrity.gaps:
+        touched = counted(totals.holes, "message(|s)") if totals.holes else "an unknown number of messages"
         doubts.append(
-            f"{counted(totals.holes, 'message(|s)')} touched by gaps: {integrity.missing_text} events of the journal "
+            f"{touched} touched by gaps: {integrity.missing_text} events of the journal "
             f"are missing or changed ({_named(integrity.gaps)}){_pruned(integrity.pruned)}"
         )
     if integrity.sampled > 1:

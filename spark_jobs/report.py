@@ -24,6 +24,8 @@ PAGE = "report.html"
 SPANS_DRAWN_MAX = 2_000
 _EXAMPLES_SHOWN = 20
 _DAY_MS = 86_400_000
+_ALWAYS_LISTED = (Kind.CORRUPTED, Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
+_APPARENT = "As it appears in the lines that were read. The reasons at the top say what else may explain it."
 _MEANING = {
     State.PROVEN: "Nothing was lost, and the journal proves it.",
     State.VIOLATED: "Something happened that must not happen.",
@@ -58,6 +60,8 @@ def write_report(
         "faults": list(faults),
         "faults_by_span": dict(faults_by_span or {}),
     }
+    figures["totals"]["duplicate_rate"] = found.totals.duplicate_rate
+    figures["totals"]["loss_rate"] = found.verdict.loss_rate(found.totals)
     if found.store is not None and found.verdict.lost is None:
         figures["store"]["lost"] = None
     folder = Path(output)
@@ -99,7 +103,7 @@ def _tiles(found: Audit) -> list[tuple[str, str, str]]:
         ("acknowledged", number(totals.acknowledged), "messages sent or moved in"),
         ("lost", verdict.lost_text, "acknowledged, then lost" if loss_rate is None else f"ε = {loss_rate:.2g}"),
         ("duplicates", number(totals.duplicates), f"λ = {totals.duplicate_rate:.2g}"),
-        ("out of order", f"{totals.out_of_order:.2%}", "within a queue, across groups"),
+        ("out of order", f"{totals.out_of_order:.2%}", "promised only within FIFO groups"),
         ("displacement", number(totals.displacement), "places, on average"),
         ("FIFO violations", number(fifo), "found within groups"),
         ("deleted", number(totals.deleted), f"and {number(totals.ended_otherwise)} moved, expired or purged"),
@@ -187,12 +191,15 @@ def _waits(found: Audit) -> str:
 
 
 def _findings(found: Audit) -> str:
-    kinds = [{"kind": kind.value, "count": found.totals.of(kind)} for kind in Kind if found.totals.of(kind)]
+    listed = [kind for kind in Kind if found.totals.of(kind) or kind in _ALWAYS_LISTED]
+    kinds = [{"kind": kind.value, "count": found.totals.of(kind)} for kind in listed]
     again = found.tables["redeliveries"]
     reasons = table({"reason": "redelivered because", "count": "times"}, again) if again else "<p>None.</p>"
     shown = [row for row in found.tables["findings"] if row["kind"] != Kind.DUPLICATE.value][:_EXAMPLES_SHOWN]
     rows = table({"kind": "finding", "queue": "queue", "address": "message", "detail": "detail"}, shown)
-    counts = table({"kind": "finding", "count": "count"}, kinds) if kinds else "<p>Nothing.</p>"
+    counts = table({"kind": "finding", "count": "count"}, kinds)
+    if found.verdict.lost is None:
+        counts = f"<p>{_APPARENT}</p>{counts}"
     return section("Findings", counts + (f"<h3>Examples</h3>{rows}" if shown else "")) + section(
         "Redeliveries", reasons
     )

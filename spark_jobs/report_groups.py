@@ -13,6 +13,7 @@ _FATES = {
     "acknowledged": "acknowledged",
     "received": "received",
     "duplicates": "duplicates",
+    "duplicate_rate": "λ",
     "not_received": "not received",
     "held": "held",
     "corrupted": "corrupted",
@@ -25,7 +26,7 @@ _TIMES = {
     "p99": "p99 ms",
     "max": "max ms",
 }
-_NAMES = {"queue": ["queue"], "tenant": ["account", "tenant"], "run": ["run"]}
+_NAMES = {"queue": ["account", "queue"], "tenant": ["account", "tenant"], "run": ["run"]}
 _PLOTS = (
     ("Displacement, places", "displacement", "b"),
     ("Duplicates", "duplicates", "c"),
