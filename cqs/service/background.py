@@ -1,5 +1,5 @@
 """Work that no request waits for: fills, and deleting expired rows. Tasks are kept until done, so that a stopping
-server can finish them. A failure is logged and not retried, since a later fill or sweep finds the same work again."""
+server can finish them. A failure is logged and not retried here: whoever needs the work starts it again."""
 
 from __future__ import annotations
 

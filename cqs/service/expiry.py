@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import structlog
 
 from cqs import ids
+from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service import erasing, marking
 from cqs.service.engine import Engine, shard_of
@@ -43,12 +44,26 @@ def start(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None:
     so that a million messages expiring at once do not delay sends."""
     if addresses:
         engine.expiring.add(queue, addresses)
-        engine.background.start_in_turn("delete_expired", lambda: _delete_all(engine))
+        _start(engine)
+
+
+def retry(engine: Engine) -> None:
+    """Resumes, in the background, deleting that failed a while ago. Cheap; to be called often."""
+    if engine.expiring.take_retry(engine.clock.now_ms()):
+        _start(engine)
+
+
+def _start(engine: Engine) -> None:
+    engine.background.start_in_turn("delete_expired", lambda: _delete_all(engine))
 
 
 async def _delete_all(engine: Engine) -> None:
     while taken := engine.expiring.take(DELETED_AT_ONCE):
-        await delete(engine, *taken)
+        try:
+            await delete(engine, *taken)
+        except CqsError:
+            engine.expiring.give_back(*taken, engine.clock.now_ms())
+            raise
 
 
 async def delete(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None:

@@ -56,7 +56,9 @@ async def run(engine: Engine, pause: Pause = pause_ms) -> None:
 
 async def step(engine: Engine) -> bool:
     """Reveals what is due in up to SHARDS_MAX shards, MESSAGES_MAX each; True if there may be more. If that fails for a
-    shard, raises CacheUnavailable once the others are done, since they are leased to this node."""
+    shard, raises CacheUnavailable once the others are done, since they are leased to this node.
+    Also resumes deleting expired messages after a failure."""
+    expiry.retry(engine)
     shards = await engine.cache.vesting(SHARDS_MAX)
     is_more, failure = len(shards) == SHARDS_MAX, None
     for shard in shards:
