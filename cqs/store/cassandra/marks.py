@@ -87,6 +87,7 @@ class Marks:
             known.marks[row] = max(at, known.marks.get(row, 0))
         by_rows = by_row([address_of(*columns) for columns in late])
         known.late = {row: set(addresses) for row, addresses in by_rows.items()}
+        known.missed = {at: ms for at, ms in known.missed.items() if at in known.late.get(ids.row_of(at), ())}
         known.loaded_ms = now_ms
 
     def floor(self, queue: Queue, row: int) -> int:

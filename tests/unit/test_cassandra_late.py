@@ -1,0 +1,48 @@
+"""What a node remembers of late arrivals, with a scripted session."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import cast
+
+from cqs import ids
+from cqs.queue import Queue
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.addresses import place_of
+from cqs.store.cassandra.earlier_clock import EarlierClock
+from cqs.store.cassandra.marks import Marks
+from cqs.store.cassandra.session import Row, Session
+from cqs.store.cassandra.statements import Statement
+from cqs.testing.clock import ManualClock
+
+
+class Scripted:
+    """`late`: the addresses in `late_arrivals`."""
+
+    datacenter = "dc1"
+
+    def __init__(self, late: list[int]) -> None:
+        self.late = late
+
+    async def read(self, statement: Statement, _: Sequence[object]) -> list[Row]:
+        return [(datetime(2030, 1, 1, tzinfo=UTC),)] if statement is cql.READ_NOW else []
+
+    async def all(self, *_: object) -> list[Row]:
+        return [(ids.row_of(address), *place_of(address)) for address in self.late]
+
+
+async def test_a_miss_is_forgotten_when_another_node_has_deleted_the_late_arrival() -> None:
+    clock = ManualClock()
+    addresses = ids.Addresses(clock, random.Random(1))
+    deleted, kept = addresses.next(), addresses.next()
+    session = cast(Session, Scripted([kept]))
+    marks = Marks(session, clock, EarlierClock(session, clock))
+    queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=1, modified_ms=1)
+    for address in (deleted, kept):
+        marks.miss_late(queue, ids.row_of(address), [address])
+
+    await marks.load(queue)
+
+    assert list(marks._of(queue.storage_id).missed) == [kept]
