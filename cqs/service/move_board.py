@@ -11,13 +11,25 @@ import msgspec
 
 from cqs import limits
 from cqs.errors import InvalidParameterValue, OverLimit
-from cqs.queue import QueueName
+from cqs.queue import Queue, QueueName
+from cqs.service.registry import Registry
 from cqs.store.interface import MOVE_TASKS_KEPT, MoveStatus, MoveTask
 
 RUNNING_ALREADY = (
     "There is already a task running. Only one active task is allowed for a source queue arn at a given time."
 )
 ACTIVE = frozenset({MoveStatus.RUNNING, MoveStatus.CANCELLING})
+
+
+def source_of(task: MoveTask, registry: Registry) -> Queue | None:
+    """None when the queue is gone, even if there is a new one of its name."""
+    source = registry.get(task.source)
+    return source if source is None or task.source_uid in (0, source.uid) else None
+
+
+def is_orphan(task: MoveTask, registry: Registry) -> bool:
+    """Whether it has ended and its source is gone."""
+    return task.status not in ACTIVE and source_of(task, registry) is None
 
 
 class MoveBoard:
@@ -36,14 +48,24 @@ class MoveBoard:
 
     def put(self, task: MoveTask) -> None:
         """Adds the task and wakes the runner, or replaces the task with the same handle."""
-        if task.handle not in self._tasks:
+        is_new = task.handle not in self._tasks
+        self._tasks[task.handle] = task
+        if is_new:
             handles = self._of_source.setdefault(task.source, [])
             handles.insert(0, task.handle)
+            handles.sort(key=lambda handle: -self._tasks[handle].started_ms)
             for old in handles[MOVE_TASKS_KEPT:]:
                 del self._tasks[old]
             del handles[MOVE_TASKS_KEPT:]
             self._news.set()
-        self._tasks[task.handle] = task
+
+    def forget_orphans(self, registry: Registry) -> None:
+        """Forgets the ended tasks of all queues that are gone."""
+        for task in [task for task in self._tasks.values() if is_orphan(task, registry)]:
+            del self._tasks[task.handle]
+            self._of_source[task.source].remove(task.handle)
+            if not self._of_source[task.source]:
+                del self._of_source[task.source]
 
     def count(self, handle: str, moved: int) -> None:
         """Adds to the number of messages that the task has moved."""

@@ -22,7 +22,7 @@ from collections.abc import Iterable
 import msgspec
 
 from cqs.service.engine import Engine
-from cqs.service.move_board import ACTIVE
+from cqs.service.move_board import ACTIVE, is_orphan
 from cqs.service.news import tell
 from cqs.store.coordination import News
 from cqs.store.interface import MoveStatus, MoveTask
@@ -41,11 +41,13 @@ async def tell_cancelled(engine: Engine, handle: str) -> None:
 
 
 async def read_all(engine: Engine) -> None:
-    """Loads the store's tasks into the board; the leader keeps its own newer state of active tasks. Raises
-    StoreUnavailable."""
+    """Loads the store's tasks into the board, except ended ones of deleted queues; the leader keeps its own newer
+    state of active tasks. Raises StoreUnavailable."""
     board, is_led_here = engine.moves, engine.cluster.leadership.is_held
     for task in reversed(await engine.store.move_tasks()):
         known = board.get(task.handle)
+        if known is None and is_orphan(task, engine.registry):
+            continue
         if known is None or not is_led_here or task.moved > known.moved or _is_over(task, known):
             is_cancelled = known is not None and known.status is MoveStatus.CANCELLING and task.status in ACTIVE
             board.put(msgspec.structs.replace(task, status=MoveStatus.CANCELLING) if is_cancelled else task)

@@ -154,6 +154,7 @@ async def forget(engine: Engine, queue: Queue) -> bool:
     """The queue is gone: ends its waiting receives and frees its memory. False: the cache may still have its shard."""
     engine.registry.discard(queue)
     engine.waiters.end_queue(queue.uid)
+    engine.moves.forget_orphans(engine.registry)
     is_dropped = await drop(engine, shard_of(queue))
     if engine.cluster.homes is not None:
         engine.cluster.homes.forget(shard_of(queue))

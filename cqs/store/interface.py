@@ -197,7 +197,8 @@ class Catalog(Protocol):
         """When a queue with this name was last deleted; 0 = never, or more than an hour ago."""
 
     async def move_tasks(self) -> list[MoveTask]:
-        """All tasks, newest first, including finished ones (at most MOVE_TASKS_KEPT per source)."""
+        """All tasks, newest first, including finished ones (at most MOVE_TASKS_KEPT per source). Those of a
+        deleted queue may stay for a while."""
 
     async def save_move_task(self, task: MoveTask) -> None:
         """Adds or replaces the task with this handle."""

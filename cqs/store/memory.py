@@ -191,6 +191,7 @@ class MemoryStore:
         del self._queues[queue.key]
         self._dropped = {key: ms for key, ms in self._dropped.items() if ms > now_ms - DROPPED_KEPT_MS}
         self._dropped[queue.key] = now_ms
+        self._tasks = {handle: task for handle, task in self._tasks.items() if task.source in self._queues}
         self._claims.forget(queue.uid)
         self._forget(known.storage_id)
         return True

@@ -63,7 +63,8 @@ def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
 
 
 def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> int | None:
-    """The storage id whose messages are now garbage; None when the queue was gone already."""
+    """The storage id whose messages are now garbage; None when the queue was gone already. Also deletes the move
+    tasks of all deleted queues: a task that runs now is saved once more, when it fails."""
     key = (queue.account, queue.name)
     row = connection.execute(
         "DELETE FROM queues WHERE account = ? AND name = ? AND uid = ? RETURNING generation", (*key, queue.uid)
@@ -71,6 +72,10 @@ def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> int | Non
     if row is None:
         return None
     connection.execute("DELETE FROM sequences WHERE queue_uid = ?", (queue.uid,))
+    connection.execute(
+        "DELETE FROM move_tasks WHERE NOT EXISTS"
+        " (SELECT 1 FROM queues WHERE account = move_tasks.account AND name = move_tasks.name)"
+    )
     connection.execute("DELETE FROM dropped WHERE dropped_ms <= ?", (now_ms - DROPPED_KEPT_MS,))
     connection.execute("INSERT OR REPLACE INTO dropped VALUES (?, ?, ?)", (*key, now_ms))
     return queue.uid << GENERATION_BITS | int(row[0])
