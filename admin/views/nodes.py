@@ -50,7 +50,8 @@ class Share(NamedTuple):
 
 
 async def show(visit: Visit) -> web.StreamResponse:
-    """This node's metrics since it started."""
+    """This node's metrics since it started. Raises AccessDenied for other accounts than the server's own."""
+    visit.check_home()
     engine, metrics = visit.console.engine, visit.console.engine.metrics
     actions = sorted((_action(name, stats) for name, stats in metrics.calls.by_action.items()), key=_by_count)
     layers = [

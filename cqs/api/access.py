@@ -33,6 +33,9 @@ class Access(Protocol):
     def authorize_call(self, caller: Caller, action: str) -> None:
         """Returns if the caller may use this action at all, on any queue. Raises AccessDenied."""
 
+    def authorize_server(self, caller: Caller, action: str) -> None:
+        """Returns if the caller may use this action on the server as a whole. Raises AccessDenied."""
+
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         """Returns if the caller may use this action on the queue. Raises AccessDenied, or QueueDoesNotExist if the
         caller may not know that the queue exists."""
@@ -78,6 +81,9 @@ class OpenAccess:
         return caller
 
     def authorize_call(self, caller: Caller, action: str) -> None:
+        """Everything is allowed."""
+
+    def authorize_server(self, caller: Caller, action: str) -> None:
         """Everything is allowed."""
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:

@@ -27,6 +27,7 @@ from cqs.identity import DEFAULT_ACCOUNT, Caller, Circumstances
 from cqs.proxies import Network, address_of, client_of, is_listed
 from cqs.queue import Queue
 from cqs.service import access as rules
+from cqs.service.policy_actions import OF_THE_SERVER
 
 _WAY, _SCHEME = b"x-forwarded-for", b"x-forwarded-proto"
 
@@ -94,6 +95,10 @@ class SignedAccess:
 
     def authorize_call(self, caller: Caller, action: str) -> None:
         rules.authorize_account(caller, action)
+        if action in OF_THE_SERVER:
+            self.authorize_server(caller, action)
+
+    def authorize_server(self, caller: Caller, action: str) -> None:
         rules.authorize_server(caller, action, self._home)
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:

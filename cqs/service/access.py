@@ -16,7 +16,7 @@ from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Caller
 from cqs.queue import Queue
 from cqs.service.policy import Policy, Verdict
-from cqs.service.policy_actions import OF_THE_SERVER, OWNER_ONLY, asked_of_policy, is_in_role, permission_of
+from cqs.service.policy_actions import OWNER_ONLY, asked_of_policy, is_in_role, permission_of
 from cqs.service.policy_reader import read_stored
 
 
@@ -59,7 +59,7 @@ def _ruling(policy: Policy | None, caller: Caller, permission: str, resource: st
 
 def authorize_server(caller: Caller, action: str, home: str) -> None:
     """For actions on the server itself, which belongs to the account `home`. Raises AccessDenied."""
-    if action in OF_THE_SERVER and caller.account != home:
+    if caller.account != home:
         why = f"because only users of the server's own account ({home}) may do this"
         raise _denied(caller, action, f"arn:aws:sqs:*:{home}:*", why)
 

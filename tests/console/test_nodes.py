@@ -171,4 +171,5 @@ async def test_nodes_are_no_business_of_another_account(desk: Desk, role: Role) 
 
     assert "Only users of the server's own account" in page.words
     assert not desk.bench.engine.waiters.is_draining
-    assert "Drain this node" not in (await desk.get("/nodes")).words
+    assert (await desk.get("/nodes")).status == 403
+    assert "/ADMIN/nodes" not in (await desk.get("/")).text

@@ -227,3 +227,14 @@ async def test_server_belongs_to_its_own_account(mode: Mode) -> None:
     assert said(await world.call("probe", "DrainNode"))[1] == "AccessDeniedException"
     assert not world.bench.engine.waiters.is_draining
     assert members(await world.call("alice", "DrainNode"))["Draining"]
+
+
+@pytest.mark.parametrize("mode", [Mode.SIGNED, Mode.ENFORCED])
+async def test_another_account_gets_the_statistics_of_its_queues_but_not_of_the_node(mode: Mode) -> None:
+    world = await make_signed_world(mode, default_account=OURS)
+    own = members(await world.call("bob", "CreateQueue", QueueName="own"))["QueueUrl"]
+
+    assert said(await world.call("bob", "GetNodeStatistics"))[1] == "AccessDeniedException"
+    assert said(await world.call("bob", "GetNodeStatistics", QueueUrl=""))[1] == "AccessDeniedException"
+    assert "Totals" in members(await world.call("bob", "GetNodeStatistics", QueueUrl=own))
+    assert "Store" in members(await world.call("probe", "GetNodeStatistics"))

@@ -30,7 +30,8 @@ from cqs.service.whereabouts import whereabouts
 
 
 async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -> GetNodeStatisticsResult:
-    """Raises InvalidParameterValue for an unknown range, QueueDoesNotExist."""
+    """Raises InvalidParameterValue for an unknown range, QueueDoesNotExist; without a queue, AccessDenied for
+    other accounts than the server's own."""
     engine, metrics = context.engine, context.engine.metrics
     range_s = _range_s(request.chart_range)
     now_ms = engine.clock.now_ms()
@@ -42,6 +43,7 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
         counts = Counts() if depth is None else depth.counts
         waiting, home = engine.waiters.count(queue.uid), await _home(engine, queue)
     else:
+        context.access.authorize_server(context.caller, context.action)
         ring, counts, waiting, home = metrics.ring, metrics.depths.totals(), len(engine.waiters), None
     return GetNodeStatisticsResult(
         version=metrics.build.version,
