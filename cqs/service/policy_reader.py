@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Iterable
 from functools import lru_cache
+from typing import NoReturn
 
 from cqs import limits
 from cqs.errors import InvalidAttributeValue
@@ -56,7 +57,7 @@ def _policy(text: str) -> Policy:
     if len(text.encode("utf-8", "surrogatepass")) > limits.POLICY_SIZE_MAX:
         raise ValueError(f"it is longer than {limits.POLICY_SIZE_MAX} bytes")
     try:
-        value: object = json.loads(text, object_pairs_hook=_without_repeats)
+        value: object = json.loads(text, object_pairs_hook=_without_repeats, parse_constant=_refuse_constant)
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
     policy = _object(value, "the policy", _POLICY_MEMBERS)
@@ -207,6 +208,10 @@ def _texts(value: object, what: str, *, is_empty_fine: bool = False) -> list[str
     if any(len(one) > PATTERN_LENGTH_MAX for one in found):
         raise ValueError(f"{what} has a string longer than {PATTERN_LENGTH_MAX} characters")
     return found
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not JSON")
 
 
 def _without_repeats(pairs: list[tuple[str, object]]) -> Json:
