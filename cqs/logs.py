@@ -13,6 +13,7 @@ import contextlib
 import json
 import logging
 import os
+import re
 import sys
 import traceback
 from collections.abc import Callable, MutableMapping
@@ -25,6 +26,8 @@ from cqs import log_output
 
 _FIRST = ("ts", "level", "event")
 _FRAMES_MAX = 8
+_HIGH_CONTROL = re.compile(r"[\x80-\x9f]")
+"""Control characters that JSON need not escape, but that a terminal obeys."""
 FILLED_IN = ("cassandra.", "opentelemetry.exporter.")
 """Libraries (with what is below them) whose log arguments are hosts, settings and errors, and never client data."""
 
@@ -89,9 +92,10 @@ def _as_json(_logger: object, _method: str, event: MutableMapping[str, Any]) -> 
     ordered = {key: event.pop(key) for key in _FIRST if key in event}
     every = {**ordered, **event}
     try:
-        return msgspec.json.encode(every, enc_hook=str).decode()
+        line = msgspec.json.encode(every, enc_hook=str).decode()
     except UnicodeEncodeError:
         return json.dumps(every, default=str, separators=(",", ":"))
+    return line if line.isascii() else _HIGH_CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", line)
 
 
 def _readable(line: str) -> str:
@@ -108,8 +112,8 @@ def _of_worker(number: int) -> Callable[[object, str, MutableMapping[str, Any]],
 
 
 def _printable(_logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Escapes what a terminal would obey: anybody may have sent it, for example as the name of a login. (JSON escapes
-    it anyway.)"""
+    """Escapes what a terminal would obey: anybody may have sent it, for example as the name of a login. (JSON lines
+    escape control characters themselves.)"""
     for key, value in event.items():
         if isinstance(value, str) and not value.isprintable():
             event[key] = "".join(one if one.isprintable() else ascii(one)[1:-1] for one in value)

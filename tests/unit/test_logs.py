@@ -134,6 +134,16 @@ def test_what_a_terminal_would_obey_is_an_escape(out: io.StringIO) -> None:
     assert out.getvalue().count("\n") == 1
 
 
+def test_json_escapes_the_control_characters_above_ascii_too(out: io.StringIO) -> None:
+    logs.set_up("info", "json", out)
+    who = "\x80\x85\\\x9b2J\x9f caf\u00e9"
+
+    structlog.get_logger().info("console_action", who=who)
+
+    assert r"\u0080\u0085\\\u009b2J\u009f caf" + "\u00e9" in out.getvalue()
+    assert [line["who"] for line in lines(out)] == [who]
+
+
 def test_closed_output_harms_nobody(out: io.StringIO) -> None:
     logs.set_up("info", "json", out)
     out.close()
