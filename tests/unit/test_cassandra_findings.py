@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from cassandra import ReadTimeout
+from cassandra import AuthenticationFailed, OperationTimedOut, ReadTimeout
+from cassandra.cluster import NoHostAvailable
 
 from cqs.doctor.cassandra_checks import findings_of
 from cqs.doctor.finding import Finding
@@ -92,3 +93,14 @@ def test_replicas_that_are_late_are_told_in_words() -> None:
     late = ReadTimeout("Error from server: code=1200", required_responses=2, received_responses=1)
 
     assert reason_of(late) == "2 replicas are needed and 1 answered in time."
+
+
+def test_node_that_refuses_the_password_is_not_said_to_be_silent() -> None:
+    refused = {"10.0.0.1:9042": AuthenticationFailed("Bad credentials")}
+    mixed = {**refused, "10.0.0.2:9042": OperationTimedOut()}
+
+    assert reason_of(NoHostAvailable("none", refused)) == "user or password is wrong."
+    assert (
+        reason_of(NoHostAvailable("none", mixed))
+        == "no node can be used (no answer in time.; user or password is wrong.)."
+    )

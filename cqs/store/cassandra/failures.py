@@ -41,6 +41,7 @@ _NEVER_SENT = (
 
 
 _NO_POOL = "Host has been marked down or removed"
+_WRONG_LOGIN = "user or password is wrong."
 
 
 class TooMuchToRead(StoreUnavailable):
@@ -91,8 +92,7 @@ def reason_of_node(error: Exception) -> str:
 def reason_of(error: Exception) -> str:
     """The reason, in one line."""
     if isinstance(error, NoHostAvailable):
-        reasons = {reason_of(one) for one in _per_host(error) if isinstance(one, Exception)}
-        return "no node answers" + (f" ({'; '.join(sorted(reasons))})." if reasons else ".")
+        return _reason_of_all({reason_of(one) for one in _per_host(error) if isinstance(one, Exception)})
     if isinstance(error, Unavailable):
         return f"{_copies(error.required_replicas)} needed and {error.alive_replicas} alive."
     if isinstance(error, ReadTimeout | WriteTimeout):
@@ -102,9 +102,17 @@ def reason_of(error: Exception) -> str:
     if isinstance(error, UnresolvableContactPoints):
         return "there is no such host; correct its name."
     if isinstance(error, AuthenticationFailed):
-        return "user or password is wrong."
+        return _WRONG_LOGIN
     text = " ".join(str(error).split())
     return text[:300] or type(error).__name__
+
+
+def _reason_of_all(reasons: set[str]) -> str:
+    """A node that refuses the password has answered."""
+    if reasons == {_WRONG_LOGIN}:
+        return _WRONG_LOGIN
+    what = "no node can be used" if _WRONG_LOGIN in reasons else "no node answers"
+    return what + (f" ({'; '.join(sorted(reasons))})." if reasons else ".")
 
 
 def _copies(count: int) -> str:
