@@ -32,6 +32,8 @@ from cqs.receipt import Receipt
 VERSION = 2
 RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs.index"
 """Message attributes in which a sender states its run, its own name, and the index of the message among its own."""
+STATED_MAX = 128
+"""Bytes kept of what a sender states in an attribute, or one sender could fill the buffer, and every report."""
 
 
 class EventName(StrEnum):

@@ -6,11 +6,12 @@ from __future__ import annotations
 
 import operator
 from binascii import hexlify
+from codecs import utf_8_decode
 from collections.abc import Iterator, Sequence
 from itertools import chain, repeat
 from typing import Any
 
-from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
+from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, EventName
 from cqs.ids import joined_texts
 from cqs.journal.calls import Fields, Place
 from cqs.journal.members import columns_of, members_of, shortened
@@ -66,10 +67,16 @@ def _named(names: Sequence[str], rows: Sequence[Sequence[Any]]) -> Fields:
 
 def _of_attributes(told: Sequence[dict[str, bytes]]) -> Fields:
     return {
-        "run": [one.get(RUN_ATTRIBUTE, b"").decode(errors="replace") for one in told],
-        "sender": [one.get(SENDER_ATTRIBUTE, b"").decode(errors="replace") for one in told],
+        "run": [_text_of(one.get(RUN_ATTRIBUTE, b"")) for one in told],
+        "sender": [_text_of(one.get(SENDER_ATTRIBUTE, b"")) for one in told],
         "index": [_index_of(one.get(INDEX_ATTRIBUTE, b"")) for one in told],
     }
+
+
+def _text_of(value: bytes) -> str:
+    """Without the beginning of a character that was cut at STATED_MAX."""
+    is_whole = len(value) < STATED_MAX
+    return utf_8_decode(value, "replace", is_whole)[0]
 
 
 def _index_of(value: bytes) -> int:

@@ -15,7 +15,7 @@ from typing import Any
 
 from cqs.cache.interface import Received
 from cqs.digests import raw_of_body
-from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, EventName
+from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, EventName
 from cqs.journal.calls import Fields
 from cqs.journal.members import columns_of
 from cqs.message import Message
@@ -23,8 +23,6 @@ from cqs.queue import Queue
 
 LINES_MAX = 1_000
 """So many events of one kind end a frame. They become one line of text, which a reader must hold in memory."""
-STATED_MAX = 128
-"""Bytes kept of what a sender states in an attribute, or one sender could fill the buffer, and every report."""
 _ATTRIBUTES = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
 _OF_A_RECEIVE = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
 _ORDER = {"tenant": "", "sequence": 0}

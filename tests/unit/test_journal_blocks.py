@@ -84,6 +84,16 @@ def test_no_message_swells_or_breaks_its_line(tmp_path: Path) -> None:
     assert (odd.run, odd.sender, odd.index, odd.md5) == ("7" * 128, "7" * 128, -1, plain.md5)
 
 
+def test_long_attribute_is_cut_between_characters(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    long = tuple(Attribute(name, "String", "\u4e2d".encode() * 50) for name in ("cqs.run", "cqs.sender"))
+    bench.journal.sent(QUEUE, [msgspec.structs.replace(bench.message(), attributes=long)])
+    bench.flush()
+
+    _, sent = bench.lines()
+    assert (sent.run, sent.sender) == ("\u4e2d" * 42, "\u4e2d" * 42)
+
+
 def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
     text = f'{HEAD},"number":[4,9],"at_ms":[7],"queue":["orders"],"bytes":[10,20]}}'.encode()
 
