@@ -3,11 +3,8 @@ server."""
 
 from __future__ import annotations
 
-import gzip
 import time
-import zlib
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from functools import wraps
 from pathlib import Path
 
@@ -22,6 +19,7 @@ from cqs.events import EventName, Line
 from cqs.journal.blocks import lines_of
 from cqs.journal.files import JournalFile, files_of, finish_leftovers
 from cqs.journal.files import prune as prune_folder
+from cqs.journal.reading import text_of_file
 from cqs.plural import counted
 
 _POLL_S = 0.2
@@ -95,9 +93,11 @@ def tail(folder: Path, count: int, follow: bool) -> None:
     found = sorted(files_of(folder), key=_is_open)
     read = 0
     if found:
-        shown, read = _shown(_text_of_file(found[-1], 0), count)
+        newest = text_of_file(found[-1], 0)
+        shown, read = _shown(newest.raw, count)
         for text in shown:
             click.echo(text)
+        newest.refuse_damaged()
     elif not follow:
         click.echo(f"There are no journal files in {folder}.", err=True)
     if follow:
@@ -187,7 +187,9 @@ def _text_of(line: Line) -> str:
 
 def _ends_of(found: list[JournalFile], read: int) -> dict[Path, int | None]:
     """By name, where each file ends that was found: `read` is the offset in the latest one. None: it is finished."""
-    ends = {_name_of(file): None if file.is_finished else _shown(_text_of_file(file, 0), 0)[1] for file in found[:-1]}
+    ends = {
+        _name_of(file): None if file.is_finished else _shown(text_of_file(file, 0).raw, 0)[1] for file in found[:-1]
+    }
     return ends | {_name_of(file): None if file.is_finished else read for file in found[-1:]}
 
 
@@ -198,8 +200,10 @@ def _followed(folder: Path, ends: dict[Path, int | None]) -> Iterator[str]:
             name = _name_of(file)
             end = ends.get(name, 0)
             if end is not None:
-                shown, read = _shown(_text_of_file(file, end), _ALL)
+                rest = text_of_file(file, end)
+                shown, read = _shown(rest.raw, _ALL)
                 yield from shown
+                rest.refuse_damaged()
                 ends[name] = None if file.is_finished else end + read
         time.sleep(_POLL_S)
 
@@ -207,22 +211,3 @@ def _followed(folder: Path, ends: dict[Path, int | None]) -> Iterator[str]:
 def _name_of(file: JournalFile) -> Path:
     """The same before and after it is finished."""
     return file.path.with_suffix("")
-
-
-def _text_of_file(file: JournalFile, offset: int) -> bytes:
-    """The text from `offset` on of a file, which may have been compressed since it was listed; empty if it is gone."""
-    if not file.is_finished:
-        with suppress(FileNotFoundError), file.path.open("rb") as source:
-            source.seek(offset)
-            return source.read()
-    with suppress(FileNotFoundError):
-        return _unpacked(file.path.with_suffix(".gz"))[offset:]
-    return b""
-
-
-def _unpacked(path: Path) -> bytes:
-    """The text of a finished file."""
-    try:
-        return gzip.decompress(path.read_bytes())
-    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise CannotStart(f"{path} is damaged: {error}.") from error
