@@ -9,6 +9,7 @@ are complete and the store no longer changes.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -26,6 +27,7 @@ from spark_jobs.stored_cassandra import Keyspace
 START_S_MAX = 60
 STOP_S_MAX = 60
 _COMMAND = (sys.executable, "-m", "cqs")
+_LOG = re.compile(r"(server|node-[0-9]+)\.log")
 
 
 class NoServer(JobError):
@@ -44,7 +46,7 @@ class Target:
 @contextmanager
 def own_server(output: Path) -> Iterator[Target]:
     """One server on SQLite until the end of the block. Raises NoServer."""
-    data_dir = _empty(output / "data")
+    data_dir = _fresh_data(output)
     with _serving(data_dir, output / "server.log", []) as endpoint:
         yield Target((endpoint,), (str(data_dir / "journal"),), str(data_dir))
 
@@ -58,7 +60,8 @@ def own_nodes(output: Path, keyspace: Keyspace, redis: str, count: int) -> Itera
     _run("schema", "apply", "--keyspace", keyspace.name, "--cassandra", f"{hosts[0]}:{port}", *access)
     options = ["--cassandra", ",".join(hosts), "--cassandra-port", str(port), *access]
     options += ["--cassandra-keyspace", keyspace.name]
-    folders = [_empty(output / "data") / f"node-{number}" for number in range(1, count + 1)]
+    data_dir = _fresh_data(output)
+    folders = [data_dir / f"node-{number}" for number in range(1, count + 1)]
     with ExitStack() as nodes:
         endpoints = [
             nodes.enter_context(
@@ -123,7 +126,12 @@ def _environment() -> Mapping[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("CQS_")}
 
 
-def _empty(folder: Path) -> Path:
+def _fresh_data(output: Path) -> Path:
+    """The empty data folder. Removes an earlier run's data, and the logs of its servers."""
+    for path in list(output.glob("*.log")):
+        if _LOG.fullmatch(path.name):
+            path.unlink()
+    folder = output / "data"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     return folder
