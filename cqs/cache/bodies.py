@@ -1,5 +1,8 @@
 """The byte budget for message contents in the memory cache. Messages beyond the budget are cached without their
-content, which the store has. Nothing is evicted: the oldest messages keep theirs, because they are taken first."""
+content, which the store has. Nothing is evicted: the oldest messages keep theirs, because they are taken first.
+
+A shard leaves a third of what the others have left (dynamic thresholds, Choudhury and Hahne 1998). Otherwise one queue
+that nobody reads, a dead-letter queue for example, would take it all, and every other queue be read from the store."""
 
 from __future__ import annotations
 
@@ -29,3 +32,7 @@ class BodyBudget:
     """One budget for a whole cache; its shards' ledgers take from it and give back."""
 
     free_bytes: int
+
+    def reserve_bytes(self, held_bytes: int) -> int:
+        """A shard that holds so much takes nothing while less than this is free."""
+        return (held_bytes + self.free_bytes) // 3

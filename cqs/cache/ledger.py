@@ -68,13 +68,14 @@ class Ledger:
         """Adds those that are not known yet: hidden until their `visible_ms`, or ready, and then given to `line_up`.
         They keep their contents while the budget lasts."""
         known, free_bytes = self.entries, self._bodies.free_bytes
+        reserve = self._bodies.reserve_bytes(self._body_bytes)
         for entry in entries:
             if entry.address in known:
                 continue
             known[entry.address] = entry
             if entry.receive_number > self.number:
                 self.number = entry.receive_number
-            if entry.message is not None and (size := cost(entry.message)) <= free_bytes:
+            if entry.message is not None and free_bytes >= reserve and (size := cost(entry.message)) <= free_bytes:
                 free_bytes -= size
             else:
                 entry.message = None

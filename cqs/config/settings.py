@@ -68,7 +68,8 @@ class Storage:
     body_memory: int = setting(
         256_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory for message bodies; the others are read from the store when they are received.",
+        "Memory for message bodies, of which one queue takes two thirds at most; the others are read from the store "
+        "when they are received.",
     )
     is_leases: bool = setting(
         True,

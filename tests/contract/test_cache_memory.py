@@ -8,7 +8,7 @@ import pytest
 
 from cqs.cache.bodies import cost
 from cqs.cache.entry import Entry, State
-from cqs.cache.interface import QueueCache
+from cqs.cache.interface import QueueCache, Shard
 from cqs.cache.memory import MemoryCache
 from cqs.cache.memory_shard import EXPIRED_BATCH_MAX
 from cqs.cache.peek import PEEK_BATCH
@@ -80,6 +80,18 @@ class TestBodyBudget:
 
         assert await self.kept(bench) == [1, 2]
         assert of(await bench.take()) == [1, 2, 3]
+
+    async def test_a_queue_that_nobody_reads_leaves_room_for_the_others(self, bench: CacheBench) -> None:
+        cache = MemoryCache(ManualClock(), random.Random(1), 90 * cost(self.message(1)))
+        kept = []
+        for storage_id in (1, 2, 3):
+            one = CacheBench(cache, Shard(storage_id, False), bench.now_ms, bench.advance)
+            await one.open()
+            await self.send(one, *range(1, 50))
+            await self.send(one, *range(50, 100))
+            kept.append(len(await self.kept(one)))
+
+        assert kept == [61, 20, 7]
 
     async def test_removed_messages_free_their_room(self, bench: CacheBench) -> None:
         await self.send(bench, 1, 2)
