@@ -24,9 +24,12 @@ from cqs.clock import Clock
 
 COUNTER_BITS, ROW_BITS, INCARNATION_BITS = 20, 10, 50
 ROW_MS = 8
-"""How long all sends go to one row: about the time of a commit in a cluster. With 100, messages received together more
-often share one delete (a sixth faster at 1,000 messages a second), but a short queue fills fewer rows, and receivers
-without a cache to coordinate them collide there: 3.4 % of the messages were duplicated without Redis, 1.1 % with 8."""
+"""How long a process keeps a random row: about the time of a commit in a cluster. Receivers without a cache to
+coordinate them collide where a short queue fills few rows: with 100, 3.4 % of the messages were duplicated without
+Redis; with 8, 1.1 %."""
+COMMON_ROW_MS = 128
+"""How long all processes keep the common row. Messages that are received together were sent at about the same time,
+through any node; in one row, deleting them is one write instead of one each."""
 _TAIL_BITS = ROW_BITS + INCARNATION_BITS
 _MS_SHIFT = COUNTER_BITS + _TAIL_BITS
 _TAIL_MASK = (1 << _TAIL_BITS) - 1
@@ -155,9 +158,12 @@ class Addresses:
             self._key += 1
         return self._key << _TAIL_BITS | (self._row_seed % rows) << INCARNATION_BITS | self._incarnation
 
-    def take(self, count: int, rows: int = 1) -> list[int]:
-        """As `next`, `count` times (at least once): consecutive addresses in one row."""
+    def take(self, count: int, rows: int = 1, *, is_common: bool = False) -> list[int]:
+        """As `next`, `count` times (at least once): consecutive addresses in one row. `is_common`: not in a random row,
+        but in the one that every process uses at this time; the rows take turns."""
         address = self.next(rows)
+        if is_common:
+            address += (ms_of(address) // COMMON_ROW_MS % rows - row_of(address)) << INCARNATION_BITS
         addresses = [address]
         while len(addresses) < count:
             address += _STEP

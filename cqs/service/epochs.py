@@ -34,6 +34,10 @@ class Epochs:
         """Read this before reading the store."""
         return Known(self._by_shard.get(shard, UNKNOWN), self._now_s())
 
+    def has(self, shard: Shard) -> bool:
+        """Whether this node has seen the shard in its cache."""
+        return shard in self._by_shard
+
     def in_time(self, known: Known) -> int:
         """The epoch, or UNKNOWN if it is too old: this process may have been suspended."""
         return known.epoch if self._now_s() - known.at_s < LATE_S else UNKNOWN

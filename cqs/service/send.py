@@ -108,7 +108,7 @@ async def _send_checked(engine: Engine, queue: Queue, drafts: Sequence[Draft], s
     started_ns = perf_counter_ns()
     engine.cluster.membership.check()
     now_ms = engine.clock.now_ms()
-    addresses = engine.addresses.take(len(drafts), engine.store.rows)
+    addresses = _addresses(engine, queue, len(drafts))
     messages = _messages(queue.settings, drafts, addresses, sender_id, now_ms)
     if queue.settings.is_fifo:
         sent = await _send_fifo(engine, queue, messages)
@@ -123,6 +123,13 @@ async def _send_checked(engine: Engine, queue: Queue, drafts: Sequence[Draft], s
         sent = _answers(messages, addresses, [0] * len(messages))
     engine.metrics.queues.meet(queue).send_times.observe(perf_counter_ns() - started_ns)
     return sent
+
+
+def _addresses(engine: Engine, queue: Queue, count: int) -> list[int]:
+    """In the common row while the queue's cache serves, else in a random one (`cqs.ids`)."""
+    shard = shard_of(queue)
+    is_cached = engine.epochs.has(shard) and not engine.dirt.is_on(shard)
+    return engine.addresses.take(count, engine.store.rows, is_common=is_cached)
 
 
 async def _send_fifo(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent]:

@@ -76,6 +76,26 @@ def test_sends_of_one_moment_share_a_row_and_others_spread() -> None:
     assert max(spread) < 100
 
 
+def test_the_common_row_is_the_same_in_every_process_and_all_rows_take_turns() -> None:
+    clock = ManualClock()
+    nodes = [ids.Addresses(clock, random.Random(seed)) for seed in (1, 2, 3)]
+    turns = []
+    for _ in range(100):
+        clock.advance_ms(ids.COMMON_ROW_MS)
+        turns.append({ids.row_of(one) for node in nodes for one in node.take(3, 100, is_common=True)})
+
+    assert sorted(map(list, turns)) == [[row] for row in range(100)]
+
+
+def test_an_address_in_the_common_row_differs_only_by_its_row() -> None:
+    common, random_ = (ids.Addresses(ManualClock(), random.Random(1)) for _ in range(2))
+
+    pairs = zip(common.take(3, 100, is_common=True), random_.take(3, 100), strict=True)
+
+    assert all(0 < (one ^ other) >> ids.INCARNATION_BITS < 1 << ids.ROW_BITS for one, other in pairs)
+    assert common.next() == random_.next()
+
+
 @given(st.lists(st.tuples(st.integers(1, 1 << 47), st.integers(-5, 5), st.integers(0, (1 << 60) - 1))))
 def test_texts_of_batches_are_those_of_their_addresses(starts: list[tuple[int, int, int]]) -> None:
     """Also where the counter carries into the first third of the text."""
