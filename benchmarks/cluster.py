@@ -36,6 +36,8 @@ from deploy.cluster.ring import Ring, Tuning
 
 WARM_UP_S = 30.0
 """Warm-up under full load, because Cassandra's JVM compiles frequently used code."""
+PAPER_WARM_UP_S = 120.0
+"""On a slow machine its compiler still takes a sixth of both cores after a minute."""
 _NODES_HEAD = ("load", "server", "messages/s", "to 1 process", "p50 ms", "p99 ms", "cores", "errors", "duplicates")
 
 
@@ -72,7 +74,7 @@ def paper(ring: Ring, run: Run, save: Callable[[], None], seconds: float, rounds
     sync = ring.tuning.sync
     title, flags = VARIANTS[f"{NODES}-nodes"]
     with running(peer_of(ring, "paper", title, flags)) as server:
-        window(server, "warm-up", SCENARIOS["mixed-16x10"].shortened(0.0, WARM_UP_S).flags(), 0)
+        window(server, "warm-up", SCENARIOS["mixed-64x1"].shortened(0.0, PAPER_WARM_UP_S).flags(), 0)
         for number in range(rounds):
             for goal in PAPER if number % 2 == 0 else reversed(PAPER):
                 sample = window(server, scenario_of(goal, sync), flags_of(goal, seconds), number)

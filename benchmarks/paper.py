@@ -25,8 +25,8 @@ paper's: two API servers and eight Cassandra nodes, each on its own virtual mach
 again after 7 ms, as often as the paper's did. The time of a send counts from when it was due, so where the goal is
 more than the machine can do, it includes the queueing in front of the server. "others" are Cassandra and whatever
 else ran, "load" is the load generator: together 1.8 to 1.9 of two cores where the machine is full, or all of them if
-nothing waits for the disk. Goals of 90 and 125 are not in the paper. A receiver takes up to ten messages
-per call, and deletes what it got in one call: three at a goal of 100.
+nothing waits for the disk. Goals of 90 and 125 are not in the paper. A receiver takes one message at a time,
+so the twenty take 440 a second at most; as in the paper, they read the rest after the senders have stopped.
 """
 PAPER_SYNCS = {
     "batch": "With writes acknowledged by Cassandra once they are on disk (`commitlog_sync: batch`):",
@@ -73,10 +73,11 @@ def scenario_of(goal: int, sync: str = "batch") -> str:
 
 
 def flags_of(goal: int, seconds: float) -> list[str]:
-    """Returns the flags of the load generator."""
+    """Returns the flags of the load generator. The queues are kept: deleting them is a thousand writes in the
+    background, which would delay the first sends of the next window, and so in an open loop all its later ones."""
     flags = ["-mode=rate", f"-queues={QUEUES}", f"-clients={CONNECTIONS}", f"-receivers={CONNECTIONS}", "-sign"]
     flags += [f"-rate={goal * QUEUES}", "-processing=45ms", f"-pause={PAUSE_MS}ms", "-size=1024"]
-    return [*flags, "-warmup=2s", f"-duration={seconds}s", "-drain=60s"]
+    return [*flags, "-warmup=2s", f"-duration={seconds}s", "-drain=60s", "-keep"]
 
 
 def paper_table(runs: Sequence[Run], sync: str = "batch") -> list[str]:
