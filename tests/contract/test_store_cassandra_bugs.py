@@ -14,9 +14,10 @@ from cqs.store.cassandra import claimer as claimer_module
 from cqs.store.cassandra import lease_keeper, statements
 from cqs.store.cassandra.claim_plan import Call
 from cqs.store.cassandra.claimer import Claimer
+from cqs.store.cassandra.exchange import Decision, Write
 from cqs.store.cassandra.lease_keeper import LeaseKeeper
 from cqs.store.cassandra.partitions import Partitions
-from cqs.store.cassandra.session import Decision, Session, Write
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.takeovers import Takeovers
 from cqs.store.interface import Lease, Wanted
 from cqs.testing.clock import ManualClock

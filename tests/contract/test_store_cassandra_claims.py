@@ -17,7 +17,7 @@ from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of, stamp_of
 from cqs.store.cassandra.claims import APPEND_MS_MAX
-from cqs.store.cassandra.session import Write
+from cqs.store.cassandra.exchange import Write
 from cqs.store.cassandra.takeovers import PENDING_MS
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock

@@ -11,7 +11,7 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.coordination import MINUTES_MAX, PROBES, CassandraCoordination
-from cqs.store.cassandra.session import Row
+from cqs.store.cassandra.exchange import Row
 from cqs.store.cassandra.statements import Statement
 from cqs.store.coordination import News, Node
 from cqs.testing.clock import ManualClock

@@ -17,8 +17,9 @@ from cqs.store.cassandra import CassandraStore, Options
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.claims import APPEND_MS_MAX
 from cqs.store.cassandra.coordination import CassandraCoordination
+from cqs.store.cassandra.exchange import Decision, Row, Write
 from cqs.store.cassandra.reactor import connections_of
-from cqs.store.cassandra.session import Decision, Row, Session, Write
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.takeovers import PENDING_MS, SKEW_MS_MAX
 from cqs.store.coordination import News

@@ -17,7 +17,7 @@ from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of
 from cqs.store.cassandra.coordination import CassandraCoordination
-from cqs.store.cassandra.session import Write
+from cqs.store.cassandra.exchange import Write
 from cqs.store.cassandra.sweeping import LATE_MS
 from cqs.store.interface import Wanted
 from cqs.testing.clock import ManualClock

@@ -17,7 +17,7 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, takeovers
-from cqs.store.cassandra.session import Decision, Write
+from cqs.store.cassandra.exchange import Decision, Write
 from cqs.store.cassandra.takeovers import PENDING_MS, YOUNG_MS, Ruling
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock

@@ -9,7 +9,7 @@ from typing import cast
 
 from cqs.errors import OutcomeUnknown
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.session import Decision, Write
+from cqs.store.cassandra.exchange import Decision, Write
 from cqs.store.cassandra.statements import Statement
 
 STEPS_MAX = 6

@@ -12,7 +12,8 @@ from cassandra import Unavailable
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.decisions import decide
-from cqs.store.cassandra.session import Decision, Session, Write
+from cqs.store.cassandra.exchange import Decision, Write
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import Statement
 
 LOST, AWAY = OutcomeUnknown("lost answer"), StoreUnavailable("away")

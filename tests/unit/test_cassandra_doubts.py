@@ -13,8 +13,9 @@ from cqs.queue import Queue
 from cqs.store.cassandra.claim_plan import Call
 from cqs.store.cassandra.claimer import Claimer
 from cqs.store.cassandra.claims import Claims
+from cqs.store.cassandra.exchange import Decision, Write
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.session import Decision, Session, Write
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.takeovers import CONFIRMED_MARGIN_MS, Takeovers
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock

@@ -12,8 +12,9 @@ from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of
 from cqs.store.cassandra.earlier_clock import EarlierClock
+from cqs.store.cassandra.exchange import Row
 from cqs.store.cassandra.marks import Marks
-from cqs.store.cassandra.session import Row, Session
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import Statement
 from cqs.testing.clock import ManualClock
 

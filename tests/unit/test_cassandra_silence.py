@@ -15,9 +15,9 @@ from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.coordination import PROBES, CassandraCoordination
+from cqs.store.cassandra.exchange import Write
 from cqs.store.cassandra.reactor import connections_of
-from cqs.store.cassandra.session import RETRY_S_MIN, Session, Write
-from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.session import RETRY_S_MIN, Session
 from cqs.testing.clock import ManualClock
 
 REQUEST_S = Options().request_ms / 1_000
@@ -71,11 +71,7 @@ def session_of(nodes: Nodes) -> Session:
     session._loop = asyncio.get_running_loop()
     session._reactor = connections_of(session._loop)
     session._session = cast(Any, nodes)
-
-    def prepared(statement: Statement) -> object:
-        return SimpleNamespace(bind=lambda _: statement.cql)
-
-    session._prepared = {statement: prepared(statement) for statement in cql.ALL}
+    session._prepared = {one: SimpleNamespace(bind=lambda _, text=one.cql: text) for one in cql.ALL}
     return session
 
 
@@ -187,7 +183,7 @@ async def test_what_finds_out_whether_cassandra_answers_is_sent_though_nobody_do
 
 
 @pytest.mark.parametrize("statement", [cql.BEAT, cql.PROBE], ids=["heartbeat", "probe"])
-async def test_calls_are_accepted_again_once_a_request_is_answered(statement: Statement) -> None:
+async def test_calls_are_accepted_again_once_a_request_is_answered(statement: cql.Statement) -> None:
     nodes = Nodes((9.0, NO_ANSWER))
     session = session_of(nodes)
     await outcome_of(session.write(WRITE))

@@ -13,7 +13,8 @@ from cqs.errors import CqsError, StoreUnavailable
 from cqs.queue import GENERATION_BITS, Queue, QueueName
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.decisions import decide
-from cqs.store.cassandra.session import Session, Write, whole
+from cqs.store.cassandra.exchange import Write, whole
+from cqs.store.cassandra.session import Session
 from cqs.store.definitions import Definitions
 from cqs.store.interface import DROPPED_KEPT_MS
 

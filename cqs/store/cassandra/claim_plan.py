@@ -9,7 +9,7 @@ from enum import Enum
 from cqs.queue import Queue
 from cqs.store.cassandra import claim_rows
 from cqs.store.cassandra.claim_rows import Found, Id, Take
-from cqs.store.cassandra.session import Write
+from cqs.store.cassandra.exchange import Write
 from cqs.store.claims import SEQUENCE_MS_SHIFT
 from cqs.store.interface import Claim, Wanted
 

@@ -13,7 +13,8 @@ from typing import NamedTuple
 from cqs import ids
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.session import Named, Session, Write, whole
+from cqs.store.cassandra.exchange import Named, Write, whole
+from cqs.store.cassandra.session import Session
 from cqs.store.interface import Wanted
 
 TTL_MARGIN_MS = 600_000

@@ -29,7 +29,8 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import claim_rows
 from cqs.store.cassandra.claim_plan import Call, Plan, Refused
 from cqs.store.cassandra.claim_rows import Found, Id
-from cqs.store.cassandra.session import Decision, Session
+from cqs.store.cassandra.exchange import Decision
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.takeovers import PENDING_MS, Ruling, Takeovers
 from cqs.store.interface import Claim
 

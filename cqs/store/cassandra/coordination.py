@@ -22,7 +22,8 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import FAR_STAMP
 from cqs.store.cassandra.decisions import decide
 from cqs.store.cassandra.earlier_clock import store_ms
-from cqs.store.cassandra.session import Session, Write, whole
+from cqs.store.cassandra.exchange import Write, whole
+from cqs.store.cassandra.session import Session
 from cqs.store.coordination import DirtyMark, Home, News, Node, in_order
 from cqs.store.definitions import Definitions
 

@@ -14,7 +14,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from cassandra import Unavailable
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.cassandra.session import Decision, Session, Write
+from cqs.store.cassandra.exchange import Decision, Write
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import CATALOGUE
 
 ATTEMPTS_MAX = 3

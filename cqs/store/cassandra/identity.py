@@ -14,7 +14,8 @@ import msgspec
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import AccessKey, Account, Identities, User
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.session import Row, Session, Write, whole
+from cqs.store.cassandra.exchange import Row, Write, whole
+from cqs.store.cassandra.session import Session
 from cqs.store.definitions import Definitions
 from cqs.store.identity import may_replace
 

@@ -38,8 +38,9 @@ from cqs.side_by_side import side_by_side
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import INCARNATION_MASK, address_of, by_row, place_of, ttl_s_of
 from cqs.store.cassandra.earlier_clock import EarlierClock
+from cqs.store.cassandra.exchange import Row, Write, whole
 from cqs.store.cassandra.partitions import Partitions, together
-from cqs.store.cassandra.session import Row, Session, Write, whole
+from cqs.store.cassandra.session import Session
 from cqs.store.interface import Lease
 
 MINUTE_MS = 60_000

@@ -29,7 +29,8 @@ from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import address_of, at_of_ms, by_row, place_of
 from cqs.store.cassandra.earlier_clock import EarlierClock
-from cqs.store.cassandra.session import Session, Write, whole
+from cqs.store.cassandra.exchange import Write, whole
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.walk import Walk
 
 LATE_MS = 5_000

@@ -26,10 +26,11 @@ from cqs.store.cassandra.addresses import (
     ttl_s_of,
 )
 from cqs.store.cassandra.cluster import PLAIN
+from cqs.store.cassandra.exchange import Row, Write
 from cqs.store.cassandra.failures import TooMuchToRead
 from cqs.store.cassandra.marks import Marks
 from cqs.store.cassandra.partitions import Partitions, together
-from cqs.store.cassandra.session import Row, Session, Write
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import UNSET, Statement
 from cqs.store.cassandra.walk import Walk
 

@@ -7,7 +7,8 @@ import msgspec
 
 from cqs.limits import RETENTION_S_MAX
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.session import Session, Write
+from cqs.store.cassandra.exchange import Write
+from cqs.store.cassandra.session import Session
 from cqs.store.definitions import Definitions
 from cqs.store.interface import MOVE_TASKS_KEPT, MoveTask
 

@@ -18,7 +18,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.cassandra.session import Write
+from cqs.store.cassandra.exchange import Write
 
 BATCH_STATEMENTS_MAX = 128
 BATCH_WEIGHT_MAX = 2 << 20

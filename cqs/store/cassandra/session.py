@@ -4,14 +4,16 @@ Reads and plain writes are idempotent by their stamps: they are also sent to a s
 and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes for as
 long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
 get two thirds of it in all, less what a write has waited for others to its partition. Conditional writes are sent once.
+Writes of messages and leases are first tried in a cheaper way (`express`), within the same time.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
@@ -22,7 +24,9 @@ from cassandra.query import BatchStatement, BatchType
 
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import statements
-from cqs.store.cassandra.cluster import CATALOGUE, DECIDE, MESSAGES, PLAIN, WAITING_MAX
+from cqs.store.cassandra.cluster import CATALOGUE, DECIDE, HEDGE_S, MESSAGES, PLAIN, WAITING_MAX
+from cqs.store.cassandra.exchange import Decision, Row, Write
+from cqs.store.cassandra.express import Attempt, Express
 from cqs.store.cassandra.failures import told
 from cqs.store.cassandra.link import Link
 from cqs.store.cassandra.options import Options
@@ -31,33 +35,10 @@ from cqs.store.cassandra.silence import PROBE_S_MAX, Silence
 from cqs.store.cassandra.statements import Kind, Statement
 from cqs.store.group_commit import CLOSED
 
-Row = tuple[Any, ...]
-Named = dict[str, Any]
-
 PREPARE_AT_ONCE = 8
 PAGE_ROWS = 1_000
 RETRY_S_MIN = 0.1
 _UNANSWERED = (OperationTimedOut, WriteTimeout, ReadTimeout, NoHostAvailable, ConnectionException)
-
-
-def whole(rows: Iterable[Row]) -> list[Row]:
-    """The rows without missing cells. A row's cells end one by one (by TTL, by writes with equal stamps and unequal
-    TTLs, or were never all there: an UPDATE after a DELETE), and its key may outlive them: such a row is gone."""
-    return [row for row in rows if None not in row]
-
-
-class Write(NamedTuple):
-    """A statement and its values."""
-
-    statement: Statement
-    values: Sequence[object]
-
-
-class Decision(NamedTuple):
-    """The result of a conditional write. `found`: the rows that conflicted, by column."""
-
-    is_applied: bool
-    found: list[Named]
 
 
 class _Answer(NamedTuple):
@@ -72,9 +53,11 @@ class Session(Link):
         super().__init__(options)
         self._now_s = now_s
         self._request_s = options.request_ms / 1_000
+        self._hedge_s = min(HEDGE_S, self._request_s / 6)
         self._silence = Silence(options.place, self._probe, now_s)
         self._probes = count()
         self._prepared: dict[Statement, Any] = {}
+        self._express: Express | None = None
         self._waiting: set[asyncio.Future[list[Any]]] = set()
 
     async def prepare(self) -> None:
@@ -93,9 +76,11 @@ class Session(Link):
             self._prepared = await asyncio.to_thread(prepare_all)
         except Exception as error:
             raise told(error, Kind.READ, self._place) from error
+        self._express = Express(session, self._reactor, self._prepared, self._options.keyspace, self.datacenter)
 
     async def close(self) -> None:
         """Callers that wait get StoreUnavailable. Idempotent."""
+        self._express = None
         await self._silence.close()
         await super().close()
         for waiter in list(self._waiting):
@@ -131,7 +116,14 @@ class Session(Link):
         """Durable when it returns. Several: an unlogged batch for one partition key, hence atomic. `since_s`: when the
         first caller began to wait, by this session's clock; now if None."""
         profile = PLAIN if statements.MESSAGES.isdisjoint(self._admitted(writes)) else MESSAGES
-        await self._call(Kind.WRITE, lambda: self._joined(writes, is_idempotent=True), profile, since_s=since_s)
+        began_s, attempt = self._now_s(), Attempt.UNSENT
+        if self._express is not None and began_s - (since_s or began_s) < self._hedge_s:
+            attempt = await self._express.write(writes, profile, self._hedge_s)
+        if attempt is Attempt.DONE:
+            self._silence.answered()
+            return
+        make = partial(self._joined, writes, is_idempotent=True)
+        await self._call(Kind.WRITE, make, profile, began_s=began_s, since_s=since_s, was_sent=attempt is Attempt.SENT)
 
     @property
     def may_decide_alone(self) -> bool:
@@ -152,7 +144,8 @@ class Session(Link):
         found = [one.statement for one in asked]
         if statements.EVEN_IN_SILENCE.isdisjoint(found):
             self._silence.check()
-        if len(self._waiting) >= WAITING_MAX and statements.VITAL.isdisjoint(found):
+        waiting = len(self._waiting) + (self._express.waiting if self._express is not None else 0)
+        if waiting >= WAITING_MAX and statements.VITAL.isdisjoint(found):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} requests wait for an answer.")
         return found
 
@@ -179,10 +172,13 @@ class Session(Link):
         *,
         tries: int = 2,
         is_of_quorum: bool = True,
+        began_s: float | None = None,
         since_s: float | None = None,
+        was_sent: bool = False,
     ) -> _Answer:
-        """At most so many attempts, each as long as `_left_s` tells before it."""
-        began_s, was_sent = self._now_s(), False
+        """At most so many attempts, each as long as `_left_s` tells before it. `began_s`, `was_sent`: of an earlier
+        attempt."""
+        began_s = began_s or self._now_s()
         left_s = max(RETRY_S_MIN, self._left_s(began_s, since_s))
         for tries_left in reversed(range(tries)):
             try:

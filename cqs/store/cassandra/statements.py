@@ -205,6 +205,8 @@ DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND
 
 MESSAGES = frozenset([INSERT_MESSAGE, DELETE_MESSAGE, DROP_MESSAGES])
 """Written by sends, deletes and purges; may have to reach every data centre."""
+FREQUENT = (INSERT_MESSAGE, DELETE_MESSAGE, INSERT_CONFIRMATION, INSERT_LEASE, INSERT_RECEIVE)
+"""Written for each message or each receive."""
 VITAL = frozenset(
     [READ_NOW, BEAT, READ_NODES, TAKE_LEAD, RENEW_LEAD, NEWS_STAMPS, READ_NEWS, ANNOUNCE, MARK_DIRTY, READ_DIRTY, CLEAN]
 )

@@ -20,8 +20,9 @@ from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.queue import GENERATION_BITS
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.exchange import Write, whole
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.session import Session, Write, whole
+from cqs.store.cassandra.session import Session
 
 LATE_MS = 10_000
 """Nodes whose clocks are this far ahead may write to the storage id until they hear of the purge; anything later ends

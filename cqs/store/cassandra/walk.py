@@ -12,8 +12,9 @@ from __future__ import annotations
 
 from cqs.clock import Clock
 from cqs.store.cassandra.addresses import END_AT, INCARNATION_MASK, Place, at_of_ms
+from cqs.store.cassandra.exchange import Row
 from cqs.store.cassandra.failures import TooMuchToRead
-from cqs.store.cassandra.session import Row, Session
+from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import Statement
 
 NARROW_BY = 8

@@ -1,0 +1,171 @@
+"""The first attempt of a write: what counts as written, and what the driver is left to do."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from cassandra import ConsistencyLevel
+from cassandra.connection import ConnectionShutdown
+from cassandra.protocol import (
+    OverloadedErrorMessage,
+    PreparedQueryNotFound,
+    ServerError,
+    UnavailableErrorMessage,
+    WriteTimeoutErrorMessage,
+)
+
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.queue import Queue
+from cqs.store.cassandra import CassandraStore
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.exchange import Write
+from cqs.store.cassandra.express import BYTES_MAX, Attempt, Express, attempt_of
+from cqs.store.cassandra.reactor import connections_of
+from cqs.store.cassandra.session import Session
+from tests.contract.cassandra_home import SECONDS_MAX, OnCassandra
+from tests.contract.store_home import Maker, held, lease_of
+from tests.needs import needs
+
+QUORUM = {"consistency": ConsistencyLevel.LOCAL_QUORUM}
+WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [
+        (UnavailableErrorMessage(0x1000, "", QUORUM), Attempt.UNSENT),
+        (OverloadedErrorMessage(0x1001, "", None), Attempt.UNSENT),
+        (PreparedQueryNotFound(0x2500, "", b"id"), Attempt.UNSENT),
+        (WriteTimeoutErrorMessage(0x1100, "", QUORUM | {"write_type": 0}), Attempt.SENT),
+        (ServerError(0, "", None), Attempt.SENT),
+        (ConnectionShutdown("closed"), Attempt.SENT),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_only_a_refusal_proves_that_nothing_was_written(answer: object, expected: Attempt) -> None:
+    assert attempt_of(answer) is expected
+
+
+class Replica:
+    """A host, its pool and its connection, which never answers by itself."""
+
+    def __init__(self, datacenter: str = "dc1", *, is_up: bool = True, is_shutdown: bool = False) -> None:
+        self.datacenter, self.is_up, self.is_shutdown = datacenter, is_up, is_shutdown
+        self.borrowed = 0
+        self.answers: list[Callable[[object], None]] = []
+
+    def borrow_connection(self, timeout: float) -> tuple[Replica, int]:
+        self.borrowed += 1
+        return self, 1
+
+    def return_connection(self, _: object) -> None:
+        self.borrowed -= 1
+
+    def send_msg(self, _: object, __: int, answer: Callable[[object], None]) -> None:
+        self.answers.append(answer)
+
+
+def express_of(*replicas: Replica) -> Express:
+    column = SimpleNamespace(type=SimpleNamespace(typename="bigint"))
+    prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
+    cluster = SimpleNamespace(
+        metadata=SimpleNamespace(get_replicas=lambda *_: replicas),
+        profile_manager=SimpleNamespace(profiles={"": SimpleNamespace(consistency_level=1)}),
+        timestamp_generator=lambda: 1,
+    )
+    session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas})
+    reactor = connections_of(asyncio.get_running_loop())
+    return Express(session, reactor, dict.fromkeys(cql.FREQUENT, prepared), "cqs", "dc1")
+
+
+async def test_the_last_live_replica_of_this_data_centre_is_asked() -> None:
+    replicas = [Replica(), Replica(), Replica(is_up=False), Replica(is_shutdown=True), Replica("dc2")]
+
+    await express_of(*replicas).write(WRITES, "", 0)
+
+    assert [len(one.answers) for one in replicas] == [0, 1, 0, 0, 0]
+    assert await express_of(*replicas[2:]).write(WRITES, "", 0) is Attempt.UNSENT
+
+
+async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_comes() -> None:
+    replica = Replica()
+    express = express_of(replica)
+
+    assert await express.write(WRITES, "", 0) is Attempt.SENT
+    assert (replica.borrowed, express.waiting) == (1, 0)
+
+    await asyncio.to_thread(replica.answers[0], ConnectionShutdown("closed"))
+    assert replica.borrowed == 0
+
+
+@needs("java", "mvn")
+@pytest.mark.slow
+class TestOnARealNode(OnCassandra):
+    @pytest.fixture
+    def attempts(self, store: CassandraStore, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> list[Attempt]:
+        """The outcomes of first attempts, which wait as long as it takes, for messages and leases."""
+        express, found = store.session._express, list[Attempt]()
+        assert express is not None
+        write = express.write
+
+        async def noted(writes: Sequence[Write], profile: str, _: float) -> Attempt:
+            attempt = await write(writes, profile, SECONDS_MAX)
+            if writes[0].statement in cql.FREQUENT:
+                found.append(attempt)
+            return attempt
+
+        monkeypatch.setattr(store.session, "_hedge_s", SECONDS_MAX)
+        monkeypatch.setattr(express, "write", noted)
+        return found
+
+    async def test_sends_leases_and_deletes_need_no_second_attempt(
+        self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
+    ) -> None:
+        messages = [make.message() for _ in range(3)]
+
+        await store.append(queue, messages)
+        await store.lease(queue, [lease_of(messages[1])])
+        await store.delete(queue, [messages[0].address])
+
+        assert attempts == [Attempt.DONE] * 3
+        assert await store.read(queue, [one.address for one in messages]) == messages[1:]
+
+    async def test_a_large_message_is_left_to_the_driver(
+        self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
+    ) -> None:
+        message = make.message(body="x" * BYTES_MAX)
+
+        await store.append(queue, [message])
+
+        assert attempts == [Attempt.UNSENT]
+        assert await held(store, queue) == [message.address]
+
+    async def test_a_statement_that_the_node_does_not_know_is_left_to_the_driver(
+        self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
+    ) -> None:
+        assert store.session._express is not None
+        packer = store.session._express._packers[cql.INSERT_MESSAGE]
+        packer.id = packer.id[:2] + bytes(len(packer.id) - 2)
+        message = make.message()
+
+        await store.append(queue, [message])
+
+        assert attempts == [Attempt.UNSENT]
+        assert await held(store, queue) == [message.address]
+
+    @pytest.mark.parametrize(("first", "told"), [(Attempt.UNSENT, StoreUnavailable), (Attempt.SENT, OutcomeUnknown)])
+    async def test_a_refusal_after_an_attempt_that_may_arrive_is_an_unknown_outcome(
+        self, store: CassandraStore, monkeypatch: pytest.MonkeyPatch, first: Attempt, told: type[Exception]
+    ) -> None:
+        async def write(*_: Any) -> Attempt:
+            return first
+
+        session: Session = store.session
+        monkeypatch.setattr(session._express, "write", write)
+
+        with pytest.raises(told):
+            await session.write([Write(cql.DELETE_MESSAGE, (1, 1, 1, None, None))])

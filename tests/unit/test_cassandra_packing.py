@@ -1,0 +1,63 @@
+"""Our requests are, byte for byte, those that the driver makes of the same writes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from cassandra import ConsistencyLevel, cqltypes
+from cassandra.protocol import BatchMessage, ColumnMetadata, ExecuteMessage, ProtocolHandler
+from cassandra.query import BatchType, PreparedStatement
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cqs.store.cassandra.cluster import PROTOCOL_VERSION
+from cqs.store.cassandra.packing import Packer, Unpackable, request_of
+from cqs.store.cassandra.statements import UNSET
+
+TYPES = (cqltypes.LongType, cqltypes.Int32Type, cqltypes.ShortType, cqltypes.VarcharType, cqltypes.BytesType)
+COLUMNS = [ColumnMetadata("cqs", "messages", f"c{place}", kind) for place, kind in enumerate(TYPES)]
+PREPARED = PreparedStatement(COLUMNS, b"i" * 16, [0, 2], "", "cqs", PROTOCOL_VERSION, [], None)
+NOW_US = 1_700_000_000_000_000
+QUORUM = ConsistencyLevel.EACH_QUORUM
+
+
+def signed(bits: int) -> st.SearchStrategy[int]:
+    return st.integers(-(1 << bits - 1), (1 << bits - 1) - 1)
+
+
+absent = st.sampled_from([None, UNSET])
+rows = st.tuples(signed(64), signed(32) | absent, signed(16), st.text() | absent, st.binary() | absent)
+
+
+def frame_of(request: object) -> bytes:
+    return bytes(ProtocolHandler.encode_message(request, 7, PROTOCOL_VERSION, None, False))
+
+
+@given(rows)
+def test_a_single_write_and_its_partition_key_are_the_drivers(values: tuple[Any, ...]) -> None:
+    packer, bound = Packer(PREPARED), PREPARED.bind(values)
+
+    theirs = ExecuteMessage(PREPARED.query_id, bound.values, QUORUM, timestamp=NOW_US)
+
+    assert frame_of(request_of([(packer, values)], QUORUM, NOW_US)) == frame_of(theirs)
+    assert packer.partition_key(values) == bound.routing_key
+
+
+@given(st.lists(rows, min_size=2, max_size=5))
+def test_a_batch_is_the_drivers(batch: list[tuple[Any, ...]]) -> None:
+    queries = [(True, PREPARED.query_id, PREPARED.bind(values).values) for values in batch]
+
+    ours = request_of([(Packer(PREPARED), values) for values in batch], QUORUM, NOW_US)
+
+    assert frame_of(ours) == frame_of(BatchMessage(BatchType.UNLOGGED, queries, QUORUM, timestamp=NOW_US))
+
+
+@pytest.mark.parametrize(
+    "values",
+    [(1 << 63, 0, 0, "", b""), (0, 0, 0, "\ud800", b""), (0, 0, 0, b"", b""), (0, 0, 0, "", ""), (0, 0, 0, "")],
+    ids=["too large", "no Unicode", "bytes for text", "text for bytes", "too few"],
+)
+def test_values_that_do_not_fit_their_columns_are_refused(values: tuple[Any, ...]) -> None:
+    with pytest.raises(Unpackable):
+        Packer(PREPARED).values(values)
