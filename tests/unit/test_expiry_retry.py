@@ -8,7 +8,8 @@ import pytest
 
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import revisibility
+from cqs.service import residency, revisibility
+from cqs.service.engine import shard_of
 from tests.engine import Bench, make_bench
 
 MINUTE_MS = 60_000
@@ -53,3 +54,17 @@ async def test_a_queue_whose_deletes_always_fail_holds_up_no_other() -> None:
         await stored_after(bench, orders, MINUTE_MS)
 
     assert await stored_after(bench, orders, MINUTE_MS) == []
+
+
+async def test_what_each_fill_finds_again_while_deletes_fail_waits_once() -> None:
+    bench = await make_bench()
+    queue = await bench.create("orders", retention_ms=MINUTE_MS)
+    await bench.send(queue, "one")
+    bench.store.fail("delete", StoreUnavailable("no quorum"), times=3)
+    await stored_after(bench, queue, MINUTE_MS)
+    for _ in range(2):
+        await bench.cache.drop(shard_of(queue))
+        await residency.fill(bench.engine, queue)
+        await bench.engine.background.drain()
+
+    assert bench.engine.expiring.take(10) == (queue, [message.address for message in await bench.stored(queue)])
