@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from cassandra import ConsistencyLevel
@@ -22,10 +22,12 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.cluster import HEDGE_S
 from cqs.store.cassandra.exchange import Write
 from cqs.store.cassandra.express import BYTES_MAX, Attempt, Express, attempt_of
 from cqs.store.cassandra.reactor import connections_of
 from cqs.store.cassandra.session import Session
+from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
 from tests.contract.cassandra_home import SECONDS_MAX, OnCassandra
 from tests.contract.store_home import Maker, held, lease_of
 from tests.needs import needs
@@ -100,6 +102,44 @@ async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_co
 
     await asyncio.to_thread(replica.answers[0], ConnectionShutdown("closed"))
     assert replica.borrowed == 0
+
+
+def with_express(nodes: Nodes, first: Callable[[], object]) -> Session:
+    """Its express attempts call `first`, and end without an answer."""
+
+    async def write(*_: object) -> Attempt:
+        first()
+        return Attempt.SENT
+
+    session = session_of(nodes)
+    session._express = cast(Express, SimpleNamespace(write=write, waiting=0))
+    return session
+
+
+async def test_the_time_of_the_express_attempt_is_taken_from_the_drivers_first() -> None:
+    nodes = Nodes((9.0, NO_ANSWER), is_half_down=False)
+    session = with_express(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + HEDGE_S))
+
+    with pytest.raises(OutcomeUnknown):
+        await session.write(WRITES)
+
+    assert [timeout for _, timeout in nodes.asked] == [REQUEST_S - HEDGE_S, REQUEST_S]
+    await session.close()
+
+
+async def test_a_write_that_waited_behind_a_slow_one_is_not_sent_to_the_same_replica() -> None:
+    nodes = Nodes((0.1, []))
+
+    await with_express(nodes, pytest.fail).write(WRITES, nodes.now_s - HEDGE_S / 2)
+
+    assert len(nodes.asked) == 1
+
+
+async def test_a_write_that_was_sent_when_the_session_closed_may_have_happened() -> None:
+    session = with_express(Nodes((0.1, [])), lambda: setattr(session, "_session", None))
+
+    with pytest.raises(OutcomeUnknown):
+        await session.write(WRITES)
 
 
 @needs("java", "mvn")

@@ -59,16 +59,16 @@ class Express:
         """Attempts in progress."""
 
     async def write(self, writes: Sequence[Write], profile: str, wait_s: float) -> Attempt:
-        """Tries writes to one partition, at the consistency of the driver's `profile`. Ends within `wait_s`; never
-        raises."""
+        """Tries writes to one partition, at the consistency of the driver's `profile`. Ends within `wait_s`."""
         cluster = self._session.cluster
+        consistency, now_us = cluster.profile_manager.profiles[profile].consistency_level, cluster.timestamp_generator()
         try:
             packed = [(self._packers[statement], values) for statement, values in writes]
-            consistency = cluster.profile_manager.profiles[profile].consistency_level
-            request = request_of(packed, consistency, cluster.timestamp_generator())
-            pool = self._pool_of(packed[0][0].partition_key(packed[0][1]))
+            request = request_of(packed, consistency, now_us)
+            partition_key = packed[0][0].partition_key(packed[0][1])
         except (KeyError, *Unpackable):
             return Attempt.UNSENT
+        pool = self._pool_of(partition_key)
         waiter: asyncio.Future[Attempt] = self._reactor.loop.create_future()
         if pool is None or len(request.body) > BYTES_MAX or not self._send(pool, request, waiter):
             return Attempt.UNSENT

@@ -37,6 +37,8 @@ from cqs.store.cassandra.walk import Walk
 Page = list[tuple[int, Row]]
 """Addresses and columns."""
 
+LANE_MS = 32
+"""Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
 READ_BODIES_MAX = 16
 READ_PLACES_MAX = 100
 _log = structlog.get_logger("cqs.store")
@@ -93,13 +95,9 @@ class Messages:
         await self._write(storage_id, writes, {})
 
     async def _write(self, storage_id: int, writes: dict[int, list[Write]], weights: dict[int, list[int]]) -> None:
-        if len(writes) == 1:
-            ((row, lane),) = writes.items()
-            await self._partitions.write((storage_id, row), lane, weights.get(row, ()))
-        elif writes:
-            await together(
-                self._partitions.write((storage_id, row), lane, weights.get(row, ())) for row, lane in writes.items()
-            )
+        turn, write = self._clock.now_ms() // LANE_MS, self._partitions.write
+        lanes = [write((storage_id, row, turn), lane, weights.get(row, ())) for row, lane in writes.items()]
+        await (lanes[0] if len(lanes) == 1 else together(lanes))
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
         """The messages that exist, in the requested order."""

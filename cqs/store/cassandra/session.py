@@ -117,7 +117,7 @@ class Session(Link):
         first caller began to wait, by this session's clock; now if None."""
         profile = PLAIN if statements.MESSAGES.isdisjoint(self._admitted(writes)) else MESSAGES
         began_s, attempt = self._now_s(), Attempt.UNSENT
-        if self._express is not None and began_s - (since_s or began_s) < self._hedge_s:
+        if self._express is not None and began_s - (since_s or began_s) < self._hedge_s / 2:
             attempt = await self._express.write(writes, profile, self._hedge_s)
         if attempt is Attempt.DONE:
             self._silence.answered()
@@ -176,14 +176,17 @@ class Session(Link):
         since_s: float | None = None,
         was_sent: bool = False,
     ) -> _Answer:
-        """At most so many attempts, each as long as `_left_s` tells before it. `began_s`, `was_sent`: of an earlier
-        attempt."""
-        began_s = began_s or self._now_s()
-        left_s = max(RETRY_S_MIN, self._left_s(began_s, since_s))
+        """At most so many attempts, each as long as `_left_s` tells before it. `began_s`, `was_sent`: of an express
+        attempt, whose time is taken from the first of these."""
+        now_s = self._now_s()
+        began_s = began_s or now_s
+        left_s = max(RETRY_S_MIN, min(self._left_s(began_s, since_s), self._request_s - (now_s - began_s)))
         for tries_left in reversed(range(tries)):
             try:
                 answer = await self._once(make(), kind, profile, left_s, paging_state, was_sent=was_sent)
             except CqsError as error:
+                if was_sent and self._session is None:
+                    raise OutcomeUnknown(f"{CLOSED} Whether the write took effect is not known.") from error
                 if not isinstance(error.__cause__, _UNANSWERED):
                     raise
                 left_s = self._left_s(began_s, since_s)
