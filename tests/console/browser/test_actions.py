@@ -129,6 +129,7 @@ def test_messages_are_found_edited_and_deleted(eye: Eye, sqs: Any) -> None:
     expect(page.locator("[data-count]")).to_have_text("3")
     delete.click()
     expect(flash(page)).to_contain_text("3 messages of mended will be deleted in 10 seconds")
+    expect(page.locator("main")).to_contain_text("No message is ready")
     expect(page.locator("tbody tr[data-row]")).to_have_count(0)
     counts = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["ApproximateNumberOfMessages"])["Attributes"]
     assert counts["ApproximateNumberOfMessages"] == "0"
