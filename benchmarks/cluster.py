@@ -50,16 +50,21 @@ VARIANTS = {
 }
 
 
+def flags_on(ring: Ring, name: str) -> list[str]:
+    """Creates a keyspace on the ring, and returns the flags of a server on it with a private Redis. Raises CqsError."""
+    keyspace = "bench_" + name.replace("-", "_")
+    asyncio.run(schema.apply(Options(hosts=tuple(ring.contact_points), port=ring.port, keyspace=keyspace), {}))
+    cassandra = ["--cassandra", ring.nodes[0].address, "--cassandra-port", str(ring.port)]
+    return ["--redis", "spawn", *cassandra, "--cassandra-keyspace", keyspace]
+
+
 def peer_of(ring: Ring, name: str, title: str, flags: Sequence[str]) -> Peer:
     """Defines a server on the ring and creates its keyspace. Raises CqsError."""
-    keyspace = "bench_" + name.replace("-", "_")
-    options = Options(hosts=tuple(ring.contact_points), port=ring.port, keyspace=keyspace)
-    asyncio.run(schema.apply(options, {}))
+    backends = flags_on(ring, name)
 
     def command(port: int, folder: Path) -> list[str]:
         serve = [sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"]
-        serve += ["--data-dir", str(folder), "--redis", "spawn", "--cassandra", ring.nodes[0].address]
-        return [*serve, "--cassandra-port", str(ring.port), "--cassandra-keyspace", keyspace, *flags]
+        return [*serve, "--data-dir", str(folder), *backends, *flags]
 
     return Peer(name, f"CQS, Redis + Cassandra, {title}", __version__, command, is_durable=True)
 

@@ -2,6 +2,7 @@
 
     git worktree add /tmp/before main~5
     python -m benchmarks.pair /tmp/before . --batch 10 --clients 16
+    python -m benchmarks.pair /tmp/before . --cassandra                         # each with its Redis, on one node
     python -m benchmarks.pair . . --after-python /opt/python3.13/bin/python     # which has CQS's dependencies
 
 Ratios are taken within a round, so that other load on the machine affects both.
@@ -17,11 +18,13 @@ from pathlib import Path
 from statistics import median
 
 from benchmarks import downloads
+from benchmarks.cluster import WARM_UP_S, flags_on
 from benchmarks.fleet import say
 from benchmarks.generator import drive
 from benchmarks.peers import Command, Peer
 from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
+from deploy.cluster.ring import Ring
 
 TREES = ("before", "after")
 
@@ -32,7 +35,9 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("after", type=Path, help="folder of another one")
     for name in TREES:
         parser.add_argument(f"--{name}-python", metavar="PROGRAM", default=sys.executable, help="(default: this one)")
-    parser.add_argument("--in-memory", action="store_true", help="without SQLite")
+    store = parser.add_mutually_exclusive_group()
+    store.add_argument("--in-memory", action="store_true", help="without SQLite")
+    store.add_argument("--cassandra", action="store_true", help="on Redis and Cassandra, whose CPU is not counted")
     parser.add_argument("--clients", type=int, default=64)
     parser.add_argument("--batch", type=int, default=1, help="messages per call (default: 1)")
     parser.add_argument("--rounds", type=int, default=5)
@@ -40,22 +45,36 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     return parser.parse_args(given)
 
 
-def peer_of(name: str, tree: Path, python: str, is_in_memory: bool) -> Peer:
+def peer_of(name: str, tree: Path, python: str, flags: Sequence[str]) -> Peer:
     """The server of that tree, run by that Python."""
 
     def command(port: int, folder: Path) -> list[str]:
-        place = ["--in-memory"] if is_in_memory else ["--data-dir", str(folder.resolve())]
-        server = [python, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning", *place]
+        place = [] if "--in-memory" in flags else ["--data-dir", str(folder.resolve())]
+        server = [python, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning", *place, *flags]
         return ["env", f"--chdir={tree.resolve()}", f"PYTHONPATH={tree.resolve()}", *server]
 
     made: Command = command
     return Peer(name, f"CQS, {name}", str(tree), made)
 
 
-def window(server: Running, options: argparse.Namespace, repetition: int) -> Sample:
+def started(stack: ExitStack, options: argparse.Namespace) -> list[Running]:
+    """Both servers; on Cassandra, warmed up. Raises NotAvailable, CassandraFailed, LoadFailed."""
+    ring = stack.enter_context(Ring()) if options.cassandra else None
+    servers = []
+    for name in TREES:
+        flags = flags_on(ring, name) if ring else ["--in-memory"] * options.in_memory
+        peer = peer_of(name, vars(options)[name], vars(options)[f"{name}_python"], flags)
+        servers.append(stack.enter_context(running(peer)))
+    for server in servers if ring else ():
+        window(server, options, 0, WARM_UP_S)
+    return servers
+
+
+def window(server: Running, options: argparse.Namespace, repetition: int, warm_up_s: float = 1.0) -> Sample:
     """Measures one window. Raises LoadFailed, or AssertionError if calls failed."""
     flags = ["-mode=mixed", "-sign", "-size=1024", f"-clients={options.clients}", f"-batch={options.batch}"]
-    measured = drive(downloads.load_generator(), server, [*flags, "-warmup=1s", f"-duration={options.seconds}s"])
+    flags += [f"-warmup={warm_up_s}s", f"-duration={options.seconds}s"]
+    measured = drive(downloads.load_generator(), server, flags)
     assert not measured.load.errors, measured.load.error_texts
     return measured.sample("pair", server, repetition)
 
@@ -66,9 +85,7 @@ def main(given: Sequence[str] | None = None) -> None:
     options = arguments(given)
     found: dict[str, list[Sample]] = {name: [] for name in TREES}
     with ExitStack() as stack:
-        given_by = vars(options)
-        peers = [peer_of(name, given_by[name], given_by[f"{name}_python"], options.in_memory) for name in TREES]
-        servers = [stack.enter_context(running(peer)) for peer in peers]
+        servers = started(stack, options)
         for number in range(options.rounds):
             for server in servers if number % 2 == 0 else reversed(servers):
                 measured = window(server, options, number)
