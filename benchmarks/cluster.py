@@ -15,6 +15,7 @@ import argparse
 import asyncio
 import shlex
 import sys
+import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -38,6 +39,9 @@ WARM_UP_S = 30.0
 """Warm-up under full load, because Cassandra's JVM compiles frequently used code."""
 PAPER_WARM_UP_S = 120.0
 """On a slow machine its compiler still takes a sixth of both cores after a minute."""
+SETTLE_S = 3.0
+"""Before a window of the paper's table. The last one's queues are being deleted, a thousand writes in the background:
+they would delay its first sends, and so in an open loop all the later ones."""
 _NODES_HEAD = ("load", "server", "messages/s", "to 1 process", "p50 ms", "p99 ms", "cores", "errors", "duplicates")
 
 
@@ -82,6 +86,7 @@ def paper(ring: Ring, run: Run, save: Callable[[], None], seconds: float, rounds
         window(server, "warm-up", SCENARIOS["mixed-64x1"].shortened(0.0, PAPER_WARM_UP_S).flags(), 0)
         for number in range(rounds):
             for goal in PAPER if number % 2 == 0 else reversed(PAPER):
+                time.sleep(SETTLE_S)
                 sample = window(server, scenario_of(goal, sync), flags_of(goal, seconds), number)
                 run.samples.append(msgspec.structs.replace(sample, largest_mb=_largest_mb(server)))
                 save()

@@ -73,11 +73,10 @@ def scenario_of(goal: int, sync: str = "batch") -> str:
 
 
 def flags_of(goal: int, seconds: float) -> list[str]:
-    """Returns the flags of the load generator. The queues are kept: deleting them is a thousand writes in the
-    background, which would delay the first sends of the next window, and so in an open loop all its later ones."""
+    """Returns the flags of the load generator."""
     flags = ["-mode=rate", f"-queues={QUEUES}", f"-clients={CONNECTIONS}", f"-receivers={CONNECTIONS}", "-sign"]
     flags += [f"-rate={goal * QUEUES}", "-processing=45ms", f"-pause={PAUSE_MS}ms", "-size=1024"]
-    return [*flags, "-warmup=2s", f"-duration={seconds}s", "-drain=60s", "-keep"]
+    return [*flags, "-warmup=2s", f"-duration={seconds}s", "-drain=60s"]
 
 
 def paper_table(runs: Sequence[Run], sync: str = "batch") -> list[str]:
