@@ -28,7 +28,7 @@ from cqs.store.cassandra import statements
 from cqs.store.cassandra.exchange import Write
 from cqs.store.cassandra.failures import was_never_sent
 from cqs.store.cassandra.packing import Packer, Request, Unpackable, request_of
-from cqs.store.cassandra.reactor import LoopConnection
+from cqs.store.cassandra.reactor import LoopConnection, settle
 from cqs.store.cassandra.statements import Statement
 
 BYTES_MAX = 256 << 10
@@ -72,7 +72,7 @@ class Express:
         waiter: asyncio.Future[Attempt] = self._reactor.loop.create_future()
         if pool is None or len(request.body) > BYTES_MAX or not self._send(pool, request, waiter):
             return Attempt.UNSENT
-        timer = self._reactor.loop.call_later(wait_s, _settle, waiter, Attempt.SENT)
+        timer = self._reactor.loop.call_later(wait_s, settle, waiter, Attempt.SENT)
         self.waiting += 1
         try:
             return await waiter
@@ -105,10 +105,7 @@ class Express:
         """Called in the loop, or in a thread of the driver that closes the connection. By a returned connection that is
         broken, the driver learns to replace it."""
         pool.return_connection(connection)
-        if self._reactor.is_in_loop():
-            _settle(waiter, attempt_of(answer))
-        else:
-            self._reactor.soon(_settle, waiter, attempt_of(answer))
+        self._reactor.tell(attempt_of(answer), waiter)
 
 
 def attempt_of(answer: object) -> Attempt:
@@ -119,8 +116,3 @@ def attempt_of(answer: object) -> Attempt:
         isinstance(answer, ErrorMessage) and was_never_sent(answer.to_exception())
     )
     return Attempt.UNSENT if is_refused else Attempt.SENT
-
-
-def _settle(waiter: asyncio.Future[Attempt], attempt: Attempt) -> None:
-    if not waiter.done():
-        waiter.set_result(attempt)

@@ -17,7 +17,7 @@ import ssl
 import threading
 from collections import deque
 from collections.abc import Callable
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 from cassandra import AuthenticationFailed
 from cassandra.connection import Connection, ConnectionException, ConnectionShutdown, EndPoint
@@ -27,6 +27,8 @@ WRITE_BYTES = 1 << 18
 """Bytes joined for one system call, unless one request is longer: with a backlog for a slow node, each call would
 otherwise copy what it can't send."""
 _AGAIN = (BlockingIOError, InterruptedError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+
+T = TypeVar("T")
 
 
 class LoopTimer:
@@ -110,6 +112,14 @@ class LoopConnection(Connection):  # type: ignore[misc]
         except RuntimeError:
             return False
         return True
+
+    @classmethod
+    def tell(cls, outcome: T | Exception, waiter: asyncio.Future[T]) -> None:
+        """`settle`, from the loop, where answers arrive, or from a thread of the driver, which gives requests up."""
+        if cls.is_in_loop():
+            settle(waiter, outcome)
+        else:
+            cls.soon(settle, waiter, outcome)
 
     @classmethod
     def create_timer(cls, timeout: float, callback: Callable[[], object]) -> LoopTimer:
@@ -201,7 +211,7 @@ def connections_of(loop: asyncio.AbstractEventLoop) -> type[LoopConnection]:
     return type("LoopConnection", (LoopConnection,), {"loop": loop, "thread": threading.get_ident()})
 
 
-def settle(waiter: asyncio.Future[list[Any]], outcome: list[Any] | Exception) -> None:
+def settle(waiter: asyncio.Future[T], outcome: T | Exception) -> None:
     """Completes the future, if its caller still waits. Must be called in the loop."""
     if waiter.done():
         return

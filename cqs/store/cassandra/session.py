@@ -227,7 +227,7 @@ class Session(Link):
             response = self._opened().execute_async(
                 query, timeout=timeout_s, execution_profile=profile, paging_state=paging_state
             )
-            response.add_callbacks(self._done, self._tell, (waiter,), None, (waiter,))
+            response.add_callbacks(self._done, self._reactor.tell, (waiter,), None, (waiter,))
             return _Answer(await waiter, response._paging_state)
         except CqsError:
             raise
@@ -239,11 +239,4 @@ class Session(Link):
             del waiter, response  # They hold the error, and it holds this frame: a reference cycle.
 
     def _done(self, rows: Any, waiter: asyncio.Future[list[Any]]) -> None:
-        self._tell([] if rows is None else list(rows), waiter)
-
-    def _tell(self, outcome: list[Any] | Exception, waiter: asyncio.Future[list[Any]]) -> None:
-        """Called in the loop, where answers arrive, or in a thread of the driver, which gives requests up."""
-        if self._reactor.is_in_loop():
-            settle(waiter, outcome)
-        else:
-            self._reactor.soon(settle, waiter, outcome)
+        self._reactor.tell([] if rows is None else list(rows), waiter)
