@@ -1,8 +1,8 @@
 """The byte budget for message contents in the memory cache. Messages beyond the budget are cached without their
 content, which the store has. Nothing is evicted: the oldest messages keep theirs, because they are taken first.
 
-A shard leaves a third of what the others have left (dynamic thresholds, Choudhury and Hahne 1998). Otherwise one queue
-that nobody reads, a dead-letter queue for example, would take it all, and every other queue be read from the store."""
+A shard leaves a third of what the others have left. Otherwise one queue that nobody reads, a dead-letter queue for
+example, would take it all, and every other queue be read from the store."""
 
 from __future__ import annotations
 

@@ -126,7 +126,7 @@ async def _send_checked(engine: Engine, queue: Queue, drafts: Sequence[Draft], s
 
 
 def _addresses(engine: Engine, queue: Queue, count: int) -> list[int]:
-    """In the common row while the queue's cache serves, else in a random one (`cqs.ids`)."""
+    """In the common row, unless this node has never seen the queue's shard or it is dirty (`cqs.ids`)."""
     shard = shard_of(queue)
     is_cached = engine.epochs.has(shard) and not engine.dirt.is_on(shard)
     return engine.addresses.take(count, engine.store.rows, is_common=is_cached)

@@ -1,11 +1,10 @@
-"""Packs prepared writes into requests of Cassandra's native protocol, version 4 (sections 4.1.6 and 4.1.7).
+"""Packs prepared writes into requests of Cassandra's native protocol, version 4.
 
     EXECUTE   id ║ consistency ║ flags ║ values ║ timestamp
     BATCH     unlogged ║ count ║ (prepared ║ id ║ values) … ║ consistency ║ flags ║ timestamp
     values    count ║ (length ║ bytes) …                       length -1: null, -2: unset
 
-The driver makes the same bytes, at several times the cost (`python -m benchmarks.cassandra_appends`). Only the column
-types of messages and leases are known here.
+The driver makes the same bytes at a higher cost. Only the column types of messages and leases are known here.
 """
 
 from __future__ import annotations
