@@ -33,7 +33,7 @@ _SLOW = (
 """Tests that `make check` skips and `make test` runs: thousands of generated cases, and processes that are killed."""
 
 
-_LAST = ("unit/test_layers.py", "unit/test_plural.py", "unit/test_tidy.py")
+_LAST = ("unit/test_layers.py", "unit/test_plural.py")
 """Tests that run last because they fill the memory with syntax trees, which slow down the garbage collector."""
 
 
@@ -43,6 +43,7 @@ def pytest_configure(config: pytest.Config) -> None:
         settings.load_profile("ci")
     config.addinivalue_line("markers", "needs(*programs): skipped without these programs; a failure with CI=true")
     config.addinivalue_line("markers", "slow: takes more than a few seconds; left out of `make check`")
+    config.addinivalue_line("markers", "extended: runs only in `make test-all`")
     for name in list(os.environ):
         if name.startswith(("CQS_", "AWS_")) and name not in _OURS:
             del os.environ[name]
