@@ -28,6 +28,7 @@ test: test-env provision ## set up and run all tests, including short drills
 check: $(VENV)/.dev ## lint, types, layers, unit and contract tests; no services, under a minute
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
+	$(VENV)/bin/lint-imports --no-cache
 	$(VENV)/bin/mypy
 	$(PY) -m pytest -n 2 -m 'not slow and not needs' $(QUICK_TESTS)
 

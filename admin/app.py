@@ -16,17 +16,17 @@ from collections.abc import AsyncIterator
 import structlog
 from aiohttp import web
 
-from admin import answers, headers
+from admin import responses
 from admin.actions import log_in, undo
+from admin.admission import admit
 from admin.console import CONSOLE, Console
-from admin.csrf import FIELD, HEADER, check_origin
-from admin.forms import BadInput, Form, Receive, TooLarge, read_form
-from admin.gate import admit
-from admin.links import PREFIX
-from admin.origins import hosts_of
-from admin.route import Action, Page
-from admin.routes import ROUTES
-from admin.visit import Done, Told, Visit
+from admin.context import Done, Told, Visit
+from admin.forms.parse import BadInput, Form, Receive, TooLarge, read_form
+from admin.render.links import PREFIX
+from admin.routes import ROUTES, Action, Page
+from admin.security import headers
+from admin.security.csrf import FIELD, HEADER, check_origin
+from admin.security.forwarded import hosts_of
 from cqs.errors import (
     AccessDenied,
     CacheUnavailable,
@@ -52,7 +52,7 @@ def make_application(console: Console, receive: Receive) -> web.Application:
     application.cleanup_ctx.append(_warming)
     application.on_shutdown.append(_end_jobs)
     application.router.add_get(PREFIX, _to_root)
-    application.router.add_get(PREFIX + "/static/{name:.+}", answers.static)
+    application.router.add_get(PREFIX + "/static/{name:.+}", responses.static)
     for route in ROUTES:
         if isinstance(route, Page):
             application.router.add_get(PREFIX + route.path, _page_handler(route))
@@ -81,17 +81,17 @@ async def _to_root(request: web.Request) -> web.StreamResponse:
 
 
 @web.middleware
-async def _frame(request: web.Request, handler: answers.Handler) -> web.StreamResponse:
+async def _frame(request: web.Request, handler: responses.Handler) -> web.StreamResponse:
     """Applies to every answer."""
     try:
         response = await handler(request)
     except web.HTTPException as error:
-        response = await answers.http_error(request, error)
+        response = await responses.http_error(request, error)
     except CqsError as error:
-        response = await answers.failure(request, error, _status_of(error))
+        response = await responses.failure(request, error, _status_of(error))
     except Exception:
         _log.exception("console_failed", path=request.path[:200])
-        response = await answers.failure(request, CqsError("The console had an internal error."), 500)
+        response = await responses.failure(request, CqsError("The console had an internal error."), 500)
     headers.secure(response)
     return response
 
@@ -106,17 +106,17 @@ def _status_of(error: CqsError) -> int:
     return 503 if isinstance(error, _AWAY) else 400
 
 
-def _page_handler(route: Page) -> answers.Handler:
+def _page_handler(route: Page) -> responses.Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         visit = await admit(request.app[CONSOLE], request)
         refused = _refused(visit, route.permission)
         response = refused if refused is not None else await route.show(visit)
-        return answers.with_cookies(visit, response)
+        return responses.with_cookies(visit, response)
 
     return handle
 
 
-def _action_handler(route: Action, receive: Receive) -> answers.Handler:
+def _action_handler(route: Action, receive: Receive) -> responses.Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         about = request.app[CONSOLE].about
         check_origin(request, hosts_of(request, about.proxies, about.public_url))
@@ -128,7 +128,7 @@ def _action_handler(route: Action, receive: Receive) -> answers.Handler:
                 response = await _asked(visit, route, await read_form(request, upload, route.bytes_max))
             finally:
                 upload.leave()
-        return answers.with_cookies(visit, response)
+        return responses.with_cookies(visit, response)
 
     return handle
 
@@ -138,7 +138,7 @@ async def _asked(visit: Visit, route: Action, form: Form) -> web.StreamResponse:
     token = form.text(FIELD) or visit.request.headers.get(HEADER, "")
     if visit.console.sessions.is_token_of(visit.session, token):
         return await _do(visit, route, form)
-    return await route.retry(visit, form, BadInput(answers.EXPIRED)) if route.retry else answers.expired(visit)
+    return await route.retry(visit, form, BadInput(responses.EXPIRED)) if route.retry else responses.expired(visit)
 
 
 def _refused(visit: Visit, permission: str | None) -> web.StreamResponse | None:
@@ -146,7 +146,7 @@ def _refused(visit: Visit, permission: str | None) -> web.StreamResponse | None:
     if permission is None:
         return None
     if not visit.is_logged_in:
-        return answers.to_login(visit)
+        return responses.to_login(visit)
     visit.viewer.check(permission)
     return None
 
@@ -156,16 +156,16 @@ async def _do(visit: Visit, route: Action, form: Form) -> web.StreamResponse:
         outcome = await route.act(visit, form)
     except CqsError as error:
         if route.is_logged and not isinstance(error, BadInput):
-            await answers.log(visit, route.name, Told(_target_of(visit), error=str(error)))
+            await responses.log(visit, route.name, Told(_target_of(visit), error=str(error)))
         if route.retry is not None:
             return await route.retry(visit, form, error)
-        return answers.back(visit, form, str(error))
+        return responses.back(visit, form, str(error))
     if not isinstance(outcome, Done):
         return outcome
     if route.is_logged:
         told = outcome.told or [Told(outcome.target or _target_of(visit), outcome.detail)]
-        await answers.log(visit, route.name, *told)
-    return answers.go_on(visit, outcome)
+        await responses.log(visit, route.name, *told)
+    return responses.go_on(visit, outcome)
 
 
 def _target_of(visit: Visit) -> str:

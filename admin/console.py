@@ -8,24 +8,23 @@ from pathlib import Path
 
 from aiohttp import web
 
-from admin.abroad import Abroad
-from admin.action_log import ActionLog
-from admin.assets import Assets
-from admin.grace import Grace
-from admin.health import Health
-from admin.jobs import Jobs
-from admin.journal_search import Searches
-from admin.lately import Lately
-from admin.rendering import Templates
-from admin.session import Sessions
-from admin.thrift import Thrift
-from admin.throttle import Throttle
-from cqs.cache.interface import Shard
-from cqs.cache.report import ServerReport
-from cqs.proxies import Network
-from cqs.service.accounts import Accounts
+from admin.render.assets import Assets
+from admin.render.templates import Templates
+from admin.security.session import Sessions
+from admin.security.throttle import Throttle
+from admin.state.change_log import ActionLog
+from admin.state.jobs import Jobs
+from admin.state.journal_search import Searches
+from admin.state.pending import Grace
+from admin.state.probes import Abroad, Health
+from admin.state.recent_events import Lately
+from admin.state.result_cache import Thrift
+from cqs.auth.accounts import Accounts
+from cqs.cache.interface import ServerReport
 from cqs.service.engine import Engine
+from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
+from cqs.util.net import Network
 
 Servers = Callable[[], Awaitable[Mapping[str, ServerReport]]]
 Nodes = Callable[[], Awaitable[Sequence[Node]]]

@@ -1,11 +1,18 @@
-"""The table of all pages and actions: anything else does not exist."""
+"""The table of all pages and actions: anything else does not exist.
+
+What the application needs to know about a page or an action: its path, who may use it, and what runs.
+"""
 
 from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from aiohttp import web
 
 from admin.actions import (
     change_policy,
     change_settings,
-    chosen_messages,
     create_queue,
     drain_node,
     log_in,
@@ -15,16 +22,19 @@ from admin.actions import (
     redrive,
     remove_queues,
     resend_message,
+    selected_messages,
     send_messages,
     stop_move,
     undo,
 )
-from admin.message_form import FORM_BYTES_MAX
-from admin.route import Action, Page
-from admin.viewer import LOOK, MANAGE
+from admin.context import Done, Visit
+from admin.forms.message import FORM_BYTES_MAX
+from admin.forms.parse import SMALL_BYTES_MAX, Form
+from admin.security.roles import LOOK, MANAGE
 from admin.views import (
     changes,
     chart,
+    confirm,
     dead_letters,
     login,
     message,
@@ -40,9 +50,44 @@ from admin.views import (
     reports,
     send,
     settings,
-    sure,
     users,
 )
+from cqs.errors import CqsError
+
+Show = Callable[[Visit], Awaitable[web.StreamResponse]]
+Act = Callable[[Visit, Form], Awaitable[Done | web.StreamResponse]]
+Retry = Callable[[Visit, Form, CqsError], Awaitable[web.StreamResponse]]
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """Shown by GET; changes nothing. `permission` is what a viewer's role must have; None = anybody, logged in or
+    not."""
+
+    path: str
+    show: Show
+    permission: str | None = LOOK
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """Performed by POST, with the session's token; recorded in the log of changes under `name`, which is also the
+    permission unless another one is given. A failure is shown by `retry` with everything that was entered, or else on
+    the page that the user came from."""
+
+    path: str
+    act: Act
+    name: str
+    retry: Retry | None = None
+    permission: str | None = ""
+    bytes_max: int = SMALL_BYTES_MAX
+    is_logged: bool = True
+    """False for actions that only look: a tester, a preview."""
+
+    @property
+    def needs(self) -> str | None:
+        return self.name if self.permission == "" else self.permission
+
 
 LOGIN_BYTES_MAX = 20_000
 """Unauthenticated clients send it: a user, a password, and an address to continue to."""
@@ -61,7 +106,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Page("/queues.csv", queues.as_table),
     Page("/queues.toml", queues.as_declarations),
     Page("/queues/new", new_queue.show),
-    Page("/queues/sure", sure.show),
+    Page("/queues/sure", confirm.show),
     Action("/queues/create", create_queue.act, "CreateQueue", new_queue.retry),
     Action("/queues/purge", remove_queues.purge, "PurgeQueue"),
     Action("/queues/delete", remove_queues.delete, "DeleteQueue"),
@@ -78,7 +123,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_QUEUE + "/policy/remove", change_policy.remove, "RemovePermission", policy.retry),
     Page(_QUEUE + "/messages", messages.show),
     Page(_QUEUE + "/messages.csv", message_tables.as_table),
-    Action(_QUEUE + "/messages/chosen", chosen_messages.act, "ChangeMessages", permission="DeleteMessage"),
+    Action(_QUEUE + "/messages/chosen", selected_messages.act, "ChangeMessages", permission="DeleteMessage"),
     Page(_QUEUE + "/messages/{message}", message.show),
     Page(_QUEUE + "/messages/{message}/body", message.as_file),
     Page(_QUEUE + "/messages/{message}/journal", message.in_journal),

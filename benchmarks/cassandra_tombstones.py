@@ -20,7 +20,7 @@ from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options, schema
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.session import Session
 from deploy.cluster.ring import Ring
 
 GROUP = 64

@@ -29,19 +29,20 @@ from statistics import median, quantiles
 import uvloop
 from aiohttp import ClientSession, web
 
-from admin.links import PREFIX
+from admin.render.links import PREFIX
 from benchmarks import proc
 from benchmarks.filling import ACCOUNT, fill
 from benchmarks.traffic import Traffic
-from cqs import backends, doors, heap, parts
-from cqs.api.app import App
+from cqs.api.http.server import App
 from cqs.clock import SystemClock
 from cqs.config import Config
 from cqs.config.load import load
-from cqs.listen import open_sockets
 from cqs.metrics.declarations import LOOP_LAG
-from cqs.metrics.latency import Lately
-from cqs.people import open_people
+from cqs.metrics.histogram import Lately
+from cqs.runtime import backends, process_tuning, wiring
+from cqs.runtime import mounts as doors
+from cqs.runtime.identities import open_people
+from cqs.runtime.sockets import open_sockets
 from cqs.server import LOOPS
 from cqs.service import residency
 from cqs.service.engine import Engine
@@ -93,13 +94,13 @@ async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[
     try:
         people = await open_people(config, store, clock)
         lately = doors.lately_of(config, clock)
-        engine = await parts.engine_of(config, store, cache, clock, rng, None, lately)
+        engine = await wiring.engine_of(config, store, cache, clock, rng, None, lately)
         await residency.open_all(engine)
         mounts = await doors.mounts_of(engine, store, people.accounts, config, lately, cache)
         took: list[float] = []
         for application in mounts.values():
             application.middlewares.insert(0, _stopwatch(took))
-        app = App(parts.dispatcher_of(engine, people.credentials, config), mounts=mounts)
+        app = App(wiring.dispatcher_of(engine, people.credentials, config), mounts=mounts)
         sockets = open_sockets(config.listening, is_checked=False)
         await app.start(sockets)
         loops = [asyncio.create_task(loop(engine)) for loop in LOOPS]
@@ -132,7 +133,7 @@ async def measure(arguments: argparse.Namespace, config: Config, database_pids: 
     """Measures and prints the tables."""
     async with served(config, database_pids) as server, ClientSession() as client:
         await fill(server.engine, arguments.queues, arguments.messages)
-        heap.set_aside()
+        process_tuning.set_aside()
         print(f"{arguments.on}: {arguments.queues:,} queues, {arguments.messages:,} messages", end=", ")
         print(f"{arguments.calls:,} calls/s beside it")
         with _traffic(server, arguments) as traffic:

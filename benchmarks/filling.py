@@ -15,9 +15,10 @@ from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.queue import UID_BITS, Queue, QueueName, Redrive, Settings
 from cqs.service import queues
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import new_entries
 from cqs.service.statistics import Sampler
+from cqs.sharding.shard import shard_of
 
 T = TypeVar("T")
 ACCOUNT = "000000000000"

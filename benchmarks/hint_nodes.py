@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from itertools import islice
 
 from benchmarks.simulated import LoopClock
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Residency, Shard, Taken, TakeRequest
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Entry, Residency, Taken, TakeRequest
+from cqs.cache.long_poll import Waiters
+from cqs.cache.memory.cache import MemoryCache
 from cqs.errors import CacheUnavailable
-from cqs.events import NullWitness
+from cqs.event_listener import NullListener
 from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
@@ -24,8 +24,8 @@ from cqs.receipt import Receipts
 from cqs.service.cluster import joined
 from cqs.service.engine import Engine
 from cqs.service.hints import Hints
-from cqs.service.long_poll import Waiters
 from cqs.service.registry import Registry
+from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import Lease
 from cqs.store.memory import MemoryStore
@@ -145,7 +145,7 @@ def _engine(
         registry=Registry(),
         waiters=Waiters(),
         receipts=Receipts(secret),
-        witness=NullWitness(),
+        listener=NullListener(),
         cluster=joined(coordination, clock, Node(name=name, started_ms=now_ms, beat_ms=now_ms), name),
         hints=CountedHints(),
     )

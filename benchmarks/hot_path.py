@@ -3,10 +3,10 @@
     python -m benchmarks.hot_path [--store sqlite|memory] [--clients 64] [--batch 1] [--calls 4000] [--runs 9]
                                   [--journal full] [--profile FILE]
 
-Uses the server's own components, built by `cqs.parts`. Each client is a transport that reacts to a response with the
-next request: send, receive and delete of 1 KiB in turn. Prints the median and minimum over the runs, in microseconds of
-CPU per call, of the event loop's thread and of all threads. Other programs on the machine affect CPU time little;
-still, compare only figures of one run. They include the clients' share (about 3).
+Uses the server's own components, built by `cqs.runtime.wiring`. Each client is a transport that reacts to a response
+with the next request: send, receive and delete of 1 KiB in turn. Prints the median and minimum over the runs, in
+microseconds of CPU per call, of the event loop's thread and of all threads. Other programs on the machine affect CPU
+time little; still, compare only figures of one run. They include the clients' share (about 3).
 """
 
 from __future__ import annotations
@@ -24,14 +24,13 @@ from typing import Any, cast
 
 import uvloop
 
-from cqs import backends, doors, heap, observers, parts
-from cqs.api.app import App
 from cqs.api.http.connection import Connection
-from cqs.api.lane import Lane
-from cqs.api.lanes import Lanes
+from cqs.api.http.fast_path import Lane, Lanes
+from cqs.api.http.server import App
 from cqs.clock import SystemClock
 from cqs.config import load
-from cqs.people import open_people
+from cqs.runtime import backends, mounts, process_tuning, wiring
+from cqs.runtime.identities import open_people
 
 URL = "http://127.0.0.1:9324/000000000000/hot"
 _AUTHORIZATION = (
@@ -147,20 +146,20 @@ async def measure(flags: dict[str, object], options: argparse.Namespace) -> None
     config = load(flags, {}).config
     clock, rng = SystemClock(), random.Random(1)
     store, cache = backends.store_of(config, clock), backends.CacheServers(config, clock, rng)
-    journal = observers.journal_of(config, clock)
+    journal = wiring.journal_of(config, clock)
     await store.open()
     await cache.start()
     if journal is not None:
         await journal.open()
     people = await open_people(config, store, clock)
-    engine = await parts.engine_of(config, store, cache, clock, rng, journal, doors.lately_of(config, clock))
-    dispatcher, bounds = parts.dispatcher_of(engine, people.credentials, config), parts.bounds_of(config)
+    engine = await wiring.engine_of(config, store, cache, clock, rng, journal, mounts.lately_of(config, clock))
+    dispatcher, bounds = wiring.dispatcher_of(engine, people.credentials, config), wiring.bounds_of(config)
     app = App(dispatcher, bounds=bounds)
     lanes = Lanes(dispatcher, app.connections, bounds, app.room, _unplain)
     script = Script(options.batch)
     clients = [Client(lanes, script) for _ in range(options.clients)]
     await clients[0].create_queue()
-    heap.set_aside()
+    process_tuning.set_aside()
     await _run(clients, 20)
     rounds = max(1, options.calls // 3 // options.clients)
     profiler = cProfile.Profile() if options.profile is not None else None

@@ -43,8 +43,8 @@ from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from cqs import __version__
 from cqs.events import EventName
-from cqs.journal.blocks import lines_of
 from cqs.journal.files import files_of
+from cqs.journal.reader import lines_of
 from deploy.cluster.ring import Ring
 
 MODES = ("off", "full")

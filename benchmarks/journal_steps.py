@@ -27,7 +27,7 @@ from cqs.journal.buffer import Frame
 from cqs.journal.calls import unpack
 from cqs.journal.journal import Journal
 from cqs.journal.lines import Numberer
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.message import Message
 from cqs.queue import Queue
 

@@ -10,8 +10,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from cqs.api.auth.sigv4 import Verifier
 from cqs.api.request import Head, Headers
-from cqs.api.sigv4 import Verifier
 from cqs.clock import SystemClock
 from cqs.identity import Caller, Credential
 

@@ -6,7 +6,7 @@ import sys
 def main() -> None:
     """The console script."""
     try:
-        from cqs.loading import loading
+        from cqs.util.interrupt import loading
 
         with loading():
             from cqs import cli

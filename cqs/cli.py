@@ -16,7 +16,7 @@ import click
 
 from cqs import __version__
 from cqs.errors import ConfigError, CqsError
-from cqs.loading import INTERRUPTED, loading
+from cqs.util.interrupt import INTERRUPTED, loading
 
 _COMMANDS = {
     "serve": "Run the server.",

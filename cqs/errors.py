@@ -1,4 +1,4 @@
-"""All errors, as one tree. `cqs.api.error_table` holds the wire names and statuses; the texts that clients match on are
+"""All errors, as one tree. `cqs.api.errors` holds the wire names and statuses; the texts that clients match on are
 here, once each, as SQS writes them (sqs.md A8).
 
     CqsError

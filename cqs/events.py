@@ -1,5 +1,4 @@
-"""What happened to messages, reported in one place: the service calls a `Witness`; metrics, the console's message
-histories and the event journal are witnesses. A witness never blocks and never raises.
+"""The schema of the event journal.
 
 The journal writes events as JSON, and Spark reads them: `Line`, one event, is the schema of both sides. Its position is
 (node, incarnation, number), and the numbers of one incarnation have no gaps:
@@ -17,17 +16,12 @@ Fields that do not belong to an event are left out. Fields may be added; a chang
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from enum import StrEnum
-from typing import Protocol
+from importlib import import_module
 
 import msgspec
 
-from cqs.cache.interface import Received
 from cqs.ids import pack, text_of
-from cqs.message import Message
-from cqs.queue import Queue
-from cqs.receipt import Receipt
 
 VERSION = 2
 RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs.index"
@@ -143,97 +137,9 @@ def address_text(key: int, tail: int) -> str:
     return text_of(pack(key, tail))
 
 
-class Witness(Protocol):
-    """Is told every step of every message, after it happened. It may keep the arguments, which nobody modifies."""
-
-    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        """Messages of one call: they have one sender and one time."""
-
-    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """A send was answered with the first message that had its deduplication id."""
-
-    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """A send or a delete of these failed with OutcomeUnknown: it is unknown whether they are in the store."""
-
-    def received(
-        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
-    ) -> None:
-        """Messages received by one call; `message` is always set."""
-
-    def received_nothing(self, queue: Queue) -> None: ...
-
-    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        """A receive's response reached nobody."""
-
-    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        """`begun_ms`: the earliest time at which they may have been gone, where order depends on it (FIFO); 0 = now."""
-
-    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
-        """By the receive in the receipt. If it is unknown whether the change was written, `until_ms` is the earliest
-        possible."""
-
-    def revealed(self, queue: Queue, count: int) -> None:
-        """Visibility timeouts ended or delays came due."""
-
-    def expired(self, queue: Queue, addresses: Sequence[int]) -> None: ...
-
-    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        """Old address and new message, moved by redrive to a dead-letter queue or by a move task."""
-
-    def purged(self, queue: Queue) -> None:
-        """The messages of earlier generations of the queue are gone."""
-
-    def queue_deleted(self, queue: Queue) -> None:
-        """The queue and its messages are gone."""
-
-    def queue_doubtful(self, queue: Queue) -> None:
-        """A purge or deletion failed with OutcomeUnknown: it is unknown whether the messages of this generation of the
-        queue, and of earlier ones, are gone."""
-
-
-class NullWitness:
-    """Ignores everything: for tools and tests that need no witness."""
-
-    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        pass
-
-    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
-
-    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
-
-    def received(
-        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
-    ) -> None:
-        pass
-
-    def received_nothing(self, queue: Queue) -> None:
-        pass
-
-    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        pass
-
-    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        pass
-
-    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
-        pass
-
-    def revealed(self, queue: Queue, count: int) -> None:
-        pass
-
-    def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
-
-    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        pass
-
-    def purged(self, queue: Queue) -> None:
-        pass
-
-    def queue_deleted(self, queue: Queue) -> None:
-        pass
-
-    def queue_doubtful(self, queue: Queue) -> None:
-        pass
+def __getattr__(name: str) -> object:
+    """`Witness` and `NullWitness` are released names of `cqs.event_listener`'s classes, loaded only on demand."""
+    renamed = {"Witness": "EventListener", "NullWitness": "NullListener"}
+    if name not in renamed:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module("cqs.event_listener"), renamed[name])

@@ -5,8 +5,8 @@
                            └── User probe (read_only)     ──── AccessKey AKIA…
 
 User names are unique in the whole cluster, since the console asks only for the name. A key's secret must be readable to
-verify signatures, so it is stored encrypted (`cqs.service.seal`); a password is stored as an argon2id hash. Records are
-immutable. `version` counts their changes and makes writes conditional, so that nobody overwrites a change unseen.
+verify signatures, so it is stored encrypted (`cqs.auth.encryption`); a password is stored as an argon2id hash. Records
+are immutable. `version` counts their changes and makes writes conditional, so that nobody overwrites a change unseen.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ class AccessKey(msgspec.Struct, frozen=True, kw_only=True):
     key_id: str
     user: str
     sealed: bytes
-    """The secret, encrypted; see `cqs.service.seal`."""
+    """The secret, encrypted; see `cqs.auth.encryption`."""
     is_enabled: bool = True
     created_ms: int
     version: int = 0

@@ -4,8 +4,8 @@
                                                                                            │ SIGTERM, Ctrl-C
     exit 0 ─ close the store ─ end the loops ─ finish accepted requests ─ answer the pollers ─ refuse new ones
 
-`cqs.backends` chooses the backends. The background loops are tasks of one group: when one of them dies of a bug, the
-server exits instead of running without it.
+`cqs.runtime.backends` chooses the backends. The background loops are tasks of one group: when one of them dies of a
+bug, the server exits instead of running without it.
 """
 
 from __future__ import annotations
@@ -23,14 +23,11 @@ from typing import TYPE_CHECKING
 import structlog
 import uvloop
 
-from cqs import backends, boot, doors, heap, logs, observers, open_files, parts
-from cqs.api.app import App
+from cqs.api.http.server import App
 from cqs.api.siblings import Siblings
-from cqs.banner import announce
 from cqs.clock import SystemClock
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
-from cqs.listen import open_sockets
 from cqs.metrics.declarations import (
     CACHE_TROUBLE,
     CONNECTIONS,
@@ -41,14 +38,17 @@ from cqs.metrics.declarations import (
     STORE_TROUBLE,
     UNREAD_BYTES,
 )
-from cqs.people import People, open_people
+from cqs.runtime import backends, declared_queues, logs, process_tuning, wiring
+from cqs.runtime import mounts as doors
+from cqs.runtime.banner import announce
+from cqs.runtime.identities import People, open_people
+from cqs.runtime.readiness import Surroundings
+from cqs.runtime.signals import Stop
+from cqs.runtime.sockets import open_sockets
+from cqs.runtime.supervisor import Slot, Workers, check_workers
+from cqs.runtime.tls import Certificate, certificate_of
 from cqs.service import drain, heartbeat, marking, move_tasks, repair, residency, revisibility, statistics, sweep
 from cqs.service.engine import Engine
-from cqs.slot import Slot
-from cqs.stop import Stop
-from cqs.surroundings import Surroundings
-from cqs.tls import Certificate, certificate_of
-from cqs.workers import Workers, check_workers
 
 if TYPE_CHECKING:
     from cqs.tracing import Tracing
@@ -63,7 +63,7 @@ def run(loaded: Loaded[Config]) -> int:
     config = loaded.config
     logging = config.logging
     logs.set_up(logging.log_level, logging.log_format)
-    open_files.raise_limit()
+    process_tuning.raise_limit()
     certificate = certificate_of(config.listening)
     if certificate is not None:
         signal.signal(signal.SIGHUP, lambda number, frame: _reload(certificate))
@@ -141,17 +141,17 @@ async def _serve(
     clock, rng = SystemClock(), random.Random()
     config = loaded.config
     store = backends.store_of(config, clock)
-    journal = observers.journal_of(config, clock)
-    tracing = observers.tracing_of(config)
+    journal = wiring.journal_of(config, clock)
+    tracing = wiring.tracing_of(config)
     cache = backends.CacheServers(config, clock, rng)
     siblings = None if slot is None else Siblings(slot.folder, slot.number)
     try:
         await store.open()
         await cache.start()
-        await observers.begin(journal, config, clock, rng)
+        await wiring.begin(journal, config, clock, rng)
         people = await open_people(config, store, clock)
         lately = doors.lately_of(config, clock)
-        engine = await parts.engine_of(config, store, cache, clock, rng, journal, lately, tracing, siblings)
+        engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, siblings)
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
@@ -197,11 +197,11 @@ async def _accept(built: _Built, stop: Stop) -> None:
     """Serves until told to stop, then finishes accepted requests."""
     engine, config = built.engine, built.loaded.config
     app = App(
-        parts.dispatcher_of(engine, built.people.credentials, config, built.tracing),
+        wiring.dispatcher_of(engine, built.people.credentials, config, built.tracing),
         why_not_ready=lambda: _why_not_ready(built, stop),
         troubles=lambda: built.surroundings.troubles,
         mounts=built.mounts,
-        bounds=parts.bounds_of(config),
+        bounds=wiring.bounds_of(config),
         facts={"auth": config.security.auth},
         front=doors.console_url(config, "").removeprefix("/"),
     )
@@ -210,7 +210,7 @@ async def _accept(built: _Built, stop: Stop) -> None:
     engine.metrics.watch(CROWDED_OUT, lambda: app.room.crowded_out)
     engine.metrics.watch(UNREAD_BYTES, lambda: app.connections.unread.held)
     engine.metrics.watch(CUT_OFF, lambda: app.connections.unread.count_cut_off)
-    heap.set_aside()
+    process_tuning.set_aside()
     tls = None if built.certificate is None else built.certificate.context
     stop_s_max = config.bounds.stop_timeout_ms / 1_000
     await app.start(built.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=built.slot is not None)
@@ -247,4 +247,4 @@ def _reload(certificate: Certificate) -> None:
 
 async def _fill(engine: Engine, loaded: Loaded[Config]) -> None:
     await residency.open_all(engine)
-    await boot.declare(engine, loaded.queues)
+    await declared_queues.declare(engine, loaded.queues)

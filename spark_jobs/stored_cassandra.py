@@ -20,7 +20,7 @@ from pyspark.errors import PySparkException
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from cqs.hosts import hosts_of
+from cqs.util.net import hosts_of
 from spark_jobs.connector import PACKAGE
 from spark_jobs.stored import GENERATION_BITS, NoStore
 

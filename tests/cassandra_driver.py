@@ -11,8 +11,8 @@ from cassandra import OperationTimedOut
 
 from cqs.store.cassandra import Options
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.reactor import connections_of
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.reactor import connections_of
+from cqs.store.cassandra.driver.session import Session
 
 REQUEST_S = Options().request_ms / 1_000
 NO_ANSWER = OperationTimedOut()

@@ -14,16 +14,15 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from cqs.cache.interface import Shard
 from cqs.queue import Queue
 from cqs.service import heartbeat, marking
 from cqs.service.cluster import joined
-from cqs.service.engine import shard_of
 from cqs.service.lists import Listed
 from cqs.service.membership import LIFE_MS
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.testing.clock import ManualClock
-from cqs.testing.witness import RecordingWitness
+from cqs.testing.listener import RecordingListener
 from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, FailingStore, make_bench
 
 DATACENTERS = ("dc1", "dc2")
@@ -91,7 +90,7 @@ class Town:
             store=self.store,
             clock=self.clock,
             seed=self._lives,
-            witness=RecordingWitness(),
+            listener=RecordingListener(),
             cache=self.cache_of(datacenter),
             cluster=cluster,
         )

@@ -17,7 +17,7 @@ import pytest
 import structlog
 from hypothesis import settings
 
-from cqs.store.sqlite import ballast
+from cqs.store.sqlite import disk_reserve
 from tests import needs
 
 _OURS = ("CQS_QUERY_PYTHON", "CQS_AWSCLI", "CQS_CELERY_PYTHON")
@@ -72,9 +72,9 @@ def _no_ballast_stays(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
     """Each data folder has a placeholder of 33 MiB: together 6 GB a run, and pytest keeps the folders of three runs."""
     yield
     for folder, _, files in os.walk(tmp_path_factory.getbasetemp()):
-        if ballast.FILE_NAME in files:
+        if disk_reserve.FILE_NAME in files:
             with suppress(OSError):
-                os.unlink(os.path.join(folder, ballast.FILE_NAME))
+                os.unlink(os.path.join(folder, disk_reserve.FILE_NAME))
 
 
 @pytest.fixture

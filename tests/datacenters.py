@@ -10,8 +10,8 @@ from cqs.cache.interface import Residency
 from cqs.queue import Queue
 from cqs.service import repair, revisibility
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.homes import COVER_MS, GRACE_FIFO_MS, HOLD_MS
+from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.engine import Bench
 

@@ -15,8 +15,9 @@ import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from cqs.cache.counts import Counts
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Counts
+from cqs.cache.long_poll import Waiters
+from cqs.cache.memory.cache import MemoryCache
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses
 from cqs.message import Message
@@ -27,13 +28,12 @@ from cqs.service.cluster import Cluster, alone
 from cqs.service.deliver import Delivery
 from cqs.service.engine import Engine, Tuning
 from cqs.service.homed_cache import HomedCache
-from cqs.service.long_poll import Waiters
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.registry import Registry
 from cqs.service.send import Draft, send_batch
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
-from cqs.testing.witness import RecordingWitness
+from cqs.testing.listener import RecordingListener
 
 ACCOUNT = "000000000000"
 TURNS_MAX = 10_000
@@ -110,7 +110,7 @@ class Bench:
     clock: ManualClock
     cache: FailingCache
     store: FailingStore
-    witness: RecordingWitness
+    listener: RecordingListener
     seed: int
 
     async def create(self, name: str, **changes: object) -> Queue:
@@ -157,7 +157,7 @@ class Bench:
         """Returns a new engine on the same store and clock, with an empty cache that is filled as at a server's
         start."""
         return await make_bench(
-            tuning=self.engine.tuning, store=self.store, clock=self.clock, seed=self.seed + 1, witness=self.witness
+            tuning=self.engine.tuning, store=self.store, clock=self.clock, seed=self.seed + 1, listener=self.listener
         )
 
 
@@ -176,7 +176,7 @@ async def make_bench(
     store: FailingStore | None = None,
     clock: ManualClock | None = None,
     seed: int = 1,
-    witness: RecordingWitness | None = None,
+    listener: RecordingListener | None = None,
     body_budget_bytes: int = BODY_BUDGET_BYTES,
     cache: FailingCache | None = None,
     cluster: Cluster | None = None,
@@ -187,7 +187,7 @@ async def make_bench(
     rng = random.Random(seed)
     store = store or FailingStore(clock)
     cache = cache or FailingCache(clock, rng, body_budget_bytes)
-    witness = witness or RecordingWitness()
+    listener = listener or RecordingListener()
     await store.open()
     engine = Engine(
         clock=clock,
@@ -198,12 +198,12 @@ async def make_bench(
         registry=Registry(),
         waiters=Waiters(),
         receipts=Receipts(await store.secret()),
-        witness=witness,
+        listener=listener,
         tuning=tuning or Tuning(),
         cluster=cluster or alone(clock),
     )
     await residency.open_all(engine)
-    return Bench(engine, clock, cache, store, witness, seed)
+    return Bench(engine, clock, cache, store, listener, seed)
 
 
 async def make_engine(**parts: object) -> Engine:

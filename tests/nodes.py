@@ -15,10 +15,10 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from cqs.cache.interface import Shard, Taken, TakeRequest
-from cqs.cache.redis.bells import RedisBells
+from cqs.cache.interface import Taken, TakeRequest
+from cqs.cache.long_poll import Waiters
 from cqs.cache.redis.cache import RedisCache
-from cqs.cluster.ring import Ring
+from cqs.cache.redis.wakeups import RedisWakeups
 from cqs.ids import Addresses
 from cqs.queue import Queue, QueueName
 from cqs.receipt import Receipts
@@ -26,14 +26,15 @@ from cqs.service import queues, repair
 from cqs.service.cluster import alone
 from cqs.service.deliver import Delivery
 from cqs.service.engine import Engine
-from cqs.service.long_poll import Waiters
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.registry import Registry
 from cqs.service.send import Draft, send_batch
-from cqs.service.sleepers import NodeSleepers
+from cqs.service.sleepers import LocalWaiters
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import Shard
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
-from cqs.testing.witness import RecordingWitness
+from cqs.testing.listener import RecordingListener
 from tests.engine import ACCOUNT
 from tests.redis_server import RedisProcess, server_at
 
@@ -60,9 +61,9 @@ class WatchedCache(RedisCache):
 class Node:
     engine: Engine
     cache: WatchedCache
-    bells: RedisBells
+    wakeups: RedisWakeups
     clock: ManualClock
-    witness: RecordingWitness
+    listener: RecordingListener
 
     async def create(self, name: str, *known_to: Node, **changes: object) -> Queue:
         """Creates a queue that this node and `known_to` know."""
@@ -139,26 +140,26 @@ async def _node(
     rng = random.Random(seed)
     servers = {process.path: server_at(process, look_s=look_s, timeout_s=timeout_s) for process in processes}
     cache = WatchedCache(servers, Ring(dict.fromkeys(servers, 1.0)).owner, rng, now_ms=clock.now_ms)
-    bells = RedisBells(cache.servers, {name: server.address for name, server in servers.items()}, rng, ping_s)
-    registry, waiters, witness = Registry(), Waiters(), RecordingWitness()
-    bells.attach(NodeSleepers(registry, waiters))
+    wakeups = RedisWakeups(cache.servers, {name: server.address for name, server in servers.items()}, rng, ping_s)
+    registry, waiters, listener = Registry(), Waiters(), RecordingListener()
+    wakeups.attach(LocalWaiters(registry, waiters))
     await cache.start()
     stack.push_async_callback(cache.close)
-    await bells.start()
-    stack.push_async_callback(bells.close)
+    await wakeups.start()
+    stack.push_async_callback(wakeups.close)
     engine = Engine(
         clock=clock,
         rng=rng,
         addresses=Addresses(clock, rng),
         cache=cache,
-        bells=bells,
+        wakeups=wakeups,
         store=store,
         registry=registry,
         waiters=waiters,
         receipts=Receipts(await store.secret()),
-        witness=witness,
+        listener=listener,
         cluster=alone(clock, place=cache.servers.name_of, short=cache.servers.short),
     )
     stack.push_async_callback(engine.background.drain)
     stack.callback(waiters.end_all)
-    return Node(engine, cache, bells, clock, witness)
+    return Node(engine, cache, wakeups, clock, listener)

@@ -10,9 +10,9 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from cqs.cache.redis.address import Address
+from cqs.cache.redis.breaker import Breaker
 from cqs.cache.redis.server import LOOK_S, RedisServer
-from cqs.cluster.breaker import Breaker
+from cqs.cache.redis.url import Address
 from deploy.cluster import redis_process
 
 _ANSWER_S_MAX = 60.0

@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 
 from admin.actions.undo import offer
-from admin.forms import Form
-from admin.queue_form import version_of
-from admin.visit import Done, Visit
-from cqs.service import permissions, policy_reader, queues
+from admin.context import Done, Visit
+from admin.forms.parse import Form
+from admin.forms.queue import version_of
+from cqs.auth.policy import parser
+from cqs.service import permissions, queues
 
 
 async def save(visit: Visit, form: Form) -> Done:
@@ -17,7 +18,7 @@ async def save(visit: Visit, form: Form) -> Done:
     queue = visit.queue("SetQueueAttributes")
     text = form.text("policy").strip()
     if text:
-        policy_reader.read(text)
+        parser.read(text)
         text = json.dumps(json.loads(text), ensure_ascii=False)
     version = version_of(form) if form.has("version") else None
     await queues.change_settings(visit.console.engine, queue, {"policy": text}, version)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from admin import queue_form
 from admin.actions.undo import offer
-from admin.forms import Form
-from admin.queue_form import version_of
-from admin.visit import Done, Visit
-from admin.wire_attributes import attributes_of
+from admin.context import Done, Visit
+from admin.exports import attributes_of
+from admin.forms import queue as queue_form
+from admin.forms.parse import Form
+from admin.forms.queue import version_of
 from cqs.queue import Queue
 from cqs.service import queues, tags
 from cqs.service.queue_edit import check_version

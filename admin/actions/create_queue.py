@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from admin import queue_form
-from admin.forms import BadInput, Form
-from admin.visit import Done, Visit
+from admin.context import Done, Visit
+from admin.forms import queue as queue_form
+from admin.forms.parse import BadInput, Form
 from cqs.queue import QueueName, Settings
 from cqs.service import queues
 from cqs.service.queue_rules import FIFO_SUFFIX

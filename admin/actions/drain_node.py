@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from admin.formats import counted
-from admin.forms import Form
-from admin.visit import Done, Visit
+from admin.context import Done, Visit
+from admin.forms.parse import Form
+from admin.render.formats import counted
 from cqs.service import drain as service
 
 

@@ -9,14 +9,14 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.action_log import Line
-from admin.answers import redirect, set_cookie
 from admin.console import Console
-from admin.formats import duration
-from admin.forms import Form
-from admin.session import AGE_MS_MAX, COOKIE
+from admin.context import Visit
+from admin.forms.parse import Form
+from admin.render.formats import duration
+from admin.responses import redirect, set_cookie
+from admin.security.session import AGE_MS_MAX, COOKIE
+from admin.state.change_log import Line
 from admin.views import login
-from admin.visit import Visit
 
 _WRONG = "The user name or password is wrong."
 _NAME_MAX = 100

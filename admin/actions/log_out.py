@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.answers import log, redirect, set_cookie
-from admin.forms import Form
-from admin.session import AGE_MS_MAX, COOKIE
-from admin.visit import Told, Visit
+from admin.context import Told, Visit
+from admin.forms.parse import Form
+from admin.responses import log, redirect, set_cookie
+from admin.security.session import AGE_MS_MAX, COOKIE
 
 
 async def here(visit: Visit, form: Form) -> web.StreamResponse:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from admin.forms import Form
+from admin.context import Done, Visit
+from admin.forms.parse import Form
 from admin.views.users import person_of
-from admin.visit import Done, Visit
 from cqs.errors import IdentityError
 
 

@@ -3,10 +3,10 @@ sessions."""
 
 from __future__ import annotations
 
-from admin.forms import BadInput, Form
-from admin.queue_form import may_own
+from admin.context import Done, Visit
+from admin.forms.parse import BadInput, Form
+from admin.forms.queue import may_own
 from admin.views.users import person_of
-from admin.visit import Done, Visit
 from cqs.identity import Role
 
 _ROLES = tuple(role.value for role in Role)

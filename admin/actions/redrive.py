@@ -13,14 +13,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from admin.forms import BadInput, Form
-from admin.jobs import Job
-from admin.letters import kind_of
-from admin.redrive_form import arn_of
+from admin.context import Done, Visit
+from admin.forms.parse import BadInput, Form
+from admin.forms.queue import arn_of
+from admin.queries.dead_letters import kind_of
+from admin.state.jobs import Job
 from admin.views.dead_letters import asked_filter
-from admin.visit import Done, Visit
 from cqs import limits
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
 from cqs.queue import Queue
 from cqs.service import move_tasks

@@ -6,16 +6,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
-from admin.actions.later import later
-from admin.formats import counted
-from admin.forms import BadInput, Form
-from admin.views.sure import QUEUES_MAX, phrase
-from admin.visit import Done, Told, Visit
+from admin.actions.undo import later
+from admin.context import Done, Told, Visit
+from admin.forms.parse import BadInput, Form
+from admin.render.formats import counted
+from admin.views.confirm import QUEUES_MAX, phrase
 from cqs.errors import CqsError, QueueDoesNotExist
 from cqs.queue import Queue, QueueName
 from cqs.service import queues
 from cqs.service.engine import Engine
-from cqs.side_by_side import side_by_side
+from cqs.util.aio import run_concurrently
 
 Do = Callable[[Engine, Queue], Awaitable[None]]
 TOLD_MAX = 5
@@ -101,7 +101,7 @@ async def _all(account: str, names: Sequence[str], one: Callable[[str], Awaitabl
             error = str(problem)
         return Told(f"{account}/{name}", "" if error else "done", error)
 
-    return await side_by_side([partial(told, name) for name in names], AT_ONCE)
+    return await run_concurrently([partial(told, name) for name in names], AT_ONCE)
 
 
 def _said(verb: str, told: Sequence[Told]) -> str:

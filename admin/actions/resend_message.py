@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from admin.forms import BadInput, Form
-from admin.line_ends import restored
-from admin.message_form import read_draft
-from admin.visit import Done, Visit
+from admin.context import Done, Visit
+from admin.forms.message import read_draft, restored
+from admin.forms.parse import BadInput, Form
 from cqs import limits
 from cqs.queue import QueueName
 from cqs.service.peek import find

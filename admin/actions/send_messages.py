@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from admin.formats import counted
-from admin.forms import Form
-from admin.message_form import PartlySent, numbered_lines, read_draft, read_lines
-from admin.visit import Done, Visit
+from admin.context import Done, Visit
+from admin.forms.message import PartlySent, numbered_lines, read_draft, read_lines
+from admin.forms.parse import Form
+from admin.render.formats import counted
 from cqs import limits
 from cqs.errors import CqsError, SqsError
 from cqs.queue import Queue

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from admin.formats import counted
-from admin.forms import Form
+from admin.context import Done, Visit
+from admin.forms.parse import Form
+from admin.render.formats import counted
 from admin.views.moves import job_of
-from admin.visit import Done, Visit
 from cqs.errors import ResourceNotFound
 from cqs.service import move_tasks
 

@@ -1,14 +1,21 @@
-"""Cancels a pending change, or restores what was changed, on whichever worker of this node it is kept."""
+"""Cancels a pending change, or restores what was changed, on whichever worker of this node it is kept.
+
+Performs an action after the time in which it can be cancelled. The log of changes records when it was requested, and
+its outcome: done, failed, cancelled (by "Undo"), or dropped because the server stopped.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Sequence
+
 import msgspec
 
-from admin.answers import origin_of
 from admin.console import Console
-from admin.forms import BadInput, Form
-from admin.grace import Pending
-from admin.visit import Done, Visit
+from admin.context import Done, Told, Visit
+from admin.forms.parse import BadInput, Form
+from admin.render.formats import counted
+from admin.responses import log, origin_of
+from admin.state.pending import Pending
 from cqs.errors import CqsError
 from cqs.queue import Queue, QueueName
 from cqs.service.reversal import put_back
@@ -99,3 +106,39 @@ async def _elsewhere(visit: Visit, number: str) -> tuple[_Kept, str]:
     for kept in found:
         _check(visit, kept)
     return found[0], "".join(text.decode() for text in (await fellows.ask(_UNDO, number)).values())
+
+
+_IN_THE_CONSOLE = "The console had an internal error."
+_DROPPED = "The server stopped before it was done."
+
+
+def later(
+    visit: Visit,
+    action: str,
+    text: str,
+    account: str,
+    about: Sequence[Told],
+    work: Callable[[], Awaitable[Sequence[Told]]],
+    said: Callable[[Sequence[Told]], str],
+) -> list[Told]:
+    """Runs the work after the wait; logs its result, and shows `said` of it on the pages if a part failed. `text` says
+    what will be done, `about` to what, one line each. Returns the lines to log now. Raises TooMuchPending."""
+
+    async def do() -> str:
+        told: Sequence[Told] = [one._replace(error=_IN_THE_CONSOLE) for one in about]
+        try:
+            told = await work()
+        except CqsError as error:
+            told = [one._replace(error=str(error)) for one in about]
+            raise
+        finally:
+            await log(visit, action, *told)
+        return said(told) if any(one.error for one in told) else ""
+
+    async def dropped() -> None:
+        await log(visit, action, *(one._replace(error=_DROPPED) for one in about))
+
+    grace = visit.console.grace
+    grace.begin(text, account, do, dropped, about[0].target)
+    wait = f"to be done in {counted(grace.wait_s, 'second')}"
+    return [one._replace(detail=f"{wait}: {one.detail}" if one.detail else wait) for one in about]

@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.action_log import SCAN_MAX, Question
+from admin.context import Visit
 from admin.exports import attachment, table
-from admin.formats import iso
-from admin.viewer import MANAGE
-from admin.visit import Visit
+from admin.render.formats import iso
+from admin.security.roles import MANAGE
+from admin.state.change_log import SCAN_MAX, Question
 
 SHOWN_MAX = 100
 EXPORTED_MAX = 50_000

@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.charts import LINES, drawn, range_of
-from admin.queue_list import ring_of
-from admin.viewer import LOOK
-from admin.visit import Visit
-from cqs.metrics.rings import Ring
+from admin.context import Visit
+from admin.queries.queue_list import ring_of
+from admin.render.charts import LINES, drawn, range_of
+from admin.security.roles import LOOK
+from cqs.metrics.timeseries import Ring
 
 
 async def of_queue(visit: Visit) -> web.StreamResponse:

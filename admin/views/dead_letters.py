@@ -8,16 +8,16 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from admin.bodies import preview
-from admin.letters import Group, Kind, arrived_ms, grouped, kind_of, reason_of
-from admin.queue_list import Choice, find
+from admin.context import Visit
+from admin.queries.dead_letters import Group, Kind, arrived_ms, grouped, kind_of, reason_of
+from admin.queries.home import where_of
+from admin.queries.queue_list import Choice, find
+from admin.render.bodies import preview
 from admin.snippets import ELLIPSIS, Snippets, of_each, url_of
 from admin.views.new_queue import NAMES_MAX
 from admin.views.queues import rows_of
-from admin.visit import Visit
-from admin.where import where_of
 from cqs.cache.bodies import cost
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.limits import MOVE_RATE_MAX
 from cqs.queue import Queue, name_of_arn
 from cqs.service import move_tasks

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.answers import redirect
-from admin.visit import Visit
+from admin.context import Visit
+from admin.responses import redirect
 
 _DOORS = ("/login", "/log-out", "/log-out-everywhere")
 

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.bodies import KINDS, attribute_text, shown
-from admin.cqs_words import Params
+from admin.context import Visit
 from admin.exports import attachment
-from admin.snippets import Snippets, of_each, snippets, url_of
-from admin.visit import Visit
-from admin.where import where_of
+from admin.queries.home import where_of
+from admin.render.bodies import KINDS, attribute_text, shown
+from admin.snippets import Params, Snippets, of_each, snippets, url_of
 from cqs import digests, ids
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
 from cqs.message import Message
 from cqs.queue import Queue

@@ -12,15 +12,13 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from admin.bodies import preview
-from admin.cqs_words import Params
-from admin.message_filter import FIELDS, is_asking, wanted_of
-from admin.snippets import ELLIPSIS, Snippets, of_each, url_of
-from admin.visit import Visit
-from admin.where import where_of
+from admin.context import Visit
+from admin.forms.filter import FIELDS, is_asking, wanted_of
+from admin.queries.home import where_of
+from admin.render.bodies import preview
+from admin.snippets import ELLIPSIS, Params, Snippets, of_each, url_of
 from cqs.cache.bodies import cost
-from cqs.cache.counts import Counts
-from cqs.cache.entry import State
+from cqs.cache.interface import Counts, State
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.service import counting

@@ -7,11 +7,11 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.jobs import Job
-from admin.queue_list import Choice, find
+from admin.context import Visit
+from admin.queries.queue_list import Choice, find
 from admin.snippets import named, snippets
+from admin.state.jobs import Job
 from admin.views.dead_letters import target_name
-from admin.visit import Visit
 from cqs.errors import ResourceNotFound
 from cqs.service.move_board import ACTIVE
 from cqs.store.interface import MoveStatus, MoveTask

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin import queue_form
-from admin.forms import Form
-from admin.redrive_form import PERMISSIONS
+from admin.context import Visit
+from admin.forms import queue as queue_form
+from admin.forms.parse import Form
+from admin.forms.queue import PERMISSIONS
 from admin.snippets import ELLIPSIS, snippets
-from admin.visit import Visit
 from cqs.errors import CqsError
 from cqs.queue import Settings
 

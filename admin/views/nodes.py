@@ -14,15 +14,15 @@ from typing import NamedTuple
 import msgspec
 from aiohttp import web
 
-from admin.abroad import residents_of
+from admin.context import Visit
 from admin.snippets import of_each
-from admin.visit import Visit
-from cqs.cache.report import ServerReport
+from admin.state.probes import residents_of
+from cqs.cache.interface import ServerReport
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
 from cqs.metrics.histogram import Histogram
 from cqs.metrics.timed import LayerTimes
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")

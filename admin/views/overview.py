@@ -5,16 +5,16 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.abroad import residents_of
-from admin.alarms import SHOWN_MAX, alarms_of, of_parts
-from admin.charts import RANGE_NAMES, range_of
-from admin.queue_list import fullest
+from admin.context import Visit
+from admin.queries.alarms import SHOWN_MAX, alarms_of, of_parts
+from admin.queries.queue_list import fullest
+from admin.render.charts import RANGE_NAMES, range_of
 from admin.snippets import Snippets, snippets
+from admin.state.probes import residents_of
 from admin.views.nodes import nodes_of
 from admin.views.queues import accounts_of, rows_of
-from admin.visit import Visit
-from cqs.cache.counts import Counts
-from cqs.metrics.rings import Ring
+from cqs.cache.interface import Counts
+from cqs.metrics.timeseries import Ring
 
 TOP_MAX = 8
 

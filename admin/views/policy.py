@@ -7,16 +7,16 @@ import json
 import msgspec
 from aiohttp import web
 
-from admin.forms import Form
+from admin.context import Visit
+from admin.forms.parse import Form
 from admin.snippets import ELLIPSIS, of_each, url_of
-from admin.visit import Visit
+from cqs.auth.authorize import authorize_queue
+from cqs.auth.policy import parser
+from cqs.auth.policy.actions import ALL
 from cqs.errors import AccessDenied, CqsError, InvalidAttributeValue, QueueDoesNotExist
 from cqs.identity import ACCOUNT_ID, USER_NAME, Caller, Circumstances, Role
 from cqs.queue import Queue
-from cqs.service import policy_reader
-from cqs.service.access import authorize_queue
 from cqs.service.permissions import GRANTABLE
-from cqs.service.policy_actions import ALL
 
 USED_MOST = ("SendMessage", "ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "GetQueueAttributes", "*")
 
@@ -55,7 +55,7 @@ async def check(visit: Visit, form: Form) -> web.StreamResponse:
     visit.queue("GetQueueAttributes")
     text = form.text("policy").strip()
     try:
-        count = len(policy_reader.read(text).statements) if text else 0
+        count = len(parser.read(text).statements) if text else 0
     except InvalidAttributeValue as error:
         return visit.page("policy_check.html", problem=str(error), count=0)
     return visit.page("policy_check.html", problem="", count=count)

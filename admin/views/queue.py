@@ -7,17 +7,16 @@ from collections import Counter
 import msgspec
 from aiohttp import web
 
-from admin.charts import RANGE_NAMES, range_of
+from admin.context import Visit
+from admin.exports import attributes_of
+from admin.queries.home import where_of
+from admin.render.charts import RANGE_NAMES, range_of
 from admin.snippets import snippets, url_of
 from admin.views.queues import rows_of
-from admin.visit import Visit
-from admin.where import where_of
-from admin.wire_attributes import attributes_of
-from cqs.cache.entry import State
-from cqs.cache.interface import BROWSED_MAX, ShardState
+from cqs.cache.interface import BROWSED_MAX, ShardState, State
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 
 GROUPS_SCANNED_MAX = 2_000
 GROUPS_SHOWN_MAX = 10

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 import msgspec
 from aiohttp import web
 
+from admin.context import Visit
 from admin.exports import as_toml, attachment, table
-from admin.paging import paged
-from admin.queue_list import (
+from admin.queries.queue_list import (
     COLUMNS,
     KINDS,
     PER_PAGE,
@@ -22,13 +22,12 @@ from admin.queue_list import (
     ring_of,
     sparks_of,
 )
+from admin.render.paging import paged
 from admin.snippets import snippets
-from admin.visit import Visit
-from cqs.cache.counts import Counts
-from cqs.cache.interface import Residency, Sight
+from cqs.cache.interface import Counts, Residency, Sight
 from cqs.queue import Queue, name_of_arn
 from cqs.service import statistics
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 
 FOUND_MAX = 8
 PAGE_NUMBER_MAX = 1_000_000

@@ -9,13 +9,11 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from admin import reports
+from admin.context import Visit
 from admin.exports import attachment
-from admin.findings import FIGURES, Finding, findings_of
-from admin.headers import REPORT_POLICY
-from admin.outcomes import DRILLS, Audit, Drill, audits_of, drills_of
-from admin.reports import Report
-from admin.visit import Visit
+from admin.queries import reports
+from admin.queries.reports import DRILLS, FIGURES, Audit, Drill, Finding, Report, audits_of, drills_of, findings_of
+from admin.security.headers import REPORT_POLICY
 
 SHOWN_AS_TEXT_MAX = 400_000
 

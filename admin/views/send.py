@@ -7,13 +7,11 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.cqs_words import Params
-from admin.forms import Form
-from admin.line_ends import is_mixed
-from admin.message_form import KINDS, LINES_MAX, PartlySent, typed_attributes, write_attributes
-from admin.snippets import ELLIPSIS, Snippets, named, snippets, url_of
+from admin.context import Visit
+from admin.forms.message import KINDS, LINES_MAX, PartlySent, is_mixed, typed_attributes, write_attributes
+from admin.forms.parse import Form
+from admin.snippets import ELLIPSIS, Params, Snippets, named, snippets, url_of
 from admin.views.new_queue import NAMES_MAX
-from admin.visit import Visit
 from cqs import limits
 from cqs.errors import CqsError, ResourceNotFound
 from cqs.queue import Queue, QueueName

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin import queue_form
-from admin.forms import Form
+from admin.context import Visit
+from admin.exports import attributes_of
+from admin.forms import queue as queue_form
+from admin.forms.parse import Form
 from admin.snippets import snippets, url_of
 from admin.views.new_queue import form_parts
-from admin.visit import Visit
-from admin.wire_attributes import attributes_of
 from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service.queue_rules import WIRE_NAMES

@@ -7,13 +7,13 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.forms import Form
+from admin.context import Visit
+from admin.forms.parse import Form
+from admin.security.roles import MANAGE
 from admin.snippets import ELLIPSIS, Snippets
-from admin.viewer import MANAGE
-from admin.visit import Visit
+from cqs.auth.passwords import PASSWORD_LENGTH_MAX, PASSWORD_LENGTH_MIN
 from cqs.errors import CqsError, NoSuchIdentity
 from cqs.identity import AccessKey, Role, User
-from cqs.service.passwords import PASSWORD_LENGTH_MAX, PASSWORD_LENGTH_MIN
 
 ROLES = (
     (Role.READ_ONLY.value, "Read only: looks, changes nothing"),

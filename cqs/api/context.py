@@ -8,7 +8,7 @@ import msgspec
 
 from cqs import limits
 from cqs.api import urls
-from cqs.api.access import Access
+from cqs.api.auth.access import Access
 from cqs.api.request import Client, Head
 from cqs.api.urls import BaseUrls
 from cqs.errors import QueueDoesNotExist

@@ -6,36 +6,83 @@
 Any failure on the way becomes an error in the client's own protocol. The text of an SqsError is for the caller. Any
 other exception is the server's fault: it is logged with its traceback and answered as ServiceUnavailable, so that
 clients retry and internals do not leak. `dispatch` raises nothing but cancellation.
+
+Logs failed requests at a limited rate: enough lines to diagnose the problem. While the store is unavailable or its
+disk is full, every request fails; a log line for each would fill the rest of the disk and slow down the requests that
+succeed.
+
+Limits the request rate of each access key; in open mode, where keys prove nothing, of each account called.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from time import perf_counter_ns
 
 import msgspec
 import structlog
 
-from cqs.api.access import Access
+from cqs.api.auth.access import Access
+from cqs.api.auth.cors import Origins
 from cqs.api.context import Context
-from cqs.api.error_table import UNAVAILABLE, wire_error
-from cqs.api.extensions import EXTENDED
-from cqs.api.failure_log import FailureLog
-from cqs.api.operations import BY_TARGET, TARGET_PREFIX
-from cqs.api.origins import Origins
+from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, wire_error
+from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.query import QueryCodec
-from cqs.api.rates import Rates
-from cqs.api.request import Head, Reply, Request, head_of
-from cqs.api.request_ids import RequestIds
+from cqs.api.request import Head, Reply, Request, RequestIds, head_of
 from cqs.api.urls import BaseUrls
-from cqs.api.wire_errors import MethodNotAllowed
+from cqs.auth.credentials import KeysOutdated
+from cqs.clock import Clock
 from cqs.errors import RequestThrottled, ServiceUnavailable, SqsError
-from cqs.service.credentials import KeysOutdated
+from cqs.identity import Caller
 from cqs.service.engine import Engine
+from cqs.util.token_bucket import TokenBuckets
 
+LINES_A_SECOND = 10
+"""Of each kind of failure."""
 _log = structlog.get_logger("cqs.api")
+
+
+class FailureLog:
+    """Belongs to one event loop."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._lines = TokenBuckets(LINES_A_SECOND, LINES_A_SECOND)
+        self._untold: Counter[str] = Counter()
+
+    def tell(self, error: Exception, request_id: str, action: str) -> None:
+        """Logs the failure with its traceback, and how many of its kind were suppressed before it."""
+        kind = type(error).__name__
+        if self._lines.take(kind, self._clock.now_ms()):
+            self._untold[kind] += 1
+            return
+        untold = self._untold.pop(kind, 0)
+        more = {"untold": untold} if untold else {}
+        _log.error("request_failed", request_id=request_id, action=action, exc_info=error, **more)
+
+
+class Rates:
+    """Counts the calls of each access key after its signature was verified, so that nobody can use up another key's
+    quota."""
+
+    def __init__(self, clock: Clock, rate: int, burst: int = 0) -> None:
+        """`rate` requests per second, `burst` at once; `burst` 0 = as many as `rate`."""
+        self._clock = clock
+        self._rate = rate
+        self._buckets = TokenBuckets(rate, burst or rate)
+
+    def check(self, caller: Caller) -> None:
+        """Counts the call. Raises RequestThrottled, which says when to retry."""
+        wait_ms = self._buckets.take(caller.key_id or caller.account, self._clock.now_ms())
+        if wait_ms:
+            raise RequestThrottled(
+                f"Rate exceeded: more than {self._rate} requests a second with one access key.", -(-wait_ms // 1_000)
+            )
+
+
 _QUERY = QueryCodec(is_json=False)
 _QUERY_AS_JSON = QueryCodec(is_json=True)
 _TARGET = TARGET_PREFIX.encode()

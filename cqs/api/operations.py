@@ -1,13 +1,19 @@
-"""AWS's actions: one row each; everything else is derived from the shapes. CQS's own actions: `cqs.api.extensions`."""
+"""AWS's actions: one row each; everything else is derived from the shapes. CQS's own actions: `cqs.api.operations`.
+
+Actions that AWS does not have, in addition to AWS's own: what a non-strict server answers over the JSON protocol.
+
+No SDK can call them by accident. ListQueues is listed because it has one additional member; without that member it
+behaves exactly as on AWS.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, get_type_hints
 
 import msgspec
 
-from cqs.api.actions import batches, messages, move_tasks, permissions, queues, tags, visibility
+from cqs.api.actions import batches, extensions, messages, move_tasks, permissions, queues, tags
 from cqs.api.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
@@ -47,7 +53,7 @@ ALL: tuple[Operation, ...] = (
     operation_of(batches.send_message_batch),
     operation_of(batches.delete_message_batch),
     operation_of(batches.change_message_visibility_batch),
-    operation_of(visibility.change_message_visibility),
+    operation_of(messages.change_message_visibility),
     operation_of(queues.create_queue, is_on_queue=False),
     operation_of(queues.list_queues, is_on_queue=False),
     operation_of(queues.get_queue_url),
@@ -67,3 +73,19 @@ ALL: tuple[Operation, ...] = (
 )
 BY_NAME = {operation.name: operation for operation in ALL}
 BY_TARGET = {(TARGET_PREFIX + operation.name).encode(): operation for operation in ALL}
+
+
+EXTENSIONS: tuple[Operation, ...] = (
+    operation_of(extensions.peek_messages),
+    operation_of(extensions.get_message),
+    operation_of(extensions.resend_message),
+    operation_of(extensions.change_messages),
+    operation_of(extensions.health_check, is_on_queue=False),
+    operation_of(extensions.get_node_statistics, is_on_queue=False),
+    operation_of(extensions.drain_node, is_on_queue=False),
+    operation_of(extensions.list_queues, is_on_queue=False),
+)
+EXTENDED: Mapping[bytes, Operation] = {
+    **BY_TARGET,
+    **{(TARGET_PREFIX + operation.name).encode(): operation for operation in EXTENSIONS},
+}

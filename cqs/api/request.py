@@ -1,8 +1,12 @@
 """What passes between the HTTP lanes and `dispatch`: raw bytes in both directions, so that signatures are verified over
-what was actually received, and so that the two lanes can be compared byte for byte."""
+what was actually received, and so that the two lanes can be compared byte for byte.
+
+Request IDs: one in every reply, for finding the request in the log.
+"""
 
 from __future__ import annotations
 
+import random
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Protocol
 
@@ -63,3 +67,23 @@ class Reply(msgspec.Struct, frozen=True, gc=False):
 
 def head_of(headers: Headers) -> Head:
     return {name.lower(): value for name, value in headers}
+
+
+_COUNTER_BITS = 48
+
+
+class RequestIds:
+    """In the form of a UUID: the first part is random per process, the last part is a counter."""
+
+    __slots__ = ("_count", "_start")
+
+    def __init__(self, rng: random.Random) -> None:
+        number = rng.getrandbits(80)
+        self._start = (
+            f"{number >> 48:08x}-{number >> 32 & 0xFFFF:04x}-{number >> 16 & 0xFFFF:04x}-{number & 0xFFFF:04x}-"
+        )
+        self._count = rng.getrandbits(_COUNTER_BITS - 8)
+
+    def next(self) -> str:
+        self._count += 1
+        return self._start + self._count.to_bytes(_COUNTER_BITS // 8).hex()

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from cqs.frames import framed, take_frames
 from cqs.service.fellows import Handler
+from cqs.util.frames import framed, take_frames
 
 ANSWER_S_MAX = 3.0
 _SUFFIX = ".sock"

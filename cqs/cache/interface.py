@@ -1,7 +1,7 @@
 """The contract of the hot state: the ready, delayed and in-flight messages of a queue shard.
 
-`cqs.cache.memory` is the readable specification and the embedded backend; the Redis scripts are tested against it.
-Every backend passes the suite `tests/contract/test_cache_*.py`.
+`cqs.cache.memory.cache` is the readable specification and the embedded backend; the Redis scripts are tested against
+it. Every backend passes the suite `tests/contract/test_cache_*.py`.
 
 Each call is ONE atomic step (on Redis a large call is one step per page) and idempotent: `put`, `remove` and `fill` by
 address, `hide` and `give_back` by receive number, `take` by its request id (the answer is kept for `replay_ms` and
@@ -14,6 +14,14 @@ given back) goes to the front again or, once received RECEIVES_BEFORE_BACK times
 join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
 each group in sequence number order and hands out only a group's ready messages that precede its first one in flight: as
 many of one group as it can, then of the next; a group that has had its turn goes to the end.
+
+A message as the cache stores it.
+
+How many messages of a shard are in each state.
+
+A page of a shard's messages, and where the next page begins.
+
+What a cache server reports about itself, for people.
 """
 
 from __future__ import annotations
@@ -24,20 +32,65 @@ from typing import Protocol
 
 import msgspec
 
-from cqs.cache.counts import Counts
-from cqs.cache.entry import Entry, State
-from cqs.cache.page import Page
 from cqs.message import Message
+from cqs.sharding.shard import Shard as Shard
+
+
+class Counts(msgspec.Struct, frozen=True, kw_only=True):
+    """Approximate numbers of one shard, for attributes and metrics."""
+
+    ready: int = 0
+    in_flight: int = 0
+    delayed: int = 0
+    oldest_ms: int | None = None
+    """Sent time of the oldest ready message; None when there is none. As in SQS, messages received RECEIVES_BEFORE_BACK
+    times or more do not count, nor do in-flight and delayed ones."""
+    groups_in_flight: int = 0
+    noisy_groups: int = 0
+
+
+class State(StrEnum):
+    """Where a message is."""
+
+    READY = "ready"
+    DELAYED = "delayed"
+    IN_FLIGHT = "in_flight"
+
+
+class Entry(msgspec.Struct, gc=False, kw_only=True):
+    """One message as the cache stores it. A backend may keep the object passed to `put` or `fill`, and changes only the
+    fields below the line."""
+
+    address: int
+    sent_ms: int
+    group: str | None = None
+    sequence: int = 0
+    # ---- changed by the cache
+    message: Message | None = None
+    """The content, if it fits the cache's byte budget; otherwise only the store has it."""
+    visible_ms: int = 0
+    """When a delayed or in-flight message becomes visible; 0 when ready."""
+    receive_count: int = 0
+    first_receive_ms: int = 0
+    receive_number: int = 0
+    """Number of the last receive, the fencing token of its lease; 0 = never received."""
+    state: State = State.READY
+
+
+class Page(msgspec.Struct, frozen=True):
+    """`after` gets the next page, None = last page. `afters`: the `after` for a page cut off behind each entry; empty =
+    the entries' addresses."""
+
+    entries: list[Entry]
+    after: int | None
+    afters: list[int] = []
+
+    def after_entry(self, place: int) -> int:
+        """The `after` for a page cut off behind entry number `place`."""
+        return self.afters[place] if self.afters else self.entries[place].address
+
 
 RECEIVES_BEFORE_BACK = 3
-
-
-class Shard(msgspec.Struct, frozen=True, gc=False):
-    """The part of a queue that lives on one cache server. `storage_id` identifies the queue and its generation."""
-
-    storage_id: int
-    is_fifo: bool = False
-    number: int = 0
 
 
 class Residency(StrEnum):
@@ -76,7 +129,7 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     replay_ms: int = 10_000
     is_waiting: bool = False
     """The receive is long polling: if nothing is taken, its node is notified of messages that become ready from then on
-    (`cqs.cache.bells`)."""
+    (`cqs.cache.wakeups`)."""
 
 
 class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -229,3 +282,20 @@ SURVEYED_MAX = 50
 BROWSED_MAX = 500
 TOMBSTONE_MS = 60_000
 VESTING_LEASE_MS = 5_000
+
+
+class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
+    """None = the server did not answer."""
+
+    problems: tuple[str, ...] = ()
+    """What is wrong with the server, in words."""
+    version: str = ""
+    used_bytes: int | None = None
+    """All memory the server uses."""
+    budget_bytes: int = 0
+    """Used memory above which bodies are no longer kept."""
+    keys: int | None = None
+    clients: int | None = None
+    """Connections to the server, from anywhere."""
+    is_left_alone: bool = False
+    """The circuit breaker is open: calls fail at once for a while."""

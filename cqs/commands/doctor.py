@@ -9,7 +9,7 @@ import sys
 import click
 
 from cqs.commands.options import SettingsCommand, loaded_settings, with_settings
-from cqs.loading import loading
+from cqs.util.interrupt import loading
 
 
 @click.command(cls=SettingsCommand)

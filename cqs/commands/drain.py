@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cqs.commands.server_command import Session, server_command
-from cqs.plural import counted
+from cqs.util.plural import counted
 
 
 @server_command

@@ -7,7 +7,7 @@ import shlex
 import click
 
 from cqs.commands.options import SettingsCommand, loaded_settings, with_settings
-from cqs.listen import endpoint_of
+from cqs.runtime.sockets import endpoint_of
 
 
 @click.command(cls=SettingsCommand)

@@ -19,13 +19,13 @@ from typing import Any
 
 import click
 
+from cqs.auth.accounts import Accounts
 from cqs.clock import SystemClock
 from cqs.commands.options import loaded_settings
 from cqs.commands.server_command import NOT_FOUND, table
 from cqs.config import Config
 from cqs.errors import CannotStart, DataInUse, NoSuchIdentity
-from cqs.listen import endpoint_of
-from cqs.service.accounts import Accounts
+from cqs.runtime.sockets import endpoint_of
 from cqs.store.sqlite.schema import FILE_NAME
 
 Change = Callable[..., Awaitable[None]]
@@ -102,7 +102,7 @@ def identity_command(
 
 
 def _refuse_missing(config: Config) -> None:
-    from cqs.backends import folder_of
+    from cqs.runtime.backends import folder_of
 
     folder = folder_of(config.storage)
     is_elsewhere = config.backends.cassandra or config.storage.is_in_memory
@@ -127,7 +127,7 @@ def _is_terminal() -> bool:
 
 
 async def _run(function: Change, config: Config, form: str, given: dict[str, Any]) -> None:
-    from cqs.people import accounts_for_command
+    from cqs.runtime.identities import accounts_for_command
 
     async with accounts_for_command(config, SystemClock()) as accounts:
         await function(Desk(accounts, config, form), **given)

@@ -16,11 +16,10 @@ from cqs.commands.server_command import table
 from cqs.config import values
 from cqs.errors import CannotStart
 from cqs.events import EventName, Line
-from cqs.journal.blocks import lines_of
 from cqs.journal.files import JournalFile, files_of, finish_leftovers
 from cqs.journal.files import prune as prune_folder
-from cqs.journal.reading import text_of_file
-from cqs.plural import counted
+from cqs.journal.reader import lines_of, text_of_file
+from cqs.util.plural import counted
 
 _POLL_S = 0.2
 _ALL = 1 << 62

@@ -10,7 +10,7 @@ from cqs.commands.identity_command import Desk, cells, identity_command, moment
 from cqs.commands.server_command import confirmed
 from cqs.errors import NoSuchIdentity
 from cqs.identity import AccessKey, Identities
-from cqs.plural import counted
+from cqs.util.plural import counted
 
 _TITLES = ("key id", "user", "account", "enabled", "created")
 

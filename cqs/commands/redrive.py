@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from cqs.commands.client import CallFailed
+from cqs.client.http import CallFailed
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import MOVE_RATE_MAX
 

@@ -9,7 +9,7 @@ import click
 
 from cqs.commands.options import loaded_settings
 from cqs.errors import ConfigError
-from cqs.hosts import hosts_of
+from cqs.util.net import hosts_of
 
 _HERE = ("127.0.0.1",)
 
@@ -51,7 +51,7 @@ def apply(
     nothing. Reads the same settings as `cqs serve`, such as CQS_CASSANDRA, CQS_CASSANDRA_KEYSPACE and
     CQS_CASSANDRA_PASSWORD_FILE.
     """
-    from cqs.backends import cassandra_options
+    from cqs.runtime.backends import cassandra_options
 
     names, port = _hosts_of(hosts)
     wanted = loaded_settings(

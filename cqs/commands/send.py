@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from cqs.commands.client import CallFailed
+from cqs.client.http import CallFailed
 from cqs.commands.server_command import Session, pairs, server_command
 from cqs.limits import BATCH_ENTRIES_MAX, BATCH_SIZE_MAX
 

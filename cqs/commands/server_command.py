@@ -12,7 +12,8 @@ from functools import wraps
 
 import click
 
-from cqs.commands.client import CallFailed, Client, client_of
+from cqs.client.http import CallFailed, Client
+from cqs.commands.endpoint import client_of
 
 NOT_FOUND, INTERRUPTED = 3, 130
 

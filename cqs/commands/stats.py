@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from cqs.commands.server_command import Session, server_command, table
-from cqs.plural import counted
+from cqs.util.plural import counted
 
 _CLEAR = "\x1b[H\x1b[2J"
 _ROWS = {

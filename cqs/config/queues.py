@@ -10,7 +10,7 @@
     [[queue]]
     name = "orders-dead"
 
-Only the form is checked here. The attributes are the API's, and it checks their values (`cqs.boot`).
+Only the form is checked here. The attributes are the API's, and it checks their values (`cqs.runtime.declared_queues`).
 """
 
 from __future__ import annotations

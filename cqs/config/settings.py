@@ -1,18 +1,157 @@
-"""All settings, each declared once, in sections. Their names for users follow from the fields: `cqs.config.schema`."""
+"""All settings, each declared once, in sections. Their names for users follow from the fields: `cqs.config.schema`.
+
+Settings of the backends, and of this node in its cluster.
+
+Limits on clients: connections, sizes, times and rates.
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 
 from cqs.config import values
-from cqs.config.backend_settings import Backends, Clustering
-from cqs.config.bound_settings import Bounds
 from cqs.config.schema import Schema, Setting, setting, settings_of
-from cqs.proxies import Network
+from cqs.util.net import Network
+
+_REDIS = values.addresses(r"spawn|(redis|rediss|unix)://\S+", 'addresses such as "redis://127.0.0.1:6379", or "spawn"')
+_HOSTS = values.listed(
+    r"[A-Za-z0-9._-]{1,253}|[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*",
+    "host names or addresses, without a port (that is cassandra_port)",
+)
+_KEYSPACE = values.text("keyspace", pattern=r"[a-z][a-z0-9_]{0,47}", expects="a name such as cqs")
+
+
+@dataclass(frozen=True, slots=True)
+class Backends:
+    """Backends: Redis, Cassandra and SQLite"""
+
+    redis: tuple[str, ...] = setting(
+        (),
+        _REDIS,
+        'Redis servers for the hot state; "spawn" starts a private one. Empty: this process keeps it in memory.',
+    )
+    redis_list_version: int = setting(
+        1,
+        values.integer(1, 1_000_000_000),
+        "Version of the list of Redis servers. Raise it whenever the list changes; nodes with a lower version then "
+        "stop using the servers.",
+    )
+    redis_ca: str = setting("", values.path("file", "the path of a file"), "CA certificates for TLS to Redis.")
+    redis_memory: int = setting(
+        512_000_000,
+        values.size(0, 1_000_000_000_000),
+        "Memory use above which a Redis server is given no more message bodies.",
+    )
+    cassandra: tuple[str, ...] = setting(
+        (), _HOSTS, "Cassandra nodes that store the messages. Empty: SQLite in data_dir stores them."
+    )
+    cassandra_port: int = setting(9042, values.integer(1, 65_535), "Port of the Cassandra nodes.")
+    cassandra_keyspace: str = setting("cqs", _KEYSPACE, "Keyspace; `cqs schema apply` creates it.")
+    cassandra_datacenter: str = setting(
+        "", values.text("name"), "Local data centre. Empty: that of the first node reached."
+    )
+    cassandra_writes: str = setting(
+        "local",
+        values.choice("local", "each"),
+        "Data centres that must have stored a send or delete before it is acknowledged: the local one, or each.",
+    )
+    cassandra_user: str = setting("", values.text("name"), "User name for Cassandra.")
+    cassandra_password: str = setting("", values.text(is_secret=True), "Password for Cassandra.")
+    sqlite_writer: str = setting(
+        "process",
+        values.choice("process", "thread"),
+        "What writes SQLite: a separate process, or (better on a single core) a thread of the server.",
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Clustering:
+    """Cluster node"""
+
+    node_name: str = setting(
+        "",
+        values.text("name", pattern=r"[A-Za-z0-9.:_-]{0,100}", expects="letters, digits and . : _ -"),
+        "Name of this node, unique in the cluster. Empty: the host name and the port.",
+    )
+    node_url: str = setting(
+        "",
+        values.base_url(),
+        "URL of this node, which the consoles of the other nodes link to. Empty: public_url, or the host (the "
+        "host name, where it listens on all addresses) and the port.",
+    )
+    workers: int = setting(
+        1,
+        values.integer(1, 64),
+        "Server processes on one port. Each is a node of its own with its own limits. More than one needs Redis and "
+        "Cassandra.",
+    )
+
+
+_MINUTE_MS = 60_000
+_HOUR_MS = 3_600_000
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """Limits"""
+
+    connections_max: int = setting(10_000, values.integer(1, 1_000_000), "Maximum number of open connections.")
+    connections_per_address_max: int = setting(
+        10_000, values.integer(1, 1_000_000), "Maximum number of open connections from one address."
+    )
+    header_timeout_ms: int = setting(
+        10_000,
+        values.duration(100, _HOUR_MS),
+        "Time for a request's headers to arrive, counted from its first byte or from the connect.",
+    )
+    body_timeout_ms: int = setting(
+        60_000,
+        values.duration(100, _HOUR_MS),
+        "Time for a request's body to arrive; also how long a client may go without reading any of its response.",
+    )
+    body_max: int = setting(
+        6_356_992,
+        values.size(2_000, 1_000_000_000),
+        "Maximum size of a request body. The default fits every legal message, even with each character escaped.",
+    )
+    request_memory: int = setting(
+        256_000_000,
+        values.size(0, 1_000_000_000_000),
+        "Memory for all requests being received or served, beyond 16 kB per connection; at least body_max. Above it, "
+        "the request that has been arriving for longest gets ServiceUnavailable.",
+    )
+    answer_memory: int = setting(
+        256_000_000,
+        values.size(0, 1_000_000_000_000),
+        "Memory for responses that clients have not read yet. Above it, clients that read nothing for a second are "
+        "disconnected.",
+    )
+    header_max: int = setting(
+        16_384, values.size(1_000, 1_000_000), "Maximum size of a request's first line and headers together."
+    )
+    header_fields_max: int = setting(64, values.integer(10, 1_000), "Maximum number of headers in a request.")
+    request_rate: int = setting(
+        0,
+        values.integer(0, 1_000_000),
+        "Maximum requests per second of one access key (auth = open: of one account); others get RequestThrottled. "
+        "0: no limit.",
+    )
+    request_burst: int = setting(
+        0, values.integer(0, 1_000_000), "Size of the burst that request_rate allows. 0: the requests of one second."
+    )
+    polls_max: int = setting(
+        10_000, values.integer(1, 1_000_000), "Maximum number of waiting long polls of one account."
+    )
+    keep_alive_ms: int = setting(
+        75_000, values.duration(0, 24 * _HOUR_MS), "How long an idle connection is kept open between requests."
+    )
+    stop_timeout_ms: int = setting(
+        10_000, values.duration(0, 10 * _MINUTE_MS), "How long a stopping server waits for requests in progress."
+    )
+
 
 _LOCAL_ORIGINS = ("http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*")
 _MASTER_KEYS = r"([A-Za-z0-9+/]{43}=(\s*,\s*[A-Za-z0-9+/]{43}=)*)?"
-_HOUR_MS = 3_600_000
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,12 +6,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from cqs.clock import Clock
-from cqs.doctor.clocks import clock_finding
-from cqs.doctor.finding import Finding, error, ok, warning
+from cqs.doctor.finding import Finding, clock_finding, error, ok, warning
 from cqs.errors import StoreUnavailable
-from cqs.plural import counted, plural
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.probe import Look, NodeLook, look
+from cqs.util.plural import counted, plural
 
 COPIES_MIN = 3
 """With three, one may be lost and the other two still form a quorum."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from cqs.backends import cassandra_options
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
@@ -10,7 +9,8 @@ from cqs.doctor.finding import Finding, error, ok
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.start_checks import check_start
 from cqs.errors import ConfigError
-from cqs.spawn import program_of
+from cqs.runtime.backends import cassandra_options
+from cqs.runtime.redis_process import program_of
 
 
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:

@@ -1,12 +1,15 @@
-"""The doctor's findings: what is wrong, and what to do about it."""
+"""The doctor's findings: what is wrong, and what to do about it.
+
+Compares the clocks of other servers with this machine's.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from enum import StrEnum
 
-from cqs.plural import counted
+from cqs.util.plural import counted
 
 
 class Level(StrEnum):
@@ -63,3 +66,20 @@ def as_json(findings: Sequence[Finding]) -> dict[str, object]:
 def is_well(findings: Sequence[Finding]) -> bool:
     """Whether there is no ERROR."""
     return all(one.level is not Level.ERROR for one in findings)
+
+
+AHEAD_MS_MAX = 1_000
+"""A larger difference is a warning."""
+AHEAD_MS_WRONG = 10_000
+"""A larger difference makes messages visible or expired at the wrong time."""
+
+
+def clock_finding(part: str, ahead_ms: float) -> Iterator[Finding]:
+    """A finding if the clock of `part` is off."""
+    if abs(ahead_ms) <= AHEAD_MS_MAX:
+        return
+    side = "ahead of" if ahead_ms > 0 else "behind"
+    say = error if abs(ahead_ms) >= AHEAD_MS_WRONG else warning
+    yield say(
+        part, f"its clock is {abs(ahead_ms) / 1_000:.1f} s {side} this machine's", "run chrony or ntpd on both machines"
+    )

@@ -8,21 +8,20 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from cqs.backends import folder_of
 from cqs.config import Config
 from cqs.config.values import show_size, with_home
 from cqs.doctor.finding import Finding, error, ok, warning
 from cqs.errors import ConfigError
-from cqs.observers import journal_folder
-from cqs.open_files import BESIDE, is_too_low
-from cqs.people import MASTER_KEY_FILE, key_problem
-from cqs.plural import counted
-from cqs.store.sqlite import probe
-from cqs.store.sqlite.files import wal_fault
-from cqs.store.sqlite.folder import LOCK_NAME
+from cqs.runtime.backends import folder_of
+from cqs.runtime.identities import MASTER_KEY_FILE, key_problem
+from cqs.runtime.process_tuning import BESIDE, is_too_low
+from cqs.runtime.tls import certificate_of, days_left
+from cqs.runtime.wiring import journal_folder
+from cqs.store.sqlite import data_dir
+from cqs.store.sqlite.data_dir import LOCK_NAME, wal_fault
 from cqs.store.sqlite.identity import copied
 from cqs.store.sqlite.schema import FILE_NAME
-from cqs.tls import certificate_of, days_left
+from cqs.util.plural import counted
 
 FREE_BYTES_MIN = 100_000_000
 FREE_BYTES_WISHED = 1_000_000_000
@@ -84,7 +83,7 @@ def _database(folder: Path) -> Iterator[Finding]:
     if fault := wal_fault(folder / FILE_NAME):
         yield error(f"database {folder / FILE_NAME}", *fault)
         return
-    found = probe.look(folder)
+    found = data_dir.look(folder)
     if found is None:
         return
     part = f"database {found.path}"

@@ -6,17 +6,14 @@ import asyncio
 import random
 from collections.abc import Iterator, Mapping
 
-from cqs.cache.redis import refusals, url
-from cqs.cache.redis.address import Address
-from cqs.cache.redis.fitness import VERSION_MIN
-from cqs.cache.redis.probe import Look, look
-from cqs.cache.redis.refusals import in_words
-from cqs.cache.redis.replies import ConnectionLost
+from cqs.cache.redis import replies, url
+from cqs.cache.redis.health import VERSION_MIN, Look, look
+from cqs.cache.redis.replies import ConnectionLost, in_words
+from cqs.cache.redis.url import Address
 from cqs.clock import Clock
-from cqs.config.backend_settings import Backends
+from cqs.config.settings import Backends
 from cqs.config.values import show_size
-from cqs.doctor.clocks import clock_finding
-from cqs.doctor.finding import Finding, error, ok, warning
+from cqs.doctor.finding import Finding, clock_finding, error, ok, warning
 from cqs.errors import CacheUnavailable
 
 MEMORY_PART = 0.9
@@ -48,11 +45,11 @@ async def check_redis(wanted: Backends, clock: Clock) -> list[Finding]:
 
 
 _TO_DO = (
-    (refusals.WRONG_LOGIN, "correct it in redis://[user:password@]host"),
-    (refusals.NO_LOGIN, "write redis://:password@host"),
-    (refusals.NEEDLESS_LOGIN, "set requirepass there, or leave it out here"),
-    (refusals.PROTECTED, "set a password there (requirepass), or `protected-mode no` if only trusted hosts reach it"),
-    (refusals.TOO_LITTLE, "allow it +@all on ~* (ACL SETUSER)"),
+    (replies.WRONG_LOGIN, "correct it in redis://[user:password@]host"),
+    (replies.NO_LOGIN, "write redis://:password@host"),
+    (replies.NEEDLESS_LOGIN, "set requirepass there, or leave it out here"),
+    (replies.PROTECTED, "set a password there (requirepass), or `protected-mode no` if only trusted hosts reach it"),
+    (replies.TOO_LITTLE, "allow it +@all on ~* (ACL SETUSER)"),
 )
 
 

@@ -10,20 +10,19 @@ import urllib.request
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from cqs import backends, boot, listen, observers, parts, people
 from cqs.api.attributes import changes_of
-from cqs.api.http.plain_reply import SERVER
+from cqs.api.http.responses import SERVER
 from cqs.clock import Clock
 from cqs.config import Config, DeclaredQueue, Loaded
-from cqs.config.backend_settings import Backends
-from cqs.config.settings import Listening
+from cqs.config.settings import Backends, Listening
 from cqs.doctor.finding import Finding, error, ok
 from cqs.errors import CannotStart, CqsError, SqsError
 from cqs.queue import QueueName, Redrive, name_of_arn
+from cqs.runtime import backends, declared_queues, identities, sockets, wiring
+from cqs.runtime.supervisor import check_workers
 from cqs.service import queues, residency
 from cqs.service.engine import Engine
 from cqs.store.memory import MemoryStore
-from cqs.workers import check_workers
 
 ANSWER_S_MAX = 5.0
 
@@ -35,9 +34,9 @@ async def check_start(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         _port(config.listening, is_checked=config.security.auth != "open"),
         _refusal(lambda: check_workers(config)),
         _refusal(lambda: backends.store_of(config, clock)),
-        _refusal(lambda: observers.check_tracing(config)),
-        _refusal(lambda: observers.journal_of(config, clock)),
-        await _late_refusal(people.try_declared(config, clock)),
+        _refusal(lambda: wiring.check_tracing(config)),
+        _refusal(lambda: wiring.journal_of(config, clock)),
+        await _late_refusal(identities.try_declared(config, clock)),
         await _late_refusal(_try_queues(config, loaded.queues, clock)),
     ]
     return [one for one in found if one is not None]
@@ -46,7 +45,7 @@ async def check_start(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
 def _port(listening: Listening, *, is_checked: bool) -> Finding | None:
     """Listens there for a moment."""
     try:
-        for opened in listen.open_sockets(listening, is_checked=is_checked):
+        for opened in sockets.open_sockets(listening, is_checked=is_checked):
             opened.close()
     except CqsError as refused:
         if isinstance(refused, CannotStart) and _is_cqs(listening):
@@ -61,7 +60,7 @@ def _is_cqs(listening: Listening) -> bool:
     trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     try:
-        with opener.open(listen.endpoint_of(listening) + "/health", timeout=ANSWER_S_MAX) as answer:
+        with opener.open(sockets.endpoint_of(listening) + "/health", timeout=ANSWER_S_MAX) as answer:
             return bool(answer.headers["Server"] == SERVER)
     except (OSError, http.client.HTTPException):
         return False
@@ -93,10 +92,10 @@ async def _try_queues(config: Config, declared: Sequence[DeclaredQueue], clock: 
     rng = random.Random()
     store, cache = MemoryStore(clock), backends.CacheServers(here, clock, rng)
     await store.open()
-    engine = await parts.engine_of(here, store, cache, clock, rng, None)
+    engine = await wiring.engine_of(here, store, cache, clock, rng, None)
     await residency.open_all(engine)
     await _make_absent(engine, config.behaviour.account, declared)
-    await boot.declare(engine, declared)
+    await declared_queues.declare(engine, declared)
 
 
 async def _make_absent(engine: Engine, account: str, declared: Sequence[DeclaredQueue]) -> None:

@@ -22,7 +22,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO
 
-from cqs.file_lock import lock
+from cqs.util.files import lock
 
 _GzipFile: type[gzip.GzipFile]
 try:

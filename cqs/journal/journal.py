@@ -14,8 +14,8 @@ from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import EventName
 from cqs.journal.buffer import Buffer
+from cqs.journal.options import JournalRules
 from cqs.journal.recorder_process import RecorderProcess
-from cqs.journal.rules import JournalRules
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
@@ -28,7 +28,7 @@ _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_
 
 
 class Journal:
-    """A `cqs.events.Witness`, for the event loop's thread."""
+    """A `cqs.events.EventListener`, for the event loop's thread."""
 
     def __init__(self, rules: JournalRules, clock: Clock) -> None:
         self._now_ms = clock.now_ms

@@ -13,7 +13,7 @@ from cqs.events import EventName
 from cqs.journal import files
 from cqs.journal.calls import NOTHING, Note, Pack, Report, events_of, unpack
 from cqs.journal.lines import Numberer
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.journal.writer import Writer
 
 RETRY_MS = 1_000

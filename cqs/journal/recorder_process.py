@@ -17,12 +17,12 @@ from collections.abc import Callable
 
 import structlog
 
-from cqs.child import Child
 from cqs.errors import CannotStart
 from cqs.journal.buffer import Buffer
 from cqs.journal.calls import GOODBYE, unpack_report
-from cqs.journal.rules import JournalRules
-from cqs.within import within
+from cqs.journal.options import JournalRules
+from cqs.util.aio import with_timeout
+from cqs.util.child_process import Child
 
 FLUSH_S = 0.1
 RESTART_S = 1.0
@@ -83,7 +83,7 @@ class RecorderProcess:
         self._child.hurry()
         self._hand_over()
         try:
-            await within(STOP_S_MAX, asyncio.shield(self._ending))
+            await with_timeout(STOP_S_MAX, asyncio.shield(self._ending))
         except TimeoutError:
             self._child.kill()
             await self._ending

@@ -24,10 +24,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from cqs.clock import SystemClock
-from cqs.frames import framed, take_frames
 from cqs.journal.calls import GOODBYE, pack_report
+from cqs.journal.options import JournalRules
 from cqs.journal.recorder import Recorder
-from cqs.journal.rules import JournalRules
+from cqs.util.frames import framed, take_frames
 
 _TICK_S = 1.0
 _READ_BYTES = 1 << 18

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from cqs.clock import Clock
 from cqs.events import EventName
-from cqs.file_lock import wait_for_lock
 from cqs.journal import files
 from cqs.journal.lines import Encoded, Numberer
+from cqs.util.files import wait_for_lock
 
 
 class Writer:

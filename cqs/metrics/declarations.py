@@ -2,7 +2,7 @@
 
 Names follow Prometheus: prefix `cqs_`, base units, `_total` for counters. The help includes CloudWatch's name where
 there is one. A metric with the labels `account` and `queue` has a series for each admitted queue and one, `_other`, for
-all others (`cqs.metrics.queue_table`).
+all others (`cqs.metrics.queues`).
 """
 
 from __future__ import annotations

@@ -1,9 +1,21 @@
-"""A histogram that costs a bisection and three additions. Scrapes cumulate its buckets, not this class."""
+"""A histogram that costs a bisection and three additions. Scrapes cumulate its buckets, not this class.
+
+Durations of the calls on one queue, counted in logarithmic buckets: one addition per call, fixed memory.
+
+    bucket    0    1    2    3    4    5    6    7    8      9      10     11     12 …    79
+    from      0    4    8    12   16   20   24   28   32     40     48     56     64 …    7.5 s      µs (times 1.024)
+
+Each doubling of the time is divided into four buckets. The counts since the last look become two values of the queue's
+chart, and are then reset.
+
+Recent durations of calls: how much the histograms of one metric grew since the last look.
+"""
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Sequence
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
 from cqs.metrics.declarations import Metric
@@ -48,3 +60,60 @@ class Histogram:
             if count and reached >= share * count:
                 return bound / self.unit
         return self._bounds[-1] / self.unit if count else 0.0
+
+
+BUCKETS = 80
+_UNIT_NS = 4_096
+_BOUNDS_NS = [_UNIT_NS * units for units in (1, 2, 3)]
+_BOUNDS_NS += [_UNIT_NS * quarter << doubled for doubled in range(20) for quarter in (4, 5, 6, 7)][: BUCKETS - 4]
+"""Upper bounds (exclusive) of all buckets but the last."""
+_EMPTY = bytes(8 * BUCKETS)
+
+
+class CallTimes:
+    """Durations of calls of one kind. Belongs to one event loop."""
+
+    __slots__ = ("_counts",)
+
+    def __init__(self) -> None:
+        self._counts = array("Q", _EMPTY)
+
+    @property
+    def size_bytes(self) -> int:
+        return self._counts.itemsize * len(self._counts)
+
+    def observe(self, took_ns: int) -> None:
+        """Counts one call."""
+        self._counts[bisect_right(_BOUNDS_NS, took_ns)] += 1
+
+    def look(self) -> tuple[float, float]:
+        """Milliseconds within which half of the calls since the last look were done, and 99 % of them: upper bounds of
+        buckets, at most a quarter too high (plus 4 µs); 7.5 s for anything above. Zeros when there were no calls."""
+        total = sum(self._counts)
+        if not total:
+            return 0.0, 0.0
+        reached = list(accumulate(self._counts))
+        self._counts = array("Q", _EMPTY)
+        return _ms_of(bisect_left(reached, 0.5 * total)), _ms_of(bisect_left(reached, 0.99 * total))
+
+
+def _ms_of(bucket: int) -> float:
+    return _BOUNDS_NS[min(bucket, BUCKETS - 2)] / 1_000_000
+
+
+class Lately:
+    """Belongs to whoever samples; all histograms have the `bounds` of `metric`."""
+
+    def __init__(self, metric: Metric) -> None:
+        self._recent = Histogram.of(metric)
+        self._seen = [0] * len(self._recent.counts)
+
+    def look(self, histograms: Iterable[Histogram]) -> None:
+        """From now on `quantile_ms` covers the values since the previous look."""
+        counts = [sum(column) for column in zip(*(one.counts for one in histograms), strict=True)] or self._seen
+        self._recent.counts = [max(0, now - before) for now, before in zip(counts, self._seen, strict=True)]
+        self._seen = counts
+
+    def quantile_ms(self, share: float) -> float:
+        """The upper bound of the bucket in which that share is reached; 0 without values."""
+        return self._recent.quantile(share) * 1_000

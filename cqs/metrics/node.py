@@ -30,12 +30,11 @@ from cqs.metrics.declarations import (
 )
 from cqs.metrics.depths import Depths
 from cqs.metrics.histogram import Histogram
-from cqs.metrics.queue_stats import QueueStats
-from cqs.metrics.queue_table import PLACES, QueueTable
-from cqs.metrics.rings import NODE_PEAKS, NODE_SUMS, QUEUE_PEAKS, QUEUE_SUMS, Ring
+from cqs.metrics.listener import MetricsListener
+from cqs.metrics.queues import PLACES, QueueStats, QueueTable
 from cqs.metrics.timed import LayerTimes
-from cqs.metrics.witness import MetricsWitness
-from cqs.store.report import StoreReport
+from cqs.metrics.timeseries import NODE_PEAKS, NODE_SUMS, QUEUE_PEAKS, QUEUE_SUMS, Ring
+from cqs.store.interface import StoreReport
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,7 +66,7 @@ class NodeMetrics:
         """Where the data is, as far as known; called in the loop, queries nobody."""
         self.queues = QueueTable(places, patterns)
         self.depths = Depths()
-        self.witness = MetricsWitness(self.queues, self.depths)
+        self.listener = MetricsListener(self.queues, self.depths)
         self.calls = Calls()
         self.cache = LayerTimes(CACHE_SECONDS)
         self.store = LayerTimes(STORE_SECONDS)

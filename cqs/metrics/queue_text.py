@@ -15,8 +15,7 @@ from prometheus_client.utils import floatToGoString
 
 from cqs.metrics import declarations as d
 from cqs.metrics.depths import Depth, age_s
-from cqs.metrics.queue_stats import QueueStats
-from cqs.metrics.queue_table import OTHER
+from cqs.metrics.queues import OTHER, QueueStats
 
 _PLAIN_MAX = 1_000_000
 """Above this, Prometheus' own libraries write exponents."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cqs.metrics.beans import COMPOSITES, NODE_ATTRIBUTES, QUEUE_ATTRIBUTES
 from cqs.metrics.declarations import ALL, QUEUE_LABELS, Kind, Metric, Scope
+from cqs.metrics.jmx import COMPOSITES, NODE_ATTRIBUTES, QUEUE_ATTRIBUTES
 
 
 def as_markdown() -> str:

@@ -18,22 +18,22 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from cqs.cache.interface import Shard
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import residency
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import entries_of
 from cqs.service.home_news import TAKEN
 from cqs.service.homes import Homes
-from cqs.store.coordination import News
+from cqs.sharding.shard import Shard, shard_of
+from cqs.store.coordination import Announcement
 
 SENT = "addresses sent"
 BATCH = 500
 LATE_MS = 60_000
 
 
-async def step(engine: Engine, news: Iterable[News], heard_ms: int) -> None:
+async def step(engine: Engine, news: Iterable[Announcement], heard_ms: int) -> None:
     """One beat. `heard_ms`: when the news began to be read. Idempotent. Raises StoreUnavailable, OutcomeUnknown;
     unfinished work is done at the next beat."""
     homes = engine.cluster.homes
@@ -58,7 +58,7 @@ async def check_sender(engine: Engine, queue: Queue) -> None:
     raise ServiceUnavailable(f"Another data centre serves {queue.name}, or did a moment ago. Send again.")
 
 
-def _hear(engine: Engine, homes: Homes, news: Iterable[News]) -> None:
+def _hear(engine: Engine, homes: Homes, news: Iterable[Announcement]) -> None:
     until_ms = engine.clock.now_ms() + LATE_MS
     for one in news:
         if one.kind == TAKEN:
@@ -93,7 +93,7 @@ async def _tell(engine: Engine, homes: Homes) -> None:
             told = addresses[:BATCH]
             words = " ".join(f"{address:x}" for address in told)
             subject = f"{homes.datacenter}/{shard.storage_id}/{words}"
-            await engine.cluster.coordination.announce(News(SENT, subject))
+            await engine.cluster.coordination.announce(Announcement(SENT, subject))
             del addresses[: len(told)]
         del homes.untold[shard]
 

@@ -33,11 +33,12 @@ from cqs.errors import OutcomeUnknown, QueueDoesNotExist
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import confirm, lookup
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import new_entries
 from cqs.service.epochs import Known
-from cqs.service.retry import Pause, insist
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, Wanted
+from cqs.util.retry import Pause, insist
 
 
 async def carry(engine: Engine, source: Queue, target: Queue, moves: Sequence[Move], pause: Pause) -> list[Message]:
@@ -49,7 +50,7 @@ async def carry(engine: Engine, source: Queue, target: Queue, moves: Sequence[Mo
         moves = await _in_order(engine, target, moves)
     target, known, arrived = await _move_surely(engine, source, target, moves, pause)
     new = {message.address for message in arrived}
-    engine.witness.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
+    engine.listener.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
     entries = new_entries(engine, target, arrived)
     await confirm.remove(engine, source, [move.old_address for move in moves])
     await confirm.put(engine, target, entries, known)
@@ -78,8 +79,8 @@ async def _move_surely(
             raise QueueDoesNotExist
         return moved
     except asyncio.CancelledError:
-        engine.witness.doubtful(source, [move.old_address for move in moves])
-        engine.witness.doubtful(target, [move.message.address for move in moves])
+        engine.listener.doubtful(source, [move.old_address for move in moves])
+        engine.listener.doubtful(target, [move.message.address for move in moves])
         raise
 
 

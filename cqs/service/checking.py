@@ -18,7 +18,8 @@ from cqs.cache.interface import Received
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service import confirm, deliver, marking
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
 
 

@@ -9,15 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.errors import CqsError, InvalidParameterValue, OutcomeUnknown, ResourceNotFound, UnsupportedOperation
-from cqs.plural import counted
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import visibility
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.peek import Peeked, find
 from cqs.service.resend import Edits, discard, resend
+from cqs.sharding.shard import shard_of
+from cqs.util.plural import counted
 
 CHOSEN_MAX = 1_000
 

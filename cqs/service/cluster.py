@@ -9,9 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
-from cqs.cache.interface import Shard
 from cqs.clock import Clock, SystemClock
-from cqs.cluster.token_buckets import TokenBuckets
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.hearing import Hearing
@@ -19,8 +17,10 @@ from cqs.service.homes import Homes
 from cqs.service.leadership import Leadership, loop_s
 from cqs.service.lists import Listed
 from cqs.service.membership import Membership
-from cqs.store.coordination import Coordination, MemoryCluster, MemoryCoordination, News, Node, youngest
+from cqs.sharding.shard import Shard
+from cqs.store.coordination import Announcement, Coordination, MemoryCluster, MemoryCoordination, Node, youngest
 from cqs.store.interface import Stored
+from cqs.util.token_bucket import TokenBuckets
 
 LEADER, OPENER = "cluster", "opening"
 LOOKUPS_A_SECOND, LOOKUPS_BURST = 100, 200
@@ -81,9 +81,9 @@ class Cluster:
     """Messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
     lookups: TokenBuckets = field(default_factory=lambda: TokenBuckets(LOOKUPS_A_SECOND, LOOKUPS_BURST))
     heard: Hearing = field(default_factory=Hearing)
-    unsaid: list[News] = field(default_factory=list)
+    unsaid: list[Announcement] = field(default_factory=list)
     """News that the other nodes have yet to be sent."""
-    unheard: list[News | None] = field(default_factory=list)
+    unheard: list[Announcement | None] = field(default_factory=list)
     """News that was received but not applied yet; None = some were missed."""
 
     @property

@@ -1,19 +1,19 @@
 """Updates the cache after the store has decided. Never fails: the client's success stands, and what the cache did not
 confirm becomes dirt, to be repaired. Receives waiting on this node are woken here, since the cache notifies only the
-other nodes (`cqs.cache.bells`). (The first CQS returned an error here although the store had the message; its clients
+other nodes (`cqs.cache.wakeups`). (The first CQS returned an error here although the store had the message; its clients
 retried, and every message existed four times.)"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Residency
+from cqs.cache.interface import Entry, Residency
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import fenced, marking, residency
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.epochs import Known
+from cqs.sharding.shard import shard_of
 
 
 async def put(engine: Engine, queue: Queue, entries: Sequence[Entry], known: Known) -> bool:

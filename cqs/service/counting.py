@@ -14,12 +14,12 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from cqs.cache.counts import Counts
-from cqs.cache.interface import Residency, Shard, Sight
+from cqs.cache.interface import Counts, Residency, Sight
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import residency
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import Shard, shard_of
 
 SPELL_S = 4.0
 """How long one run keeps starting fills. A stopping server waits for it."""

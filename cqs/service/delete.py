@@ -44,7 +44,8 @@ from cqs.errors import (
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import confirm, erasing, fallback, lookup, marking
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 
 FENCE_MS = 10_000
 """The least time that a FIFO lease still lasts once its delete has begun."""
@@ -92,7 +93,7 @@ async def erase(engine: Engine, queue: Queue, addresses: Sequence[int]) -> Queue
                 present = await lookup.renewed(engine, queue)
     finally:
         if present.storage_id == queue.storage_id:
-            engine.witness.deleted(queue, addresses, begun_ms)
+            engine.listener.deleted(queue, addresses, begun_ms)
     if known is None:
         try:
             await marking.make_known(engine, shard_of(queue))

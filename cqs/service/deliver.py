@@ -37,7 +37,8 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import confirm, leases
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -70,7 +71,7 @@ async def deliver(
         await confirm.remove(engine, queue, [one.address for one in present if one.message is None])
         present = [delivery.received for delivery in deliveries]
     if present:
-        engine.witness.received(queue, present, is_from_store=False, receiver_id=receiver_id)
+        engine.listener.received(queue, present, is_from_store=False, receiver_id=receiver_id)
     return deliveries
 
 
@@ -120,5 +121,5 @@ async def give_back(engine: Engine, queue: Queue, received: Sequence[Received], 
     engine.fallback.forget(shard_of(queue), [one.address for one in received])
     if queue.settings.is_fifo or engine.tuning.is_leases_on:
         engine.store.lease_soon(queue, [leases.undone(one) for one in received])
-    engine.witness.given_back(queue, received)
+    engine.listener.given_back(queue, received)
     engine.waiters.wake(queue.uid, count)

@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from cqs.cache.interface import Shard
+from cqs.sharding.shard import Shard
 
 ADDRESSES_MAX = 100_000
 

@@ -6,7 +6,7 @@ file:
     move_tasks · redrive                      into the dead-letter queue and back
     residency · long_poll · revisibility      fill the cache, wake the long polls, make due messages visible
 
-`cqs.parts` builds the engine; only `cqs.backends` knows which backends were chosen.
+`cqs.runtime.wiring` builds the engine; only `cqs.runtime.backends` knows which backends were chosen.
 """
 
 from __future__ import annotations
@@ -15,15 +15,14 @@ import random
 from dataclasses import dataclass, field
 
 from cqs import limits
-from cqs.cache.bells import Bells, OneNode
-from cqs.cache.interface import QueueCache, Shard
+from cqs.cache.interface import QueueCache
+from cqs.cache.long_poll import Waiters
+from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.clock import Clock
-from cqs.events import Witness
+from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
-from cqs.queue import Queue
 from cqs.receipt import Receipts
-from cqs.service.background import Background
 from cqs.service.cluster import Cluster, alone
 from cqs.service.dirt import Dirt
 from cqs.service.epochs import Epochs
@@ -31,11 +30,11 @@ from cqs.service.expiring import Expiring
 from cqs.service.fellows import Fellows, NoFellows
 from cqs.service.handed import Handed
 from cqs.service.hints import Hints
-from cqs.service.long_poll import Waiters
 from cqs.service.marks import Marks
 from cqs.service.move_board import MoveBoard
 from cqs.service.registry import Registry
 from cqs.store.interface import Store
+from cqs.util.tasks import Background
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,9 +66,9 @@ class Engine:
     registry: Registry
     waiters: Waiters
     receipts: Receipts
-    witness: Witness
+    listener: EventListener
     tuning: Tuning = Tuning()
-    bells: Bells = field(default_factory=OneNode)
+    wakeups: Wakeups = field(default_factory=LocalWakeups)
     cluster: Cluster = field(default_factory=alone)
     fellows: Fellows = field(default_factory=NoFellows)
     """The other workers of this server."""
@@ -82,9 +81,4 @@ class Engine:
     hints: Hints = field(default_factory=Hints)
     moves: MoveBoard = field(default_factory=MoveBoard)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
-    """Its witness receives events only if it is, or is part of, `witness`."""
-
-
-def shard_of(queue: Queue) -> Shard:
-    """The cache shard that holds the queue."""
-    return Shard(queue.storage_id, queue.settings.is_fifo)
+    """Its witness receives events only if it is, or is part of, `listener`."""

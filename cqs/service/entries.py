@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.entry import Entry, State
+from cqs.cache.interface import Entry, State
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.engine import Engine

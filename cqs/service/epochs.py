@@ -7,7 +7,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from cqs.cache.interface import TOMBSTONE_MS, Shard
+from cqs.cache.interface import TOMBSTONE_MS
+from cqs.sharding.shard import Shard
 
 UNKNOWN = 0
 """No shard has this epoch."""

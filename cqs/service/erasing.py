@@ -16,5 +16,5 @@ async def erase(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None:
     try:
         await engine.store.delete(queue, addresses)
     except (OutcomeUnknown, asyncio.CancelledError):
-        engine.witness.doubtful(queue, addresses)
+        engine.listener.doubtful(queue, addresses)
         raise

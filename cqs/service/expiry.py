@@ -18,8 +18,9 @@ from cqs import ids
 from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service import erasing, marking
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.membership import AHEAD_MS_MAX
+from cqs.sharding.shard import shard_of
 
 DELETED_AT_ONCE = 500
 READ_AT_ONCE = 20
@@ -89,4 +90,4 @@ async def delete(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None
 async def erase(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None:
     """Deletes them, and reports them expired when done. Idempotent. Raises StoreUnavailable, OutcomeUnknown."""
     await erasing.erase(engine, queue, addresses)
-    engine.witness.expired(queue, addresses)
+    engine.listener.expired(queue, addresses)

@@ -45,18 +45,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import Outcome, Received, Residency, Ticket
+from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Ticket
 from cqs.cluster import hint
-from cqs.cluster.ring import Ring
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import fenced, leases, marking
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.epochs import Known
 from cqs.service.hints import wish_of
 from cqs.service.oldest import HEAD_MAX, READ_AHEAD, Free, look, oldest
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
 
 Taken = list[tuple[Message, Received]]

@@ -23,13 +23,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Residency
+from cqs.cache.interface import Entry, Residency
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import entries_of
 from cqs.service.epochs import Known
+from cqs.sharding.shard import shard_of
 
 _TRIES = 10
 

@@ -22,13 +22,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.interface import Shard
 from cqs.errors import CacheUnavailable, ServiceUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import confirm, marking
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import entries_of
+from cqs.sharding.shard import Shard, shard_of
 
 
 def check_sender(engine: Engine, queue: Queue) -> None:

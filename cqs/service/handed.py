@@ -7,8 +7,8 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 
-from cqs.cache.interface import Shard
 from cqs.receipt import first_receive_number
+from cqs.sharding.shard import Shard
 from cqs.store.interface import Lease
 
 _CHANCE_BITS = 20

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from cqs.cache.interface import Shard
 from cqs.cluster import hint
 from cqs.cluster.hint import Spread
+from cqs.sharding.shard import Shard
 
 SHARDS_MAX = 1_000
 

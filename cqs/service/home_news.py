@@ -9,15 +9,15 @@ dies before it can tell                      ◄──────────�
 
 from __future__ import annotations
 
-from cqs.store.coordination import Home, News
+from cqs.store.coordination import Announcement, Home
 
 TAKEN = "home"
 KEPT_MS = 60_000
 """How long it is remembered that a change was told: longer than it matters."""
 
 
-def news_of(home: Home) -> News:
-    return News(TAKEN, f"{home.queue_uid}/{home.shard}/{home.datacenter}/{home.epoch}")
+def news_of(home: Home) -> Announcement:
+    return Announcement(TAKEN, f"{home.queue_uid}/{home.shard}/{home.datacenter}/{home.epoch}")
 
 
 def home_of(subject: str, now_ms: int) -> Home:

@@ -12,23 +12,24 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.counts import Counts
-from cqs.cache.entry import Entry, State
 from cqs.cache.interface import (
+    Counts,
+    Entry,
     Outcome,
+    Page,
     QueueCache,
     Residency,
     Revealed,
-    Shard,
     ShardState,
     Sight,
+    State,
     Taken,
     TakeRequest,
     Ticket,
 )
-from cqs.cache.page import Page
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.service.homes import Homes
+from cqs.sharding.shard import Shard
 
 
 class HomedCache:

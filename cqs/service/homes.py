@@ -32,12 +32,12 @@ from __future__ import annotations
 from functools import partial
 
 from cqs import ids
-from cqs.cache.interface import Shard
 from cqs.clock import Clock
 from cqs.service.home_news import Told, home_of, news_of
 from cqs.service.known_home import KnownHome, key_of, newer
-from cqs.side_by_side import each_alone
+from cqs.sharding.shard import Shard
 from cqs.store.coordination import Coordination, DirtyMark, Home
+from cqs.util.aio import run_independently
 
 HOLD_MS = 30_000
 GRACE_MS = 3_000
@@ -187,7 +187,7 @@ class Homes:
                 del self._known[key]
         due.sort(key=lambda known: known.tried_ms)
         calls = [partial(self._check, known) for known in due]
-        await each_alone(calls, READS, lambda: self._clock.now_ms() - now_ms >= READS_MS)
+        await run_independently(calls, READS, lambda: self._clock.now_ms() - now_ms >= READS_MS)
 
     async def _check(self, known: KnownHome) -> None:
         known.tried_ms = self._clock.now_ms()

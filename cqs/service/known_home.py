@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cqs.cache.interface import Shard
 from cqs.queue import GENERATION_BITS
+from cqs.sharding.shard import Shard
 from cqs.store.coordination import Home
 
 

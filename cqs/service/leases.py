@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Received
+from cqs.cache.interface import Entry, Received
 from cqs.store.interface import Lease
 
 

@@ -46,13 +46,13 @@ from collections.abc import Iterable, Sequence
 import structlog
 
 from cqs import ids
-from cqs.cache.interface import Shard
 from cqs.errors import CqsError
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.marks import Marks
 from cqs.service.membership import LIFE_MS
-from cqs.service.retry import Pause, pause_ms
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
+from cqs.util.retry import Pause, pause_ms
 
 COVER_MS = 600_000
 FRESH_S = 1.0

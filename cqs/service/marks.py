@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
-from cqs.cache.interface import Shard
+from cqs.sharding.shard import Shard
 from cqs.store.coordination import DirtyMark
 
 

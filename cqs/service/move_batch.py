@@ -14,16 +14,16 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from cqs.cache.entry import State
-from cqs.cache.interface import Received
+from cqs.cache.interface import Received, State
 from cqs.errors import CqsError
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import confirm
 from cqs.service.carry import carry, contents
-from cqs.service.engine import Engine, shard_of
-from cqs.service.retry import Pause
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveTask
+from cqs.util.retry import Pause
 
 HELD_AT_ONCE = 1_000
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"

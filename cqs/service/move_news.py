@@ -24,7 +24,7 @@ import msgspec
 from cqs.service.engine import Engine
 from cqs.service.move_board import ACTIVE, is_orphan
 from cqs.service.news import tell
-from cqs.store.coordination import News
+from cqs.store.coordination import Announcement
 from cqs.store.interface import MoveStatus, MoveTask
 
 STARTED, CANCELLED = "move task", "move task cancelled"
@@ -32,12 +32,12 @@ STARTED, CANCELLED = "move task", "move task cancelled"
 
 async def tell_started(engine: Engine, handle: str) -> None:
     """Never raises."""
-    await tell(engine, News(STARTED, handle))
+    await tell(engine, Announcement(STARTED, handle))
 
 
 async def tell_cancelled(engine: Engine, handle: str) -> None:
     """Never raises."""
-    await tell(engine, News(CANCELLED, handle))
+    await tell(engine, Announcement(CANCELLED, handle))
 
 
 async def read_all(engine: Engine) -> None:
@@ -58,7 +58,7 @@ def _is_over(task: MoveTask, known: MoveTask) -> bool:
     return known.status in ACTIVE and task.status not in ACTIVE
 
 
-async def hear(engine: Engine, news: Iterable[News]) -> None:
+async def hear(engine: Engine, news: Iterable[Announcement]) -> None:
     """Raises StoreUnavailable, OutcomeUnknown."""
     told = {kind: [one.subject for one in news if one.kind == kind] for kind in (STARTED, CANCELLED)}
     if any(engine.moves.get(handle) is None for handle in told[STARTED] + told[CANCELLED]):

@@ -19,11 +19,12 @@ from cqs.cache.interface import Residency, TakeRequest
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service import expiry, move_news, residency, revisibility
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.move_batch import NO_QUEUE, move_batch, remove_moved
 from cqs.service.move_board import ACTIVE, source_of
-from cqs.service.retry import RETRY_MIN_MS, Pause, insist, longer, pause_ms
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveStatus, MoveTask
+from cqs.util.retry import RETRY_MIN_MS, Pause, insist, longer, pause_ms
 
 BATCH_MAX = 100
 LEASE_MS = 60_000

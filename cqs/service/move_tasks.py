@@ -32,9 +32,10 @@ from cqs.errors import (
 )
 from cqs.queue import Queue, name_of_arn
 from cqs.service import counting, lookup, move_news, residency
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.move_board import ACTIVE, RUNNING_ALREADY
 from cqs.service.move_runner import run
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveStatus, MoveTask
 
 START_MS = 10_000

@@ -24,13 +24,13 @@ from functools import partial
 
 import structlog
 
-from cqs.cache.interface import Shard
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue, QueueName
-from cqs.service.engine import Engine, shard_of
-from cqs.side_by_side import side_by_side
-from cqs.store.coordination import News
+from cqs.service.engine import Engine
+from cqs.sharding.shard import Shard, shard_of
+from cqs.store.coordination import Announcement
 from cqs.store.interface import Unreadable
+from cqs.util.aio import run_concurrently
 
 CHANGED, GONE = "queue", "queue gone"
 _ANY_VERSION = 1 << 62
@@ -41,21 +41,21 @@ _log = structlog.get_logger("cqs.news")
 
 async def tell_changed(engine: Engine, queue: Queue) -> None:
     """The queue is new or has a new version. Never raises."""
-    await tell(engine, News(CHANGED, _subject(queue)))
+    await tell(engine, Announcement(CHANGED, _subject(queue)))
 
 
 async def tell_gone(engine: Engine, queue: Queue) -> None:
     """The queue was deleted. Never raises."""
-    await tell(engine, News(GONE, _subject(queue)))
+    await tell(engine, Announcement(GONE, _subject(queue)))
 
 
 async def tell_doubt(engine: Engine, queue: Queue) -> None:
     """The outcome of a change, purge or deletion is unknown: all nodes, including this one, re-read the queue at their
     next beat. Never raises."""
-    await tell(engine, News(CHANGED, f"{queue.account}/{queue.name}/{queue.uid}/{_ANY_VERSION}"))
+    await tell(engine, Announcement(CHANGED, f"{queue.account}/{queue.name}/{queue.uid}/{_ANY_VERSION}"))
 
 
-async def tell(engine: Engine, *news: News) -> None:
+async def tell(engine: Engine, *news: Announcement) -> None:
     """Announces now if possible, else at a later beat. Never raises."""
     if engine.cluster.is_alone:
         return
@@ -76,7 +76,7 @@ async def say(engine: Engine) -> None:
             unsaid.remove(one)
 
 
-async def hear_queues(engine: Engine, news: Iterable[News]) -> None:
+async def hear_queues(engine: Engine, news: Iterable[Announcement]) -> None:
     """Updates the registry from this news. Raises StoreUnavailable."""
     changed: dict[QueueName, None] = {}
     for one in news:
@@ -90,7 +90,7 @@ async def hear_queues(engine: Engine, news: Iterable[News]) -> None:
                 await forget(engine, known)
         elif known is None or not is_known or known.version < _seen_below(engine, int(version)):
             changed[QueueName(account, name)] = None
-    await side_by_side([partial(_refresh, engine, key) for key in changed], READS)
+    await run_concurrently([partial(_refresh, engine, key) for key in changed], READS)
 
 
 async def _refresh(engine: Engine, key: QueueName) -> None:
@@ -124,7 +124,7 @@ async def reload(engine: Engine) -> None:
     before = {queue.uid for queue in engine.registry}
     found = {queue.uid: queue for queue in await engine.store.queues()}
     missing = [queue.key for queue in engine.registry if queue.uid in before and queue.uid not in found]
-    await side_by_side([partial(_refresh, engine, key) for key in missing], READS)
+    await run_concurrently([partial(_refresh, engine, key) for key in missing], READS)
     for queue in found.values():
         await _meet(engine, engine.registry.get(queue.key), queue)
 

@@ -19,9 +19,10 @@ from functools import partial
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import queue_rules
-from cqs.service.engine import Engine, shard_of
-from cqs.side_by_side import side_by_side
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
+from cqs.util.aio import run_concurrently
 
 READ_AHEAD = 20
 """Messages read for each one wanted, since the first ones may be hidden."""
@@ -74,7 +75,7 @@ async def oldest(engine: Engine, queue: Queue, rows: Sequence[int], wanted: int)
     further = dict.fromkeys(rows, first)
     while further:
         looks = [partial(look, engine, queue, row, limit) for row, limit in further.items()]
-        heads |= {head.row: head for head in await side_by_side(looks, _ROWS_AT_ONCE)}
+        heads |= {head.row: head for head in await run_concurrently(looks, _ROWS_AT_ONCE)}
         further = {head.row: min(HEAD_MAX, head.limit * _FURTHER) for head in behind(list(heads.values()), wanted)}
     return merged(list(heads.values()))
 

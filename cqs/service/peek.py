@@ -16,13 +16,14 @@ from collections.abc import Iterable
 import msgspec
 
 from cqs import ids, limits
-from cqs.cache.entry import Entry, State
+from cqs.cache.interface import Entry, State
 from cqs.errors import InvalidParameterValue, ResourceNotFound
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import residency
 from cqs.service.counting import holding
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 
 COUNT_DEFAULT, COUNT_MAX = 10, 100
 SCAN_DEFAULT, SCAN_MAX = 1_000, 10_000

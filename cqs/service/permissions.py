@@ -16,10 +16,10 @@ from collections.abc import Sequence
 import msgspec
 
 from cqs import limits
+from cqs.auth.policy.actions import OWNER_ONLY
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
 from cqs.queue import Queue
 from cqs.service.engine import Engine
-from cqs.service.policy_actions import OWNER_ONLY
 from cqs.service.queue_edit import edit
 
 POLICY_VERSION = "2008-10-17"

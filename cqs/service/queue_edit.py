@@ -88,7 +88,7 @@ def doubted(engine: Engine, queue: Queue) -> Iterator[None]:
     try:
         yield
     except (OutcomeUnknown, asyncio.CancelledError):
-        engine.witness.queue_doubtful(queue)
+        engine.listener.queue_doubtful(queue)
         raise
 
 

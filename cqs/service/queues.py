@@ -39,11 +39,12 @@ from cqs.errors import (
 )
 from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings
 from cqs.service import lookup, news, page_token, queue_edit, queue_rules, revisibility
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.hearing import HEARD_MS
 from cqs.service.queue_edit import check_version, doubted, drop, edit
-from cqs.service.retry import Pause, pause_ms
 from cqs.service.tags import check_new_tags
+from cqs.sharding.shard import shard_of
+from cqs.util.retry import Pause, pause_ms
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
 
@@ -102,12 +103,12 @@ async def delete(engine: Engine, queue: Queue, pause: Pause = pause_ms) -> None:
     with doubted(engine, _newest(engine, queue)):
         was_there = await drop(engine, queue)
         gone = _newest(engine, queue)
-        engine.bells.end(shard_of(gone), queue.uid)
+        engine.wakeups.end(shard_of(gone), queue.uid)
         is_dropped = await news.forget(engine, gone)
         if was_there:
             await news.tell_gone(engine, queue)
             await _wait_until_heard(engine, is_dropped, pause)
-    engine.witness.queue_deleted(queue)
+    engine.listener.queue_deleted(queue)
     if not was_there:
         raise QueueDoesNotExist
 
@@ -132,7 +133,7 @@ async def purge(engine: Engine, queue: Queue, pause: Pause = pause_ms) -> None:
         is_dropped = await news.drop(engine, shard_of(before))
         engine.waiters.wake_all(after.uid)
         await _wait_until_heard(engine, is_dropped, pause)
-    engine.witness.purged(after)
+    engine.listener.purged(after)
 
 
 def page(engine: Engine, account: str, prefix: str, token: str, limit: int | None) -> tuple[list[Queue], str]:

@@ -6,7 +6,7 @@
 
 While the cache is absent or being filled, the store serves (`cqs.service.fallback`). While it is dirty or unreachable
 from this node, the store serves once the other nodes know, and nothing is handed out until then
-(`cqs.service.marking`). Waiting for messages follows `cqs.service.long_poll`: register, look, sleep.
+(`cqs.service.marking`). Waiting for messages follows `cqs.cache.long_poll`: register, look, sleep.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from time import perf_counter_ns
 import msgspec
 
 from cqs import limits
-from cqs.cache.interface import Residency, Shard, Taken, TakeRequest
+from cqs.cache.interface import Residency, Taken, TakeRequest
 from cqs.errors import CacheUnavailable, OverLimit, QueueDoesNotExist
 from cqs.queue import Queue
 from cqs.service import (
@@ -35,7 +35,8 @@ from cqs.service import (
     residency,
 )
 from cqs.service.deliver import Delivery
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import Shard, shard_of
 
 POLL_S = 1.0
 """While nobody wakes them (the cache can't, or too many messages are in flight and a delete makes room), a queue's
@@ -94,7 +95,7 @@ async def receive(
     elif look.is_over_limit and not queue.settings.is_fifo:
         raise OverLimit(f"Too many messages in flight; the limit is {engine.tuning.in_flight_max} a queue.")
     if not deliveries:
-        engine.witness.received_nothing(queue)
+        engine.listener.received_nothing(queue)
     return deliveries
 
 
@@ -125,7 +126,7 @@ async def _wait(
             if present is None or present.uid != queue.uid:
                 raise QueueDoesNotExist
             look = await _look(engine, present, request)
-            is_counted_on = bool(look.deliveries) and not engine.bells.is_heard(shard_of(present))
+            is_counted_on = bool(look.deliveries) and not engine.wakeups.is_subscribed(shard_of(present))
             left_s = deadline - loop.time()
             if look.deliveries:
                 return look.deliveries
@@ -149,7 +150,7 @@ def _pass_on(engine: Engine, queue: Queue) -> None:
     chance while this node gets no notifications (lost subscription): there may be more."""
     present = engine.registry.get(queue.key)
     if present is not None and present.uid == queue.uid and not engine.waiters.wake_spare(queue.uid, 1):
-        engine.bells.ring(shard_of(present), 1)
+        engine.wakeups.forward(shard_of(present), 1)
 
 
 async def _look(engine: Engine, queue: Queue, request: ReceiveRequest) -> _Look:
@@ -219,7 +220,7 @@ async def _look_in_store(engine: Engine, queue: Queue, take: TakeRequest, receiv
     taken = await fallback.take(engine, queue, take.count_max, take.visibility_ms)
     received = [one for _, one in taken]
     if received:
-        engine.witness.received(queue, received, is_from_store=True, receiver_id=receiver_id)
+        engine.listener.received(queue, received, is_from_store=True, receiver_id=receiver_id)
     return _Look(deliver.deliveries_of(engine, queue, received), is_from_store=True)
 
 

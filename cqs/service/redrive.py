@@ -21,8 +21,8 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.carry import carry, contents
 from cqs.service.engine import Engine
-from cqs.service.retry import pause_ms
 from cqs.store.interface import Move
+from cqs.util.retry import pause_ms
 
 BURY_S = 1.0
 _log = structlog.get_logger("cqs.redrive")

@@ -21,15 +21,15 @@ from collections.abc import Sequence
 
 import structlog
 
-from cqs.cache.entry import State
-from cqs.cache.interface import Residency, Shard
+from cqs.cache.interface import Residency, State
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import entries_of
 from cqs.service.epochs import Known
-from cqs.service.retry import Pause, pause_ms
+from cqs.sharding.shard import Shard, shard_of
+from cqs.util.retry import Pause, pause_ms
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
 """Between two steps; grows while a cache that answers refuses the steps (a full one)."""

@@ -28,16 +28,16 @@ from time import perf_counter_ns
 
 import structlog
 
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import Shard
+from cqs.cache.interface import Entry, State
 from cqs.errors import CacheUnavailable, CannotStart, CqsError
 from cqs.queue import Queue
 from cqs.service import expiry, lookup
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import entry_of_stored
 from cqs.service.membership import BEAT_MS, LIFE_MS
-from cqs.service.retry import Pause, pause_ms
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease, Stored
+from cqs.util.retry import Pause, pause_ms
 
 OPENING_LOOK_MS = 200
 KEEP_S = 3.0

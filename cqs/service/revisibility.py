@@ -19,12 +19,12 @@ from collections.abc import Container
 
 import structlog
 
-from cqs.cache.interface import Shard
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service import expiry
-from cqs.service.engine import Engine, shard_of
-from cqs.service.retry import Pause, pause_ms
+from cqs.service.engine import Engine
+from cqs.sharding.shard import Shard, shard_of
+from cqs.util.retry import Pause, pause_ms
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
@@ -96,6 +96,6 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
     if freed:
         engine.waiters.wake(queue.uid, freed)
     if revealed.visible:
-        engine.witness.revealed(queue, revealed.visible)
+        engine.listener.revealed(queue, revealed.visible)
     expiry.start(engine, queue, revealed.expired)
     return revealed.visible + len(revealed.expired) >= MESSAGES_MAX

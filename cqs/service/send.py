@@ -47,9 +47,10 @@ from cqs.message import Attribute, Message
 from cqs.queue import DedupScope, Queue, Settings
 from cqs.service import abroad, confirm, draft_rules, fifo_order, lookup
 from cqs.service.draft_rules import Draft
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.entries import new_entries
 from cqs.service.epochs import Known
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Wanted
 
 _STORED = "Stored, but a later step could not be confirmed."
@@ -151,7 +152,7 @@ async def _send_fifo(engine: Engine, queue: Queue, messages: Sequence[Message]) 
     if repeats:
         with after_a_write(_STORED) if fresh else nullcontext():
             await fifo_order.make_sure(engine, queue, repeats)
-        engine.witness.deduplicated(queue, repeats)
+        engine.listener.deduplicated(queue, repeats)
     addresses = [claim.address for claim in claims]
     with after_a_write(_STORED):
         await fifo_order.make_known(engine, queue, addresses)
@@ -183,11 +184,11 @@ async def _append_claimed(engine: Engine, queue: Queue, messages: Sequence[Messa
 def _doubt(engine: Engine, queue: Queue, addresses: Sequence[int]) -> None:
     """It is unknown whether the store has these: marks them for repair and tells the audit."""
     engine.dirt.note(shard_of(queue), addresses)
-    engine.witness.doubtful(queue, addresses)
+    engine.listener.doubtful(queue, addresses)
 
 
 async def _publish(engine: Engine, queue: Queue, messages: Sequence[Message], known: Known) -> None:
-    engine.witness.sent(queue, messages)
+    engine.listener.sent(queue, messages)
     is_put = await confirm.put(engine, queue, new_entries(engine, queue, messages), known)
     cluster = engine.cluster
     if not cluster.is_alone and (not is_put or cluster.heard.is_late(queue.key, cluster.leadership.now_s)):

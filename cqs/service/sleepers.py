@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cqs.cache.interface import Shard
-from cqs.service.engine import shard_of
-from cqs.service.long_poll import Promise, Waiters
+from cqs.cache.long_poll import Reservation, Waiters
 from cqs.service.registry import Registry
+from cqs.sharding.shard import Shard, shard_of
 
 
-class NodeSleepers:
-    """Implements `cqs.cache.bells.Sleepers`: maps each shard to its queue's waiters."""
+class LocalWaiters:
+    """Implements `cqs.cache.wakeups.ShardWaiters`: maps each shard to its queue's waiters."""
 
     def __init__(self, registry: Registry, waiters: Waiters) -> None:
         self._registry = registry
@@ -23,11 +22,11 @@ class NodeSleepers:
         queue = self._registry.of_storage(shard.storage_id)
         return 0 if queue is None else self._waiters.asleep(queue.uid)
 
-    def promise(self, shard: Shard, count_max: int) -> Promise | None:
+    def reserve(self, shard: Shard, count_max: int) -> Reservation | None:
         if not self._waiters:
             return None
         queue = self._registry.of_storage(shard.storage_id)
-        return None if queue is None else self._waiters.promise(queue.uid, count_max)
+        return None if queue is None else self._waiters.reserve(queue.uid, count_max)
 
     def wake(self, shard: Shard, count: int) -> int:
         queue = self._registry.of_storage(shard.storage_id)
@@ -38,7 +37,7 @@ class NodeSleepers:
         if queue is not None:
             self._waiters.wake_all(queue.uid)
 
-    def nudge(self, is_meant: Callable[[Shard], bool]) -> None:
+    def wake_first(self, is_meant: Callable[[Shard], bool]) -> None:
         waited_for = self._waiters.queues()
         for queue in self._registry if waited_for else ():
             if queue.uid in waited_for and is_meant(shard_of(queue)):

@@ -13,20 +13,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine, Iterable, Sequence
 
-from cqs.cache.counts import Counts
-from cqs.cache.interface import SURVEYED_MAX, Sight
+from cqs.cache.interface import SURVEYED_MAX, Counts, Sight
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.metrics import declarations as d
-from cqs.metrics import latency
+from cqs.metrics import histogram
 from cqs.metrics.collector import Snapshot
 from cqs.metrics.depths import Depth, age_s
 from cqs.metrics.node import ring_of
-from cqs.metrics.queue_table import OTHER
-from cqs.metrics.rings import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
+from cqs.metrics.queues import OTHER
+from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.queue import Queue, QueueName
 from cqs.service.counting import is_lost, refill
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.whereabouts import served_elsewhere
+from cqs.sharding.shard import shard_of
 
 SENDS = ("SendMessage", "SendMessageBatch")
 QUEUES_MAX = 10_000
@@ -60,7 +60,7 @@ class Sampler:
         self._next = 0
         self._samples = 0
         self._sends, self._cache_calls, self._store_calls = (
-            latency.Lately(metric) for metric in (d.REQUEST_SECONDS, d.CACHE_SECONDS, d.STORE_SECONDS)
+            histogram.Lately(metric) for metric in (d.REQUEST_SECONDS, d.CACHE_SECONDS, d.STORE_SECONDS)
         )
 
     async def sample(self, spread_s: float = 0.0) -> None:

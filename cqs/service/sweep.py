@@ -34,9 +34,10 @@ from cqs.errors import CacheUnavailable, CqsError
 from cqs.metrics.declarations import SWEEP_FOUND
 from cqs.queue import Queue
 from cqs.service import repair, residency
-from cqs.service.engine import Engine, shard_of
-from cqs.service.retry import Pause, pause_ms
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Stored
+from cqs.util.retry import Pause, pause_ms
 
 PASS_MS, SIGHT_MS, SOON_MS = 60_000, 50_000, 2_000
 """Passes begin PASS_MS apart. SIGHT_MS is less, because a pass may come to a queue sooner than the one before did."""

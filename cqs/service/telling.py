@@ -22,9 +22,10 @@ import structlog
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import marking, repair, residency
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.membership import LIFE_MS
-from cqs.store.coordination import News
+from cqs.sharding.shard import shard_of
+from cqs.store.coordination import Announcement
 
 TELL, TOLD = "addresses", "addresses told"
 WHOLE, DROPPED = "shard", "shard dropped"
@@ -45,17 +46,17 @@ async def tell(engine: Engine) -> None:
         if engine.dirt.is_whole(shard):
             stand = engine.dirt.tell_whole(shard, cluster.leadership.now_s, AGAIN_S)
             if stand:
-                await cluster.coordination.announce(News(WHOLE, f"{life}/{shard.storage_id}/{stand}/"))
+                await cluster.coordination.announce(Announcement(WHOLE, f"{life}/{shard.storage_id}/{stand}/"))
             continue
         for _ in range(BATCHES_MAX):
             number, addresses = engine.dirt.tell(shard, BATCH, cluster.leadership.now_s, AGAIN_S)
             if not addresses:
                 break
             words = " ".join(f"{address:x}" for address in addresses)
-            await cluster.coordination.announce(News(TELL, f"{life}/{shard.storage_id}/{number}/{words}"))
+            await cluster.coordination.announce(Announcement(TELL, f"{life}/{shard.storage_id}/{number}/{words}"))
 
 
-async def hear(engine: Engine, news: Iterable[News]) -> None:
+async def hear(engine: Engine, news: Iterable[Announcement]) -> None:
     """Raises StoreUnavailable, OutcomeUnknown."""
     answers = {TELL: TOLD, WHOLE: DROPPED}
     for one in news:
@@ -68,7 +69,7 @@ async def hear(engine: Engine, news: Iterable[News]) -> None:
         cluster, shard = engine.cluster, shard_of(queue)
         if one.kind in answers:
             if cluster.membership.tends(cluster.place(shard)) and await _do(engine, queue, one.kind, words):
-                await cluster.coordination.announce(News(answers[one.kind], f"{life}/{storage_id}/{number}/"))
+                await cluster.coordination.announce(Announcement(answers[one.kind], f"{life}/{storage_id}/{number}/"))
         elif life == cluster.membership.me.life:
             done = engine.dirt.confirm if one.kind == TOLD else engine.dirt.forget
             done(shard, int(number))

@@ -23,7 +23,8 @@ from cqs.errors import (
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import fallback, leases, lookup
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
 
 _GONE = "Message does not exist or is not available for visibility timeout change."
 _EXPIRED = "The receipt handle has expired."
@@ -130,4 +131,4 @@ async def _write_down(engine: Engine, queue: Queue, done: Sequence[tuple[Receipt
 
 def _tell(engine: Engine, queue: Queue, done: Sequence[tuple[Receipt, int]]) -> None:
     for receipt, until_ms in done:
-        engine.witness.hidden(queue, receipt, until_ms)
+        engine.listener.hidden(queue, receipt, until_ms)

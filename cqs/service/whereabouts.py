@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.homes import READS
-from cqs.side_by_side import side_by_side
+from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Home
-from cqs.within import within
+from cqs.util.aio import run_concurrently, with_timeout
 
 WAIT_S = 1.0
 
@@ -45,7 +45,7 @@ async def served_elsewhere(engine: Engine, queues: Sequence[Queue]) -> list[Queu
     unsure = [queue for queue in queues if not homes.is_known_here(shard_of(queue))]
     looks = [partial(homes.look, shard_of(queue)) for queue in unsure]
     try:
-        found = await within(WAIT_S, side_by_side(looks, READS))
+        found = await with_timeout(WAIT_S, run_concurrently(looks, READS))
     except (StoreUnavailable, OutcomeUnknown, TimeoutError):
         return []
     return [

@@ -82,7 +82,7 @@ class DirtyMark(msgspec.Struct, frozen=True, kw_only=True):
     high_address: int
 
 
-class News(msgspec.Struct, frozen=True):
+class Announcement(msgspec.Struct, frozen=True):
     """Something changed: `kind` says what, `subject` which one."""
 
     kind: str
@@ -126,10 +126,10 @@ class Coordination(Protocol):
     async def repaired(self, mark: DirtyMark) -> None:
         """Removes the mark for good: an identical mark set later may not be seen."""
 
-    async def announce(self, news: News) -> None:
+    async def announce(self, news: Announcement) -> None:
         """Every node gets it from its next `news`."""
 
-    async def news(self) -> list[News] | None:
+    async def news(self) -> list[Announcement] | None:
         """The news this node has not heard yet, including its own. None = too long ago to tell: check everything."""
 
 
@@ -190,10 +190,10 @@ class MemoryCoordination:
     async def repaired(self, mark: DirtyMark) -> None:
         self._cluster.marks.pop((self._datacenter, *_key_of(mark)), None)
 
-    async def announce(self, news: News) -> None:
+    async def announce(self, news: Announcement) -> None:
         self._cluster.news.append(news)
 
-    async def news(self) -> list[News] | None:
+    async def news(self) -> list[Announcement] | None:
         start, self._heard = self._heard, len(self._cluster.news)
         return self._cluster.news[start:]
 
@@ -211,4 +211,4 @@ class MemoryCluster:
         self.leaders: dict[str, tuple[str, int]] = {}
         self.homes: dict[tuple[int, int], Home] = {}
         self.marks: dict[tuple[str, int, int, str, int], DirtyMark] = {}
-        self.news: list[News] = []
+        self.news: list[Announcement] = []

@@ -8,8 +8,8 @@ A commit costs about the same for one row as for a hundred (the disk's fsync), s
 into the next. There is no timer: a lone job starts at the end of the loop iteration in which it arrived, together with
 any others of that iteration. Each commit costs one hand-over in each direction, and one future per caller.
 
-The hand is a thread (`cqs.store.hand_thread`) or a process (`cqs.store.sqlite.writer_process`). The store's reader uses
-the same class: reads that arrive while one query runs share the next.
+The hand is a thread (`cqs.store.sqlite.executors`) or a process (`cqs.store.sqlite.writer_process`). The store's reader
+uses the same class: reads that arrive while one query runs share the next.
 """
 
 from __future__ import annotations

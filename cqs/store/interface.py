@@ -3,13 +3,17 @@
 Every backend passes the suite `tests/contract/test_store_*.py`. The effects of calls that returned survive `kill -9` at
 any instant. Every call raises `StoreUnavailable` when nothing was done, or `OutcomeUnknown` when a write may or may not
 have happened; never a driver's error. All writes are idempotent by address, so a retry is always safe.
+
+What a store reports about the places where its data is, for people.
+
+Deduplication windows as data: see `cqs.store.dedup`.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from enum import StrEnum
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -220,3 +224,55 @@ class Store(MessageStore, Catalog, Protocol):
     async def highest_address(self) -> int:
         """No stored message has a higher address, and new ones must have: a lower bound for new addresses. 0 when there
         is none."""
+
+
+class StoreHost(msgspec.Struct, frozen=True, kw_only=True):
+    """A host of a Cassandra cluster, as this node's driver knows it."""
+
+    address: str
+    datacenter: str = ""
+    rack: str = ""
+    version: str = ""
+    """The Cassandra release the host runs."""
+    is_up: bool | None = None
+    """Whether the host can be reached; None = this node talks only to other hosts and has no information about it
+    yet."""
+
+
+class StoreFile(msgspec.Struct, frozen=True, kw_only=True):
+    """A file of an embedded store."""
+
+    path: str
+    size_bytes: int
+
+
+class StoreReport(msgspec.Struct, frozen=True, kw_only=True):
+    """Both empty = the data is in this process's memory."""
+
+    hosts: tuple[StoreHost, ...] = ()
+    files: tuple[StoreFile, ...] = ()
+
+    @property
+    def lost(self) -> list[StoreHost]:
+        """Hosts that can't be reached."""
+        return [host for host in self.hosts if host.is_up is False]
+
+
+Key = tuple[int, str, str]
+"""Storage id (a purge ends all windows, as in SQS), scope, deduplication id."""
+
+
+class Held(msgspec.Struct, frozen=True, gc=False):
+    """A window: the message of the first send, and when repeats are no longer treated as duplicates."""
+
+    address: int
+    sequence: int
+    expires_ms: int
+
+
+class Expired(NamedTuple):
+    """Expired windows, by their first message, and the last sequence of each of their queues that still exists, which
+    must be remembered."""
+
+    addresses: list[int]
+    sequences: dict[int, int]

@@ -15,7 +15,7 @@ from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
-from cqs.store.claims import Claims
+from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED
 from cqs.store.interface import (
     DROPPED_KEPT_MS,

@@ -15,7 +15,7 @@ import msgspec
 
 from cqs import ids
 from cqs.message import Attribute, Message
-from cqs.store.crc import crc32
+from cqs.util.crc import crc32
 
 COLUMNS = "id, queue, tail, sequence, sent_ms, visible_ms, grp, checksum, meta, body"
 

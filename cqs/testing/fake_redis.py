@@ -9,14 +9,14 @@ from typing import cast
 import fakeredis
 import redis
 
+from cqs.cache.interface import ServerReport
 from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.script import Script
-from cqs.cache.report import ServerReport
 from cqs.errors import CacheUnavailable
 
 
 class FakeRedisServer:
-    """A `cqs.cache.redis.runner.ScriptRunner`. `restart` begins a new life of the server, with or without its
+    """A `cqs.cache.redis.script.ScriptRunner`. `restart` begins a new life of the server, with or without its
     contents."""
 
     def __init__(self, budget_bytes: int = 1_000_000) -> None:

@@ -6,8 +6,8 @@ import random
 
 from cqs.clock import Clock
 from cqs.journal.journal import Journal
+from cqs.journal.options import JournalRules
 from cqs.journal.recorder import Recorder
-from cqs.journal.rules import JournalRules
 
 
 class JournalHere(Journal):

@@ -22,8 +22,8 @@ from cqs.cache.interface import QueueCache
 from cqs.store.interface import Store
 from cqs.tracing.calls import TracedDispatcher
 from cqs.tracing.layers import traced
-from cqs.tracing.links import TracingWitness
-from cqs.within import within
+from cqs.tracing.links import TracingListener
+from cqs.util.aio import with_timeout
 
 CLOSE_S_MAX = 5.0
 _log = structlog.get_logger("cqs.tracing")
@@ -35,7 +35,7 @@ class Tracing:
     def __init__(self, provider: TracerProvider) -> None:
         self._provider = provider
         self._tracer = provider.get_tracer("cqs")
-        self.witness = TracingWitness()
+        self.listener = TracingListener()
 
     def cache(self, cache: QueueCache) -> QueueCache:
         """The cache with a span for each call."""
@@ -63,6 +63,6 @@ class Tracing:
 
         threading.Thread(target=shut_down, name="traces", daemon=True).start()
         try:
-            await within(CLOSE_S_MAX, closed.wait())
+            await with_timeout(CLOSE_S_MAX, closed.wait())
         except TimeoutError:
             _log.warning("last_spans_not_exported", waited_s=CLOSE_S_MAX)

@@ -8,13 +8,13 @@ from collections.abc import Iterable, Sequence
 from opentelemetry.trace import SpanContext, get_current_span
 
 from cqs.cache.interface import Received
-from cqs.events import NullWitness
+from cqs.event_listener import NullListener
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.tracing.origins import of_traceparent, of_xray
 
 
-class TracingWitness(NullWitness):
+class TracingListener(NullListener):
     """Is told of messages while the span of the call that sends or receives them is current."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:

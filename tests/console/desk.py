@@ -23,13 +23,13 @@ from argon2 import PasswordHasher
 
 from admin.app import make_application
 from admin.console import About, Console, Skin, make_console
-from admin.grace import Grace
-from cqs.doors import FormUpload
+from admin.state.pending import Grace
+from cqs.auth.accounts import Accounts
+from cqs.auth.credentials import Credentials
+from cqs.auth.encryption import Sealer
+from cqs.auth.passwords import Passwords
 from cqs.identity import DEFAULT_ACCOUNT, Role
-from cqs.service.accounts import Accounts
-from cqs.service.credentials import Credentials
-from cqs.service.passwords import Passwords
-from cqs.service.seal import Sealer
+from cqs.runtime.mounts import FormUpload
 from cqs.store.identity import MemoryIdentities
 from tests.engine import Bench, make_bench
 

@@ -6,8 +6,8 @@ import hashlib
 import re
 from pathlib import Path
 
-from admin.assets import STATIC, Assets
-from admin.rendering import TEMPLATES
+from admin.render.assets import STATIC, Assets
+from admin.render.templates import TEMPLATES
 from tests.console.desk import Desk
 
 VENDOR = STATIC / "vendor"

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from admin import action_log
-from admin.action_log import ActionLog, Line, Question
+from admin.state import change_log
+from admin.state.change_log import ActionLog, Line, Question
 from cqs.identity import Role
 from cqs.queue import QueueName
 from cqs.service import queues
@@ -107,7 +107,7 @@ async def test_what_concerns_an_account_is_counted_without_what_does_not(desk: D
 
 
 async def test_the_files_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(action_log, "FILE_BYTES_MAX", 500)
+    monkeypatch.setattr(change_log, "FILE_BYTES_MAX", 500)
     log = ActionLog(tmp_path)
     for number in range(200):
         await log.add(line(number))
@@ -115,8 +115,8 @@ async def test_the_files_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyP
     files = files_of(tmp_path)
     lines, _ = await log.find(Question(), 1_000)
 
-    assert len(files) == action_log.FILES_MAX
-    assert sum(path.stat().st_size for path in files) <= 500 * action_log.FILES_MAX
+    assert len(files) == change_log.FILES_MAX
+    assert sum(path.stat().st_size for path in files) <= 500 * change_log.FILES_MAX
     assert [one.at_ms for one in lines] == list(range(199, 199 - len(lines), -1))
     assert all(path.stat().st_mode & 0o077 == 0 for path in files)
 
@@ -155,7 +155,7 @@ async def test_a_line_for_which_the_disk_has_no_room_is_told(
 async def test_many_lines_at_once_turn_the_file_as_one_by_one_do(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(action_log, "FILE_BYTES_MAX", 500)
+    monkeypatch.setattr(change_log, "FILE_BYTES_MAX", 500)
     log = ActionLog(tmp_path)
     await log.add(*(line(number) for number in range(30)))
 
@@ -166,8 +166,8 @@ async def test_many_lines_at_once_turn_the_file_as_one_by_one_do(
 async def test_workers_that_turn_the_file_at_the_same_time_lose_no_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(action_log, "FILE_BYTES_MAX", 200)
-    monkeypatch.setattr(action_log, "FILES_MAX", 100)
+    monkeypatch.setattr(change_log, "FILE_BYTES_MAX", 200)
+    monkeypatch.setattr(change_log, "FILES_MAX", 100)
     workers = [ActionLog(tmp_path) for _ in range(4)]
 
     async def work(place: int) -> None:
@@ -178,17 +178,17 @@ async def test_workers_that_turn_the_file_at_the_same_time_lose_no_line(
     lines, _ = await workers[0].find(Question(), 1_000)
 
     assert sorted(one.at_ms for one in lines) == list(range(160))
-    assert len(files_of(tmp_path)) < action_log.FILES_MAX
+    assert len(files_of(tmp_path)) < change_log.FILES_MAX
 
 
 async def test_without_a_folder_the_last_lines_are_kept_in_memory() -> None:
     log = ActionLog()
-    for number in range(action_log.LINES_MAX + 5):
+    for number in range(change_log.LINES_MAX + 5):
         await log.add(line(number))
 
     lines, is_more = await log.find(Question(), 3)
 
-    assert [one.at_ms for one in lines] == [action_log.LINES_MAX + 4 - place for place in range(3)]
+    assert [one.at_ms for one in lines] == [change_log.LINES_MAX + 4 - place for place in range(3)]
     assert is_more
 
 
@@ -197,7 +197,7 @@ async def test_a_line_is_cut_to_a_bearable_length(tmp_path: Path) -> None:
     await log.add(line(1, detail="x" * 100_000))
 
     detail = (await log.find(Question(), 1))[0][0].detail
-    assert (len(detail), detail[-1]) == (action_log.TEXT_MAX, "…")
+    assert (len(detail), detail[-1]) == (change_log.TEXT_MAX, "…")
 
 
 async def test_the_log_is_taken_away_without_formulas(desk: Desk) -> None:

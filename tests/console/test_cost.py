@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from admin.queue_list import PER_PAGE
-from admin.thrift import KEPT_MAX, PAUSE, Thrift
+from admin.queries.queue_list import PER_PAGE
+from admin.state.result_cache import KEPT_MAX, PAUSE, Thrift
 from cqs.queue import Queue, Redrive
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT

@@ -9,16 +9,15 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
-from admin.abroad import Abroad
 from admin.console import About
-from admin.latest import LOOK_MS
-from cqs.cache.entry import State
+from admin.state.probes import LOOK_MS, Abroad
+from cqs.cache.interface import State
 from cqs.errors import StoreUnavailable
 from cqs.queue import Redrive
 from cqs.service.engine import Engine
 from cqs.service.homes import BELIEVED_MS
 from cqs.service.peek import oldest
-from cqs.store.report import StoreHost, StoreReport
+from cqs.store.interface import StoreHost, StoreReport
 from tests.console.desk import Desk, make_desk
 from tests.datacenters import move_to, two, unserved
 from tests.engine import ACCOUNT, Bench, until

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from admin.jobs import Job, JobStatus
-from admin.letters import Kind, kind_of, reason_of, shape_of
+from admin.queries.dead_letters import Kind, kind_of, reason_of, shape_of
+from admin.state.jobs import Job, JobStatus
 from admin.views import dead_letters
 from cqs.errors import StoreUnavailable
 from cqs.message import Attribute, Message
@@ -195,7 +195,7 @@ async def test_what_a_letter_tells_is_found_out_once(desk: Desk, dead: Queue, mo
         return kind_of(message)
 
     monkeypatch.setattr(dead_letters, "kind_of", counted)
-    monkeypatch.setattr("admin.thrift.PAUSE", 1e9)
+    monkeypatch.setattr("admin.state.result_cache.PAUSE", 1e9)
 
     await desk.get(f"{DEAD}/dead-letters?shape=text")
     await desk.get(f"{DEAD}/dead-letters?shape=text", HX_Request="true")

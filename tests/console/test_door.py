@@ -8,11 +8,11 @@ from urllib.parse import urljoin
 import pytest
 from multidict import CIMultiDict
 
-from admin.action_log import Question
 from admin.console import About
-from admin.headers import POLICY
+from admin.security.headers import POLICY
+from admin.state.change_log import Question
 from cqs.identity import Role
-from cqs.proxies import Network
+from cqs.util.net import Network
 from tests.console.desk import PASSWORD, Desk, make_desk
 
 

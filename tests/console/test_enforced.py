@@ -9,7 +9,7 @@ from ipaddress import ip_network
 import pytest
 
 from admin.console import About
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.identity import Role
 from cqs.queue import Redrive
 from cqs.service.peek import peek

@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 
 from admin.console import About
-from admin.route import Page
-from admin.routes import ROUTES
+from admin.routes import ROUTES, Page
 from cqs.identity import Role
 from cqs.message import Attribute
 from cqs.queue import Queue, Redrive

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from admin.jobs import Job
+from admin.state.jobs import Job
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.interface import Claim, Wanted

@@ -7,8 +7,7 @@ import asyncio
 import pytest
 
 from admin.console import About
-from admin.health import Health
-from admin.latest import LOOK_MS
+from admin.state.probes import LOOK_MS, Health
 from cqs.errors import StoreUnavailable
 from tests.console.desk import Desk, make_desk
 from tests.engine import Bench, make_bench, until

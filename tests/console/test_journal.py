@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from admin import journal_search
 from admin.console import About
-from admin.journal_search import WAITING_MAX, Found, Searches, search
+from admin.state import journal_search
+from admin.state.journal_search import WAITING_MAX, Found, Searches, search
 from cqs.errors import ServiceUnavailable
 from cqs.events import VERSION, EventName, Line
-from cqs.journal.blocks import block_of
 from cqs.journal.files import name_of
+from cqs.journal.reader import block_of
 from tests.console.desk import make_desk
 from tests.engine import ACCOUNT
 from tests.unit.journal_bench import QUEUE, JournalBench
@@ -134,14 +134,14 @@ async def test_the_journal_is_searched_once_at_a_time_and_few_wait(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A search uses a core for seconds: eight at once made a send twenty times slower."""
-    side_by_side: list[int] = []
+    run_concurrently: list[int] = []
     running: list[int] = []
     searches = Searches()
     at_once = WAITING_MAX + 1
 
     def watched(*arguments: object) -> Found:
         running.append(1)
-        side_by_side.append(len(running))
+        run_concurrently.append(len(running))
         running.pop()
         return Found([], 0, True)
 
@@ -149,6 +149,6 @@ async def test_the_journal_is_searched_once_at_a_time_and_few_wait(
     asked = [asyncio.create_task(searches.search(folder, MESSAGE, ACCOUNT)) for _ in range(at_once + 3)]
     answers = await asyncio.gather(*asked, return_exceptions=True)
 
-    assert side_by_side == [1] * at_once
+    assert run_concurrently == [1] * at_once
     assert [isinstance(one, ServiceUnavailable) for one in answers] == [False] * at_once + [True] * 3
     assert (await searches.search(folder, MESSAGE, ACCOUNT)).is_whole

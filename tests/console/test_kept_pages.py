@@ -11,9 +11,8 @@ import jinja2
 import pytest
 from jinja2 import Environment, FileSystemLoader
 
-from admin.formats import FILTERS
-from admin.kept_pages import KeptPages
-from admin.rendering import TEMPLATES, Templates
+from admin.render.formats import FILTERS
+from admin.render.templates import TEMPLATES, KeptPages, Templates
 
 PAGE = "hello.html"
 

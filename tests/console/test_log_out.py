@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from admin.session import AGE_MS_MAX
+from admin.security.session import AGE_MS_MAX
+from cqs.auth.accounts import ENDED_SESSIONS_MAX
 from cqs.identity import Role
-from cqs.service.sessions import ENDED_SESSIONS_MAX
 from tests.console.desk import Desk
 
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.identity import Role
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service.draft_rules import Draft
-from cqs.service.engine import shard_of
 from cqs.service.resend import discard
 from cqs.service.send import send_batch
+from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk
 from tests.console.hostile import PLAIN_TEXTS, let_through
 from tests.console.talk import ORDERS, ids, there

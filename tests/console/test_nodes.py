@@ -8,15 +8,15 @@ import os
 import pytest
 
 from admin.console import About
-from cqs.cache.interface import Shard
-from cqs.cache.report import ServerReport
+from cqs.cache.interface import ServerReport
+from cqs.cache.long_poll import DRAINING_WAIT_MS
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
-from cqs.service.long_poll import DRAINING_WAIT_MS
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.statistics import Sampler
+from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
-from cqs.store.report import StoreFile, StoreHost, StoreReport
+from cqs.store.interface import StoreFile, StoreHost, StoreReport
 from tests.console.desk import Desk, make_desk
 from tests.engine import until
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from admin.console import About
-from admin.outcomes import DRILLS_MAX, READ_BYTES_MAX, drills_of
+from admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, drills_of
 from spark_jobs.report import write_report
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through

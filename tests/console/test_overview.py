@@ -7,8 +7,8 @@ from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.queue import Redrive
 from cqs.service import queues
-from cqs.service.engine import shard_of
 from cqs.service.statistics import Sampler
+from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT

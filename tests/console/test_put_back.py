@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.grace import OFFERS_MAX, REGRET_MS, Grace
+from admin.state.pending import OFFERS_MAX, REGRET_MS, Grace
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from cqs.queue import Queue, QueueName

@@ -10,13 +10,13 @@ import tomllib
 
 import pytest
 
-from admin.queue_list import ORDERS, Choice, counts_of, find, rates_of, ring_of
-from cqs import boot
+from admin.queries.queue_list import ORDERS, Choice, counts_of, find, rates_of, ring_of
 from cqs.config.queues import read_queues
 from cqs.queue import Queue, Redrive
+from cqs.runtime import declared_queues
 from cqs.service import tags
-from cqs.service.engine import shard_of
 from cqs.service.statistics import Sampler
+from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk, Seen
 from tests.console.hostile import PLAIN_TEXTS
 from tests.engine import ACCOUNT, Bench, make_bench
@@ -131,7 +131,7 @@ async def test_queues_taken_away_as_toml_can_be_declared_elsewhere(desk: Desk) -
 
     declared = read_queues(tomllib.loads(page.raw.decode())["queue"], "test", ACCOUNT)
     other = await make_bench()
-    await boot.declare(other.engine, declared)
+    await declared_queues.declare(other.engine, declared)
     for queue in desk.bench.engine.registry:
         copy = other.engine.registry.find(queue.key)
         assert (copy.settings, copy.tags) == (queue.settings, queue.tags)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from admin.actions import redrive
-from admin.jobs import JobStatus
+from admin.state.jobs import JobStatus
 from cqs.identity import Role
 from cqs.queue import Redrive
 from cqs.service.resend import resend

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from admin.route import Action, Page
-from admin.routes import ROUTES
-from admin.viewer import LOOK, MANAGE
+from admin.routes import ROUTES, Action, Page
+from admin.security.roles import LOOK, MANAGE
+from cqs.auth.policy.actions import is_in_role
 from cqs.identity import Role
 from cqs.queue import QueueName, Redrive
 from cqs.service import queues
-from cqs.service.policy_actions import is_in_role
 from tests.console.desk import Desk
 from tests.console.test_every_page import concrete
 from tests.engine import ACCOUNT

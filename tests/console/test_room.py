@@ -6,10 +6,10 @@ from __future__ import annotations
 import asyncio
 
 from admin.app import make_application
-from admin.message_form import FORM_BYTES_MAX
-from cqs.api.http.bounds import Bounds
-from cqs.doors import FormUpload
+from admin.forms.message import FORM_BYTES_MAX
+from cqs.api.http.limits import Bounds
 from cqs.identity import Role
+from cqs.runtime.mounts import FormUpload
 from tests.console.desk import Desk
 from tests.protocol.world import Door, eventually, make_world, read_answer
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.action_log import Question
-from admin.session import AGE_MS_MAX, IDLE_MS_MAX, TOUCH_MS, Flash, Sessions
+from admin.security.session import AGE_MS_MAX, IDLE_MS_MAX, TOUCH_MS, Flash, Sessions
+from admin.state.change_log import Question
 from cqs.identity import Role, User
 from cqs.testing.clock import ManualClock
 from tests.console.desk import PASSWORD, Desk

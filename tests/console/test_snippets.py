@@ -14,7 +14,7 @@ from botocore import xform_name
 
 from admin import snippets
 from admin.console import About
-from cqs.api.extensions import EXTENSIONS
+from cqs.api.operations import EXTENSIONS
 from cqs.cli import cli
 from cqs.identity import Role
 from cqs.queue import Redrive

@@ -9,13 +9,14 @@ import unicodedata
 
 import pytest
 
-from admin import formats, snippets
-from admin.bodies import SHOWN_MAX, hex_dump, pretty_json, preview, shown
+from admin import snippets
 from admin.exports import attachment
-from admin.message_filter import at_path
-from admin.paging import paged
-from admin.queue_form import read_duration
-from admin.sparkline import sparkline
+from admin.forms.filter import at_path
+from admin.forms.queue import read_duration
+from admin.render import formats
+from admin.render.bodies import SHOWN_MAX, hex_dump, pretty_json, preview, shown
+from admin.render.paging import paged
+from admin.render.sparkline import sparkline
 from tests.console.desk import Desk
 from tests.console.hostile import TEXTS, let_through
 from tests.engine import ACCOUNT

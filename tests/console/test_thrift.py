@@ -6,7 +6,7 @@ import gc
 import weakref
 from collections.abc import Sequence
 
-from admin.thrift import KEPT_BYTES_MAX, KEPT_MAX, Thrift
+from admin.state.result_cache import KEPT_BYTES_MAX, KEPT_MAX, Thrift
 
 
 class Answer:

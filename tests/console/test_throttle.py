@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from admin.throttle import BOOK_MAX, LOCK_MS_MAX, Throttle
+from admin.security.throttle import BOOK_MAX, LOCK_MS_MAX, Throttle
 from cqs.testing.clock import ManualClock
 
 

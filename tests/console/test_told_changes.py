@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.action_log import Line, Question
-from admin.grace import Grace
+from admin.state.change_log import Line, Question
+from admin.state.pending import Grace
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import QueueName
 from cqs.service import queues

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.grace import FAILED_SHOWN_MS, GRACE_MS, REGRET_MS, Grace
+from admin.state.pending import FAILED_SHOWN_MS, GRACE_MS, REGRET_MS, Grace
 from cqs.identity import Role
 from cqs.queue import QueueName
 from cqs.service import queues

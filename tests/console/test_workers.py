@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
-from admin.grace import Grace
+from admin.state.pending import Grace
 from cqs.api.siblings import Siblings
 from cqs.identity import Role
 from tests.console.desk import Desk, make_desk

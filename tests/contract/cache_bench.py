@@ -14,9 +14,19 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from cqs.cache.counts import Counts
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import Outcome, QueueCache, Received, Revealed, Shard, Taken, TakeRequest, Ticket
+from cqs.cache.interface import (
+    Counts,
+    Entry,
+    Outcome,
+    QueueCache,
+    Received,
+    Revealed,
+    State,
+    Taken,
+    TakeRequest,
+    Ticket,
+)
+from cqs.sharding.shard import Shard
 
 VISIBILITY_MS = 30_000
 RETENTION_MS = 345_600_000

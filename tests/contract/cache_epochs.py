@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from cqs.cache.entry import State
-from cqs.cache.interface import Residency
+from cqs.cache.interface import Residency, State
 from tests.contract.cache_bench import RETENTION_MS, CacheBench, of
 
 

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.entry import State
-from cqs.cache.interface import TOMBSTONE_MS, Outcome, Residency, Ticket
+from cqs.cache.interface import TOMBSTONE_MS, Outcome, Residency, State, Ticket
 from tests.contract.cache_bench import RETENTION_MS, CacheBench, of
 
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from cqs.cache.counts import Counts
-from cqs.cache.entry import State
-from cqs.cache.interface import SURVEYED_MAX, Residency, Shard, ShardState, Sight
+from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight, State
 from cqs.message import Attribute, Message
+from cqs.sharding.shard import Shard
 from tests.contract.cache_bench import RETENTION_MS, CacheBench, of
 
 

@@ -10,7 +10,8 @@ from functools import partial
 
 import pytest
 
-from cqs.cache.interface import QueueCache, Shard
+from cqs.cache.interface import QueueCache
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import CacheBench
 from tests.contract.cache_browse import BrowseRules

@@ -16,8 +16,8 @@ import pytest
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options, schema
-from cqs.store.cassandra.exchange import Decision, Row, Write
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Decision, Row, Write
 from cqs.testing.clock import ManualClock
 from tests.contract.store_home import Maker, Store
 

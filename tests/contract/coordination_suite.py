@@ -10,7 +10,7 @@ import random
 import msgspec
 import pytest
 
-from cqs.store.coordination import Coordination, DirtyMark, Home, News, Node
+from cqs.store.coordination import Announcement, Coordination, DirtyMark, Home, Node
 
 LONG_MS = 60_000
 
@@ -112,10 +112,10 @@ class CoordinationContract:
     async def test_news_is_heard_once_by_everybody(self, here: Coordination, there: Coordination, name: str) -> None:
         for node in (here, there):
             await node.news()
-        await here.announce(News("queue", name))
-        await there.announce(News("queue", name + "-2"))
+        await here.announce(Announcement("queue", name))
+        await there.announce(Announcement("queue", name + "-2"))
 
-        def ours(news: list[News] | None) -> set[str]:
+        def ours(news: list[Announcement] | None) -> set[str]:
             return {one.subject for one in news or [] if one.subject.startswith(name)}
 
         assert ours(await here.news()) == ours(await there.news()) == {name, name + "-2"}

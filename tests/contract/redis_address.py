@@ -8,12 +8,13 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from cqs.cache.interface import Residency, Shard
-from cqs.cache.redis.address import Address
+from cqs.cache.interface import Residency
+from cqs.cache.redis.breaker import Breaker
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.redis.server_list import ServerList
-from cqs.cluster.breaker import Breaker
+from cqs.cache.redis.url import Address
+from cqs.sharding.shard import Shard
 from tests.redis_server import RedisProcess
 
 SHARD = Shard(1 << 60 | 5)

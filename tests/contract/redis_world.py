@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager
 
 import redis
 
-from cqs.cache.interface import Shard
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.server import RedisServer
-from cqs.cluster.ring import Ring
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import CacheBench
 from tests.redis_server import RedisProcess

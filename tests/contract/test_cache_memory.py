@@ -7,12 +7,11 @@ import random
 import pytest
 
 from cqs.cache.bodies import cost
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import QueueCache, Shard
-from cqs.cache.memory import MemoryCache
-from cqs.cache.memory_shard import EXPIRED_BATCH_MAX
-from cqs.cache.peek import PEEK_BATCH
+from cqs.cache.interface import Entry, QueueCache, State
+from cqs.cache.memory.cache import MemoryCache
+from cqs.cache.memory.shard import EXPIRED_BATCH_MAX, PEEK_BATCH
 from cqs.message import Attribute, Message
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import RETENTION_MS, CacheBench, of
 from tests.contract.cache_stale import StaleRules

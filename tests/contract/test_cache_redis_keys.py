@@ -8,9 +8,9 @@ from typing import cast
 import pytest
 import redis
 
-from cqs.cache.entry import State
-from cqs.cache.interface import TOMBSTONE_MS, Residency, Shard
+from cqs.cache.interface import TOMBSTONE_MS, Residency, State
 from cqs.cache.redis import cache as redis_cache
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests import needs
 from tests.contract.cache_bench import RETENTION_MS, CacheBench, of

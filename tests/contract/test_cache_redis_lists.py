@@ -9,13 +9,14 @@ from contextlib import AsyncExitStack
 import pytest
 import redis
 
-from cqs.cache.interface import Residency, Shard
+from cqs.cache.interface import Residency
 from cqs.cache.redis.cache import RedisCache
-from cqs.cache.redis.fitness import fields_of, run_id_of
+from cqs.cache.redis.health import fields_of, run_id_of
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.redis.server_list import ServerList
-from cqs.cluster.ring import Ring
 from cqs.errors import CacheUnavailable
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import Shard
 from tests.needs import needs
 from tests.redis_server import RedisProcess, server_at
 

@@ -8,13 +8,14 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cqs.cache.interface import Residency, Shard
-from cqs.cache.redis.address import Address
+from cqs.cache.interface import Residency
+from cqs.cache.redis.breaker import FAILURES_MAX, Breaker
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.connection import Link
 from cqs.cache.redis.server import RedisServer
-from cqs.cluster.breaker import FAILURES_MAX, Breaker
+from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import CacheBench, of
 from tests.contract.redis_world import SHARD, admin_of, bench_on, cache_on

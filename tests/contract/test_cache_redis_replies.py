@@ -10,11 +10,11 @@ from itertools import count
 
 import pytest
 
-from cqs.cache.redis.address import Address
+from cqs.cache.redis.breaker import Breaker
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.replies import ConnectionLost
 from cqs.cache.redis.server import RedisServer
-from cqs.cluster.breaker import Breaker
+from cqs.cache.redis.url import Address
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import CacheBench, of
 from tests.contract.redis_world import FIFO, SHARD, bench_on, cache_on

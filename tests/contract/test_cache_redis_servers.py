@@ -7,10 +7,10 @@ import random
 
 import pytest
 
-from cqs.cache.redis.address import Address
+from cqs.cache.redis.breaker import FAILURES_MAX, Breaker
 from cqs.cache.redis.replies import Refused
 from cqs.cache.redis.server import RedisServer
-from cqs.cluster.breaker import FAILURES_MAX, Breaker
+from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.testing.clock import ManualClock

@@ -9,7 +9,7 @@ import redis
 
 from cqs.cache.interface import Residency
 from cqs.cache.redis.cache import RedisCache
-from cqs.cache.redis.life import KEPT_MS, SEEN_MS
+from cqs.cache.redis.incarnation import KEPT_MS, SEEN_MS
 from tests.contract.redis_address import fill, node, point, reconnect, residency, server_of
 from tests.needs import needs
 from tests.redis_server import RedisProcess

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import redis
 
-from cqs.cache.interface import Shard
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import CacheBench
 from tests.contract.redis_world import bench_on, cache_on

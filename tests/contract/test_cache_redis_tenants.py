@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.interface import Shard
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.redis_world import admin_of, bench_on, cache_on
 from tests.needs import needs

@@ -11,8 +11,8 @@ import redis
 from cqs.cache.redis import keys
 from cqs.errors import QueueDoesNotExist
 from cqs.service import delete, queues, revisibility, visibility
-from cqs.service.engine import shard_of
 from cqs.service.receive import give_back
+from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import Node, ended, first_of, nodes_on
 from tests.redis_server import RedisProcess
@@ -162,7 +162,7 @@ class TestHowManyAreWoken:
         queue = await a.create("orders", *three)
         await b.poll(queue)
         poll = await c.poll(queue)
-        await b.bells.close()
+        await b.wakeups.close()
         with admin_of(own) as admin:
             while dict(admin.pubsub_numsub(keys.WAKE + b.cache.servers.node))[keys.WAKE + b.cache.servers.node]:  # noqa: ASYNC110
                 await asyncio.sleep(0)
@@ -200,7 +200,7 @@ class TestCost:
         await visibility.change(a.engine, queue, delivery.handle, 0)
 
         assert await ended(poll) == ["one"]
-        assert not b.witness.of("received_from_store")
+        assert not b.listener.of("received_from_store")
 
 
 class TestLosses:
@@ -228,7 +228,7 @@ class TestLosses:
         await a.send(queue, "one")
 
         assert await ended(poll) == ["one"]
-        assert not b.bells.is_heard(shard_of(queue))
+        assert not b.wakeups.is_subscribed(shard_of(queue))
 
     async def test_subscription_comes_back_after_a_restart(self, three: list[Node], own: RedisProcess) -> None:
         a, b, _ = three

@@ -15,9 +15,9 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import queues, repair, revisibility
 from cqs.service.deliver import Delivery
-from cqs.service.engine import shard_of
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import Draft, send_batch
+from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, WAIT_MS, Node, ended, nodes_on
 from tests.redis_server import RedisProcess

@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cqs.cache.entry import Entry
+from cqs.cache.interface import Entry
 from cqs.queue import Queue
-from cqs.service.engine import shard_of
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import Node, ended, nodes_on
 from tests.redis_server import RedisProcess
@@ -55,7 +55,7 @@ async def test_receive_waits_for_the_fill_and_gets_the_first_message(two: list[N
     await filling.end()
 
     assert await ended(poll) == ["one"]
-    assert not b.witness.of("received_from_store")
+    assert not b.listener.of("received_from_store")
 
 
 async def test_receive_whose_time_is_over_before_the_fill_answers_empty(two: list[Node]) -> None:

@@ -10,7 +10,7 @@ import redis
 
 from cqs.errors import ServiceUnavailable
 from cqs.service import repair
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, nodes_on
 from tests.redis_server import RedisProcess

@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cqs.api.http.drive import Drive
-from cqs.cache.redis.address import Address
+from cqs.api.http.eager import Drive
 from cqs.cache.redis.connection import PENDING_MAX, Link
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
 from cqs.cache.redis.script import Script
+from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from tests.engine import until
 from tests.needs import needs

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 import redis
 
-from cqs.cache.redis.address import Address
+from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from tests.contract.test_redis_link import link_to
 from tests.needs import needs

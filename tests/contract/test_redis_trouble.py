@@ -18,7 +18,7 @@ from cqs.cache.redis.server import RedisServer
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.service import delete
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from tests.contract.redis_world import admin_of
 from tests.needs import needs
 from tests.nodes import Node, nodes_on

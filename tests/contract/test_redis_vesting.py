@@ -10,7 +10,7 @@ import pytest
 
 from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.service import revisibility
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import Node, ended, nodes_on
 from tests.redis_server import RedisProcess
@@ -54,7 +54,7 @@ async def test_each_message_is_revealed_and_woken_for_once(two: list[Node]) -> N
 
     assert await ended(poll) == ["one"]
     assert b.cache.looks == looks + 1
-    assert len(a.witness.of("revealed")) + len(b.witness.of("revealed")) == 1
+    assert len(a.listener.of("revealed")) + len(b.listener.of("revealed")) == 1
 
 
 async def test_node_that_dies_between_taking_and_revealing_strands_nothing(two: list[Node]) -> None:

@@ -9,14 +9,14 @@ from collections.abc import Coroutine
 
 import pytest
 
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.errors import SqsError
 from cqs.queue import Queue
 from cqs.service import delete, revisibility, visibility
 from cqs.service.deliver import Delivery
-from cqs.service.engine import shard_of
 from cqs.service.receive import ReceiveRequest, give_back, receive
 from cqs.service.send import Draft, send_batch
+from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, WAIT_MS, Node, nodes_on
 from tests.redis_server import RedisProcess

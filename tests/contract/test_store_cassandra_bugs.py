@@ -10,15 +10,15 @@ from typing import cast
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra import claimer as claimer_module
-from cqs.store.cassandra import lease_keeper, statements
-from cqs.store.cassandra.claim_plan import Call
-from cqs.store.cassandra.claimer import Claimer
-from cqs.store.cassandra.exchange import Decision, Write
-from cqs.store.cassandra.lease_keeper import LeaseKeeper
-from cqs.store.cassandra.partitions import Partitions
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.takeovers import Takeovers
+from cqs.store.cassandra import lease_cache, statements
+from cqs.store.cassandra.dedup import batcher as claimer_module
+from cqs.store.cassandra.dedup.batcher import Claimer
+from cqs.store.cassandra.dedup.in_doubt import Takeovers
+from cqs.store.cassandra.dedup.rows import Call
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.lease_cache import LeaseKeeper
+from cqs.store.cassandra.statements import Decision, Write
+from cqs.store.cassandra.write_batcher import Partitions
 from cqs.store.interface import Lease, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.store_home import Maker, lease_of
@@ -100,7 +100,7 @@ async def test_a_claim_that_others_are_always_faster_than_is_given_up(monkeypatc
 async def test_leases_that_are_being_written_down_when_the_store_closes_are_written(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(lease_keeper, "LOOK_S", 0)
+    monkeypatch.setattr(lease_cache, "LOOK_S", 0)
     clock, make, written = ManualClock(), Maker(ManualClock(), 1), list[Lease]()
     asked, goes_on = asyncio.Event(), asyncio.Event()
 

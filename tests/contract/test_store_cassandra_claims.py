@@ -16,9 +16,9 @@ from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of, stamp_of
-from cqs.store.cassandra.claims import APPEND_MS_MAX
-from cqs.store.cassandra.exchange import Write
-from cqs.store.cassandra.takeovers import PENDING_MS
+from cqs.store.cassandra.dedup.in_doubt import PENDING_MS
+from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
+from cqs.store.cassandra.statements import Write
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import LostAnswers, OnCassandra, OnTwoNodes

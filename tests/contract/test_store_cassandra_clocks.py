@@ -15,13 +15,13 @@ from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms
-from cqs.store.cassandra.cluster import PLAIN
-from cqs.store.cassandra.earlier_clock import EarlierClock, store_ms
-from cqs.store.cassandra.marks import TRAIL_MS, Marks
+from cqs.store.cassandra.clock import EarlierClock, store_ms
+from cqs.store.cassandra.driver.connect import PLAIN
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.low_water import TRAIL_MS, Marks
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.partitions import WAIT_S_MAX, Partitions
-from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.write_batcher import WAIT_S_MAX, Partitions
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra
 from tests.contract.store_home import Maker, held, lease_of

@@ -11,9 +11,8 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.coordination import MINUTES_MAX, PROBES, CassandraCoordination
-from cqs.store.cassandra.exchange import Row
-from cqs.store.cassandra.statements import Statement
-from cqs.store.coordination import News, Node
+from cqs.store.cassandra.statements import Row, Statement
+from cqs.store.coordination import Announcement, Node
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra, ask
 from tests.contract.coordination_suite import LONG_MS, CoordinationContract
@@ -80,7 +79,7 @@ class TestCassandraCoordination(CoordinationContract, OnCassandra):
         self, here: CassandraCoordination, store: CassandraStore, monkeypatch: pytest.MonkeyPatch, name: str
     ) -> None:
         for number in range(3):
-            await here.announce(News("queue", f"{name} {number}"))
+            await here.announce(Announcement("queue", f"{name} {number}"))
         asked: list[Statement] = []
         insist = store.session._once
 
@@ -103,11 +102,11 @@ class TestCassandraCoordination(CoordinationContract, OnCassandra):
         self, here: CassandraCoordination, there: CassandraCoordination, clock: ManualClock, name: str
     ) -> None:
         await there.news()
-        await here.announce(News("queue", name))
+        await here.announce(Announcement("queue", name))
         clock.advance_ms(120_000)
         heard = await there.news()
         clock.advance_ms((MINUTES_MAX + 5) * 60_000)
 
-        assert News("queue", name) in (heard or [])
+        assert Announcement("queue", name) in (heard or [])
         assert await there.news() is None
         assert await there.news() == []

@@ -22,11 +22,11 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.cluster import HEDGE_S
-from cqs.store.cassandra.exchange import Write
-from cqs.store.cassandra.express import BYTES_MAX, Attempt, Express, attempt_of
-from cqs.store.cassandra.reactor import connections_of
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.connect import HEDGE_S
+from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, Express, attempt_of
+from cqs.store.cassandra.driver.reactor import connections_of
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Write
 from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
 from tests.contract.cassandra_home import SECONDS_MAX, OnCassandra
 from tests.contract.store_home import Maker, held, lease_of

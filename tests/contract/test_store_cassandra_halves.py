@@ -15,14 +15,13 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.claims import APPEND_MS_MAX
 from cqs.store.cassandra.coordination import CassandraCoordination
-from cqs.store.cassandra.exchange import Decision, Row, Write
-from cqs.store.cassandra.reactor import connections_of
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.statements import Statement
-from cqs.store.cassandra.takeovers import PENDING_MS, SKEW_MS_MAX
-from cqs.store.coordination import News
+from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, SKEW_MS_MAX
+from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
+from cqs.store.cassandra.driver.reactor import connections_of
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Decision, Row, Statement, Write
+from cqs.store.coordination import Announcement
 from cqs.store.interface import TargetGone, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra
@@ -100,7 +99,7 @@ async def test_news_that_was_read_while_other_news_could_not_be_is_heard_later()
         await coordination.news()
     session.is_whole = True
 
-    assert await coordination.news() == [News("queue", "orders")]
+    assert await coordination.news() == [Announcement("queue", "orders")]
     assert await coordination.news() == []
 
 

@@ -9,7 +9,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.addresses import at_of_ms
-from cqs.store.cassandra.marks import LATE_KEPT_MS, RELOAD_MS, TRAIL_MS
+from cqs.store.cassandra.low_water import LATE_KEPT_MS, RELOAD_MS, TRAIL_MS
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra, ask
 from tests.contract.store_home import Maker, addresses_of, held, moved

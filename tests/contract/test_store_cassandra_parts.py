@@ -15,12 +15,11 @@ from cqs import ids
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import schema, statements
 from cqs.store.cassandra.addresses import address_of, place_of, stamp_of, ttl_s_of
-from cqs.store.cassandra.exchange import Write
-from cqs.store.cassandra.failures import TooMuchToRead, told
-from cqs.store.cassandra.partitions import BATCH_STATEMENTS_MAX, BATCH_WEIGHT_MAX, Partitions
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.statements import Kind
-from cqs.store.cassandra.walk import NARROWINGS_MAX, Walk
+from cqs.store.cassandra.driver.errors import TooMuchToRead, told
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.range_read import NARROWINGS_MAX, Walk
+from cqs.store.cassandra.statements import Kind, Write
+from cqs.store.cassandra.write_batcher import BATCH_STATEMENTS_MAX, BATCH_WEIGHT_MAX, Partitions
 from cqs.testing.clock import ManualClock
 
 DAY_MS = 86_400_000

@@ -11,9 +11,9 @@ from cassandra import ConsistencyLevel
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.cluster import CATALOGUE, DECIDE, MESSAGES, PLAIN, REPLICAS, WAITING_MAX, make_cluster
-from cqs.store.cassandra.exchange import Write
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.connect import CATALOGUE, DECIDE, MESSAGES, PLAIN, REPLICAS, WAITING_MAX, make_cluster
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Write
 
 
 @pytest.mark.parametrize("is_each, level", [(False, "LOCAL_QUORUM"), (True, "EACH_QUORUM")])

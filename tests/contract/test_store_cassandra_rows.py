@@ -17,8 +17,8 @@ from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of
 from cqs.store.cassandra.coordination import CassandraCoordination
-from cqs.store.cassandra.exchange import Write
-from cqs.store.cassandra.sweeping import LATE_MS
+from cqs.store.cassandra.garbage import LATE_MS
+from cqs.store.cassandra.statements import Write
 from cqs.store.interface import Wanted
 from cqs.testing.clock import ManualClock
 from tests.collector import collector_off, gone
@@ -66,7 +66,7 @@ class TestRequests(OnCassandra):
         self, store: CassandraStore, queue: Queue, make: Maker
     ) -> None:
         """Otherwise the collector would run all the time, and objects it has frozen meanwhile would stay
-        (`cqs.heap`)."""
+        (`cqs.runtime.process_tuning`)."""
         messages = make.messages(64)
         await store.append(queue, messages[:1])
 

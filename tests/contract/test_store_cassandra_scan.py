@@ -12,16 +12,16 @@ import pytest
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import address_of, at_of_ms
-from cqs.store.cassandra.cluster import PLAIN
-from cqs.store.cassandra.earlier_clock import EarlierClock
-from cqs.store.cassandra.failures import TooMuchToRead
+from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.driver.connect import PLAIN
+from cqs.store.cassandra.driver.errors import TooMuchToRead
+from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.marks import Marks
+from cqs.store.cassandra.low_water import Marks
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.partitions import Partitions
 from cqs.store.cassandra.scan import OCCUPIED_AT_ONCE, scan
-from cqs.store.cassandra.session import Session
 from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.write_batcher import Partitions
 from cqs.testing.clock import ManualClock
 
 ROWS = 100

@@ -12,13 +12,14 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from cqs.api.http.drive import Drive
+from cqs.api.http.eager import Drive
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.store.cassandra import CassandraStore, takeovers
-from cqs.store.cassandra.exchange import Decision, Write
-from cqs.store.cassandra.takeovers import PENDING_MS, YOUNG_MS, Ruling
+from cqs.store.cassandra import CassandraStore
+from cqs.store.cassandra.dedup import in_doubt
+from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, YOUNG_MS, Ruling
+from cqs.store.cassandra.statements import Decision, Write
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import LostAnswers, OnTwoNodes
@@ -246,5 +247,5 @@ class TestTakeovers(OnTwoNodes):
         assert await store.takeovers.certain(queue, addresses) == set(addresses)
         assert await store.takeovers.certain(queue, []) == set()
         assert [message.address for message in await store.takeovers.seek(queue, addresses)] == [young.address]
-        monkeypatch.setattr(takeovers, "SEEK_S", 0)
+        monkeypatch.setattr(in_doubt, "SEEK_S", 0)
         assert await store.takeovers.seek(queue, addresses) == []

@@ -21,8 +21,8 @@ from cassandra.query import SimpleStatement
 
 from cqs.clock import SystemClock
 from cqs.store.cassandra import CassandraStore
-from cqs.store.cassandra.cluster import make_cluster
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.connect import make_cluster
+from cqs.store.cassandra.driver.session import Session
 from cqs.store.interface import Store
 from deploy.cluster.api_node import ApiNode
 from tests.cassandra_server import Node, Ring

@@ -21,27 +21,27 @@ from contextlib import asynccontextmanager
 
 import msgspec
 
-from cqs.api.access import OpenAccess
-from cqs.api.app import App
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.bounds import Bounds
-from cqs.api.origins import Origins
-from cqs.api.request_ids import RequestIds
+from cqs.api.http.limits import Bounds
+from cqs.api.http.server import App
+from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Residency, Revealed, Shard, Taken, TakeRequest
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Entry, Residency, Revealed, Taken, TakeRequest
+from cqs.cache.long_poll import Waiters
+from cqs.cache.memory.cache import MemoryCache
 from cqs.clock import SystemClock
 from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt, Receipts
 from cqs.service import residency, revisibility
-from cqs.service.engine import Engine, shard_of
-from cqs.service.long_poll import Waiters
+from cqs.service.engine import Engine
 from cqs.service.registry import Registry
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.memory import MemoryStore
-from cqs.testing.witness import RecordingWitness
+from cqs.testing.listener import RecordingListener
 
 ONE_IN, SLEEP_S = 40, 5.0
 _BODY_BYTES = 1 << 26
@@ -192,7 +192,7 @@ async def serving(
         registry=Registry(),
         waiters=Waiters(),
         receipts=receipts(await store.secret()),
-        witness=RecordingWitness(),
+        listener=RecordingListener(),
     )
     dispatcher = Dispatcher(engine, OpenAccess(), RequestIds(rng), origins=Origins(), base_urls=BaseUrls())
     app = App(dispatcher, bounds=Bounds())

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cqs.cache.memory import MemoryCache
+from cqs.cache.memory.cache import MemoryCache
 from cqs.receipt import Receipts
 from cqs.store.memory import MemoryStore
 from tests.drills.load import Load, Run

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import pytest
 from click.testing import CliRunner
 
-from cqs.cache.redis import probe
+from cqs.cache.redis import health
 from cqs.cli import cli
 
 PATIENCE_S = 180.0
@@ -34,7 +34,7 @@ class Told:
 def doctor(*arguments: str, **env: str) -> Told:
     """Runs it, for a server on a free port. Other servers have a minute to answer."""
     with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(probe, "PROBE_S_MAX", PATIENCE_S)
+        patched.setattr(health, "PROBE_S_MAX", PATIENCE_S)
         result = CliRunner().invoke(cli, ["doctor", "-o", "json", *arguments], env={"CQS_PORT": "0", **env})
     assert result.exit_code in (0, 1), (result.output, result.exception)
     told = json.loads(result.stdout)

@@ -16,10 +16,10 @@ import pytest
 from cqs.clock import SystemClock
 from cqs.events import EventName, Line
 from cqs.journal import recorder_process
+from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
 from cqs.journal.journal import Journal
-from cqs.journal.rules import JournalRules
-from cqs.journal.told import LINES_MAX
+from cqs.journal.options import JournalRules
 from cqs.message import Message
 from tests.integration.test_journal_process import play
 from tests.processes import children_of, command_of, runs

@@ -15,10 +15,10 @@ from tempfile import TemporaryDirectory
 import pytest
 import redis
 
-from cqs import spawn
 from cqs.cache.redis.url import parse
 from cqs.errors import CannotStart
-from cqs.spawn import PrivateRedis
+from cqs.runtime import redis_process
+from cqs.runtime.redis_process import PrivateRedis
 from tests.needs import needs
 
 pytestmark = needs("redis-server")
@@ -28,7 +28,7 @@ PATIENCE_S = 90
 
 @pytest.fixture
 def private(monkeypatch: pytest.MonkeyPatch) -> Iterator[PrivateRedis]:
-    monkeypatch.setattr(spawn, "RESTART_S", 0.0)
+    monkeypatch.setattr(redis_process, "RESTART_S", 0.0)
     private = PrivateRedis()
     yield private
     private.stop()

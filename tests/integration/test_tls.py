@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from cqs.errors import ConfigError
-from cqs.tls import Certificate
+from cqs.runtime.tls import Certificate
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
 from tests.integration.process import (
     ROOT,

@@ -19,10 +19,9 @@ import sys
 from functools import partial
 from types import FrameType
 
-from cqs.banner import Start
 from cqs.errors import CannotStart
-from cqs.slot import Slot
-from cqs.workers import Workers
+from cqs.runtime.banner import Start
+from cqs.runtime.supervisor import Slot, Workers
 
 listening = socket.create_server(("127.0.0.1", 0))
 listening.setblocking(False)

@@ -11,8 +11,8 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import QueueCache, Received, Shard, Taken, Ticket
+from cqs.cache.interface import Entry, QueueCache, Received, State, Taken, Ticket
+from cqs.sharding.shard import Shard
 
 T = TypeVar("T")
 

@@ -13,8 +13,9 @@ from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from cqs.cache.counts import Counts
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Counts
+from cqs.cache.long_poll import Waiters
+from cqs.cache.memory.cache import MemoryCache
 from cqs.errors import InvalidParameterValue
 from cqs.ids import Addresses
 from cqs.queue import Queue, QueueName
@@ -23,13 +24,12 @@ from cqs.service import counting, delete, queues, receive, residency, revisibili
 from cqs.service.deliver import Delivery
 from cqs.service.draft_rules import Draft
 from cqs.service.engine import Engine, Tuning
-from cqs.service.long_poll import Waiters
 from cqs.service.registry import Registry
 from cqs.store.interface import Store
 from cqs.store.memory import MemoryStore
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from cqs.testing.witness import RecordingWitness
+from cqs.testing.listener import RecordingListener
 
 T = TypeVar("T")
 ReopenStore = Callable[[], Store]
@@ -131,7 +131,7 @@ class PlayedQueue:
             registry=Registry(),
             waiters=Waiters(),
             receipts=Receipts(await store.secret()),
-            witness=RecordingWitness(),
+            listener=RecordingListener(),
             tuning=Tuning(is_purge_wait_on=False),
         )
         await residency.open_all(engine)

@@ -11,9 +11,9 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import Received, Shard, TakeRequest, Ticket
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Entry, Received, State, TakeRequest, Ticket
+from cqs.cache.memory.cache import MemoryCache
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.property.cache_model import ShardModel
 

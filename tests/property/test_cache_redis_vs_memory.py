@@ -15,10 +15,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from cqs.cache.entry import Entry, State
-from cqs.cache.interface import QueueCache, Received, Shard, TakeRequest, Ticket
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Entry, QueueCache, Received, State, TakeRequest, Ticket
+from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis.cache import RedisCache
+from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract import redis_keys
 from tests.needs import needs

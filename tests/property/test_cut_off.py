@@ -18,11 +18,11 @@ from cqs.errors import CqsError
 from cqs.queue import Queue, Redrive
 from cqs.service import delete, heartbeat, lookup, move_runner, move_tasks, queues, revisibility, visibility
 from cqs.service.deliver import Delivery
-from cqs.service.engine import shard_of
 from cqs.service.membership import LIFE_MS
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import Draft, send_batch
 from cqs.service.sweep import SIGHT_MS, Sweep
+from cqs.sharding.shard import shard_of
 from cqs.testing.fake_redis import FakeRedisServer
 from tests.cluster import Town
 from tests.engine import Bench, Failing, FailingCache

@@ -12,10 +12,10 @@ import pytest
 
 from cqs.errors import CqsError
 from cqs.queue import Queue
-from cqs.store.cassandra.claim_rows import Found
+from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, Ruling, Takeovers
+from cqs.store.cassandra.dedup.rows import Found
+from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.takeovers import PENDING_MS, Ruling, Takeovers
 from cqs.testing.clock import ManualClock
 from tests.contract.store_home import Maker
 from tests.property.torn_ring import TornRing

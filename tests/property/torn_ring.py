@@ -9,8 +9,7 @@ from typing import cast
 
 from cqs.errors import OutcomeUnknown
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.exchange import Decision, Write
-from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.statements import Decision, Statement, Write
 
 STEPS_MAX = 6
 LOST_SHARE = 0.1

@@ -11,11 +11,11 @@ from typing import Any
 from prometheus_client.openmetrics import parser as openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
-from cqs.api.metrics_page import metrics_mounts
-from cqs.api.origins import Origins
+from cqs.api.auth.cors import Origins
+from cqs.api.http.metrics_page import metrics_mounts
+from cqs.event_listener import CompositeListener
 from cqs.metrics.node import NodeMetrics
 from cqs.service.statistics import Sampler
-from cqs.witnesses import Witnesses
 from tests.engine import Bench, make_bench
 from tests.protocol.world import Answer, Door, World, make_world
 
@@ -26,8 +26,8 @@ async def measured_bench(metrics: NodeMetrics | None = None, **parts: Any) -> Be
     """A bench with metrics."""
     bench = await make_bench(**parts)
     metrics = metrics or NodeMetrics()
-    witness = Witnesses(bench.witness, metrics.witness)
-    return replace(bench, engine=replace(bench.engine, witness=witness, metrics=metrics))
+    listener = CompositeListener(bench.listener, metrics.listener)
+    return replace(bench, engine=replace(bench.engine, listener=listener, metrics=metrics))
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from cqs.api.access import CALLERS_KEPT_MAX, OpenAccess
+from cqs.api.auth.access import CALLERS_KEPT_MAX, OpenAccess
 from cqs.api.request import Request, head_of
 from tests.protocol.world import FORM, HOST, json_request, make_world
 

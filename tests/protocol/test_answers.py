@@ -37,7 +37,7 @@ async def test_xml_of_a_send() -> None:
     reply = await world.query("SendMessage", QueueUrl=STANDARD, MessageBody="x")
 
     request_id = headers_of(reply)["x-amzn-requestid"]
-    message_id = world.bench.witness.of("sent")[0][1]
+    message_id = world.bench.listener.of("sent")[0][1]
     assert headers_of(reply)["content-type"] == "text/xml"
     root = ElementTree.fromstring(reply.body)
     assert root.tag == f"{{{NAMESPACE}}}SendMessageResponse"

@@ -8,8 +8,8 @@ import pytest
 from aiohttp import web
 from aiohttp.http_parser import HttpRequestParserPy
 
-from cqs.api import app as app_module
-from cqs.api.app import App
+from cqs.api.http import server as app_module
+from cqs.api.http.server import App
 from cqs.errors import CannotStart
 from tests.protocol.world import make_world
 

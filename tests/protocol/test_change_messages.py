@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.errors import OutcomeUnknown, ServiceUnavailable
 from cqs.service import chosen, revisibility
 from cqs.service.chosen import CHOSEN_MAX

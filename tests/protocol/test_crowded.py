@@ -9,8 +9,8 @@ from contextlib import suppress
 
 import pytest
 
-from cqs.api.http.bounds import Bounds
-from cqs.api.http.room import PLACE_FREE
+from cqs.api.http.limits import Bounds
+from cqs.api.http.memory_budget import PLACE_FREE
 from tests.protocol.world import (
     ANSWER_S_MAX,
     STANDARD,

@@ -8,14 +8,13 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from cqs.api.extensions import EXTENDED, EXTENSIONS
-from cqs.api.operations import ALL, BY_TARGET
+from cqs.api.operations import ALL, BY_TARGET, EXTENDED, EXTENSIONS
+from cqs.auth.policy.actions import ALL as PERMISSIONS
 from cqs.errors import CacheUnavailable, StoreUnavailable
+from cqs.event_listener import CompositeListener
 from cqs.service.homes import BELIEVED_MS
-from cqs.service.policy_actions import ALL as PERMISSIONS
 from cqs.service.statistics import Sampler
-from cqs.store.report import StoreHost, StoreReport
-from cqs.witnesses import Witnesses
+from cqs.store.interface import StoreHost, StoreReport
 from tests.datacenters import two, unserved
 from tests.engine import Bench, make_bench
 from tests.protocol.extension_world import refused, told, world_with
@@ -28,8 +27,8 @@ OWN = [operation.name for operation in EXTENSIONS if operation.name != "ListQueu
 async def measured() -> Bench:
     """A bench with metrics."""
     bench = await make_bench()
-    witness = Witnesses(bench.witness, bench.engine.metrics.witness)
-    return replace(bench, engine=replace(bench.engine, witness=witness))
+    listener = CompositeListener(bench.listener, bench.engine.metrics.listener)
+    return replace(bench, engine=replace(bench.engine, listener=listener))
 
 
 def test_every_extension_has_a_permission() -> None:

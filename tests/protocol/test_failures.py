@@ -10,11 +10,10 @@ import pytest
 import structlog
 from structlog.testing import capture_logs
 
-from cqs.api.access import OpenAccess
-from cqs.api.dispatch import Dispatcher
-from cqs.api.failure_log import LINES_A_SECOND
-from cqs.api.origins import Origins
-from cqs.api.request_ids import RequestIds
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.cors import Origins
+from cqs.api.dispatch import LINES_A_SECOND, Dispatcher
+from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from tests.protocol.world import STANDARD, code_of, headers_of, json_request, make_world, text_of

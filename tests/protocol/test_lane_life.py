@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from cqs.api.http.bounds import Bounds
-from cqs.api.lane import Lane
+from cqs.api.http.fast_path import Lane
+from cqs.api.http.limits import Bounds
 from tests.protocol.wire import POLL, PROBE, answer, wire
 from tests.protocol.world import ANSWER_S_MAX, Door, json_request, make_world, until_waiting
 

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from cqs.api import operations
-from cqs.api.http.bounds import Bounds
+from cqs.api.http.limits import Bounds
 from cqs.api.request import Request
 from tests.protocol import corpus_form, corpus_http, corpus_json, corpus_messages, corpus_queues
 from tests.protocol.case import Case, Meaning

@@ -97,7 +97,7 @@ async def test_message_whose_answer_reached_nobody_is_ready_again_and_uncounted(
         writer.close()
         await eventually(lambda: len(door.app.connections) == 0)
         slow.may_answer.set()
-        await eventually(lambda: "given_back" in world.bench.witness.names())
+        await eventually(lambda: "given_back" in world.bench.listener.names())
 
     (again,) = await world.bench.receive(world.standard)
     assert (again.message.body, again.received.receive_count) == ("hello", 1)
@@ -132,7 +132,7 @@ async def test_answer_that_was_written_is_not_given_back() -> None:
         answer = await door.exchange(wire_of(POLL))
 
     assert answer.status == 200
-    assert "given_back" not in world.bench.witness.names()
+    assert "given_back" not in world.bench.listener.names()
     assert (await world.bench.counts(world.standard)).in_flight == 1
 
 

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from cqs.api.metrics_page import metrics_mounts
-from cqs.api.origins import Origins, Unsigned
+from cqs.api.auth.cors import Origins, Unsigned
+from cqs.api.http.metrics_page import metrics_mounts
 from cqs.metrics import declarations as d
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.service import visibility

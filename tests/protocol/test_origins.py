@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.api.origins import Origins, Unsigned
+from cqs.api.auth.cors import Origins, Unsigned
 from cqs.api.request import Request
 from tests.protocol.world import HOST, STANDARD, code_of, form_request, headers_of, json_request, make_world
 

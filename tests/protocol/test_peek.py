@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from cqs.cache.entry import State
+from cqs.cache.interface import State
 from cqs.errors import StoreUnavailable
 from cqs.service.peek import Filter, peek
 from tests.engine import make_bench
@@ -32,14 +32,14 @@ async def test_peek_leaves_counts_leases_and_witnesses_alone() -> None:
     world = await world_with("one", "two")
     held = await world.bench.receive(world.standard, count_max=1)
     before = await world.bench.counts(world.standard)
-    heard = list(world.bench.witness.heard)
+    heard = list(world.bench.listener.heard)
 
     for state in ("ready", "in_flight", "delayed"):
         await told(world, "PeekMessages", State=state)
     await told(world, "GetMessage", MessageId=held[0].message.message_id)
 
     assert await world.bench.counts(world.standard) == before
-    assert world.bench.witness.heard == heard
+    assert world.bench.listener.heard == heard
     world.bench.clock.advance_ms(world.standard.settings.visibility_ms)
     assert (await told(world, "PeekMessages", State="in_flight"))["Messages"][0]["Attributes"][
         "ApproximateReceiveCount"

@@ -6,10 +6,10 @@ import random
 
 import pytest
 
-from cqs.api.access import OpenAccess
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.origins import Origins
-from cqs.api.request_ids import RequestIds
+from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.errors import AccessDenied, StoreUnavailable
 from cqs.identity import Caller

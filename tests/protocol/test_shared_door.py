@@ -10,10 +10,9 @@ from functools import partial
 
 import pytest
 
-from cqs.api.http.bounds import DEFAULT_BOUNDS
+from cqs.api.http.acceptors import SharedDoor, TlsDoor
 from cqs.api.http.connections import Connections
-from cqs.api.http.shared_door import SharedDoor
-from cqs.api.http.tls_door import TlsDoor
+from cqs.api.http.limits import DEFAULT_BOUNDS
 from tests.tls import Certificate, certificate
 
 
@@ -78,7 +77,7 @@ async def test_both_take_their_share_and_one_that_closes_leaves_what_waits_to_th
 async def test_one_that_took_a_tls_connection_leaves_the_next_to_the_other(
     listening: socket.socket, tls: Certificate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cqs.api.http.tls_door.REST_S", 1_000.0)
+    monkeypatch.setattr("cqs.api.http.acceptors.REST_S", 1_000.0)
     address = listening.getsockname()
     first = tls_door(listening, b"1", tls)
     assert await who_answers(address, tls.client) == b"1"
@@ -110,7 +109,7 @@ async def test_handshake_that_has_begun_is_finished_though_its_door_closes(
 async def test_handshake_that_is_never_finished_is_dropped(
     listening: socket.socket, tls: Certificate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cqs.api.http.shared_door.SETTLE_S_MAX", 0.01)
+    monkeypatch.setattr("cqs.api.http.acceptors.SETTLE_S_MAX", 0.01)
     door = tls_door(listening, b"1", tls)
     reader, writer = await asyncio.open_connection(*listening.getsockname())
     while not door.coming:  # noqa: ASYNC110

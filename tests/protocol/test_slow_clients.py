@@ -7,9 +7,9 @@ from contextlib import suppress
 
 import pytest
 
-from cqs.api.http.bounds import Bounds
 from cqs.api.http.connection import Connection
-from cqs.api.lane import Lane
+from cqs.api.http.fast_path import Lane
+from cqs.api.http.limits import Bounds
 from tests.protocol.world import ANSWER_S_MAX, Door, eventually, make_world, read_answer
 
 pytestmark = pytest.mark.usefixtures("looks_often")

@@ -18,17 +18,17 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanContext, SpanKind, StatusCode, get_current_span
 
-from cqs import observers
-from cqs.api.access import OpenAccess
-from cqs.api.origins import Origins
-from cqs.api.request_ids import RequestIds
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.cors import Origins
+from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.config.load import load
 from cqs.errors import CannotStart, ConfigError, StoreUnavailable
+from cqs.event_listener import CompositeListener
+from cqs.runtime import wiring
 from cqs.tracing import Tracing
 from cqs.tracing.origins import of_traceparent, of_xray
 from cqs.tracing.provider import provider_of
-from cqs.witnesses import Witnesses
 from tests.protocol.world import STANDARD, World, json_request, make_world, wire_of
 
 TRACE, SPAN = "5759e988bd862e3fe1be46a994272793", "53995c3f42cd8ad8"
@@ -67,7 +67,7 @@ async def traced() -> AsyncIterator[Traced]:
         engine,
         cache=tracing.cache(engine.cache),
         store=tracing.store(engine.store),
-        witness=Witnesses(engine.witness, tracing.witness),
+        listener=CompositeListener(engine.listener, tracing.listener),
     )
     dispatcher = tracing.dispatcher(
         engine, OpenAccess(), RequestIds(random.Random(1)), origins=Origins(), base_urls=BaseUrls()
@@ -193,21 +193,21 @@ def test_off_costs_nothing_and_loads_nothing() -> None:
     loaded = "import cqs.server, sys; sys.exit(any(name.startswith('opentelemetry') for name in sys.modules))"
 
     assert subprocess.run([sys.executable, "-c", loaded]).returncode == 0
-    assert observers.tracing_of(load({}, {}).config) is None
+    assert wiring.tracing_of(load({}, {}).config) is None
 
 
 def test_without_the_extra_one_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cqs.tracing", None)
 
     with pytest.raises(CannotStart, match="otel"):
-        observers.tracing_of(load({"traces": "otlp"}, {}).config)
+        wiring.tracing_of(load({"traces": "otlp"}, {}).config)
 
 
 def test_a_variable_that_can_not_be_used_stops_the_start_by_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTEL_BSP_MAX_QUEUE_SIZE", "0")
 
     with pytest.raises(ConfigError, match=r"^traces: a variable OTEL_\* .* max_queue_size"):
-        observers.tracing_of(load({"traces": "otlp"}, {}).config)
+        wiring.tracing_of(load({"traces": "otlp"}, {}).config)
 
 
 async def test_a_collector_that_hangs_does_not_keep_the_server_from_ending(monkeypatch: pytest.MonkeyPatch) -> None:

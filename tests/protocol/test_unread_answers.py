@@ -9,9 +9,9 @@ from collections.abc import Sized
 
 import pytest
 
-from cqs.api.http.bounds import Bounds
 from cqs.api.http.connection import Answer, Connection
-from cqs.api.http.room import PLACE_FREE
+from cqs.api.http.limits import Bounds
+from cqs.api.http.memory_budget import PLACE_FREE
 from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, PROBE, answer, wire
 from tests.protocol.world import ANSWER_S_MAX, Door, World, eventually, json_request, make_world, until_waiting

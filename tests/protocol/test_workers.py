@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from cqs.api import siblings
-from cqs.api.metrics_page import metrics_mounts
-from cqs.api.origins import Origins
+from cqs.api.auth.cors import Origins
+from cqs.api.http.metrics_page import metrics_mounts
 from cqs.api.siblings import Siblings
-from cqs.frames import framed
 from cqs.service import drain
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.util.frames import framed
 from tests.engine import until
 from tests.protocol.measured import Measured, measured_bench
 from tests.protocol.world import make_world

@@ -20,13 +20,12 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
-from cqs.api.access import OpenAccess
-from cqs.api.app import App
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.bounds import Bounds
-from cqs.api.origins import Origins
-from cqs.api.request import Headers, Reply, Request
-from cqs.api.request_ids import RequestIds
+from cqs.api.http.limits import Bounds
+from cqs.api.http.server import App
+from cqs.api.request import Headers, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.queue import Queue
 from tests.engine import Bench, make_bench
@@ -62,7 +61,7 @@ class World:
     def state(self) -> object:
         """Returns everything that a rejected request must not change."""
         queues = sorted((queue.key, queue.version, queue.generation) for queue in self.bench.engine.registry)
-        return queues, tuple(one for one in self.bench.witness.heard if one[0] != "received_nothing")
+        return queues, tuple(one for one in self.bench.listener.heard if one[0] != "received_nothing")
 
     @asynccontextmanager
     async def listening(

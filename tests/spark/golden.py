@@ -11,7 +11,7 @@ import msgspec
 
 from cqs.cache.interface import Received
 from cqs.ids import Addresses
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, Settings
 from cqs.receipt import Receipt

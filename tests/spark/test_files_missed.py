@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cqs.journal.files import files_of, node_name
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.testing.journal import JournalHere
 from spark_jobs.gaps import GapKind
 from tests.spark.golden import Golden

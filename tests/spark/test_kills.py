@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cqs.events import EventName, Line
+from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
-from cqs.journal.told import LINES_MAX
 from spark_jobs.client import Client
 from spark_jobs.gaps import GapKind
 from spark_jobs.verdict import State, last_line

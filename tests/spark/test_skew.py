@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cqs.ids import text_of
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from tests.spark.golden import Golden, receipt_of

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from cqs.journal.blocks import block_of
 from cqs.journal.files import files_of
+from cqs.journal.reader import block_of
 from tests.spark.at_random import QUEUES, play_at_random
 from tests.spark.everything import FAULTS, play_everything
 from tests.spark.golden import Golden

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from cqs.journal.files import files_of
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from tests.integration.process import until

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 
 from cqs.queue import Queue, Redrive
 from cqs.service import move_tasks
-from cqs.service.engine import shard_of
 from cqs.service.move_board import ACTIVE
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveTask
 from tests.cluster import Town
 from tests.engine import Bench, until

@@ -10,9 +10,9 @@ from typing import Any
 
 from cqs.events import Line
 from cqs.ids import Addresses
-from cqs.journal import blocks
+from cqs.journal import reader
 from cqs.journal.files import files_of
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.testing.clock import ManualClock
@@ -53,5 +53,5 @@ class JournalBench:
 def lines_of(path: Path) -> list[Line]:
     """Returns a file's events in the order of their numbers."""
     raw = gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
-    lines = [line for text in raw.splitlines() for line in blocks.lines_of(text)]
+    lines = [line for text in raw.splitlines() for line in reader.lines_of(text)]
     return sorted(lines, key=lambda line: line.number)

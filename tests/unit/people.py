@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from argon2 import PasswordHasher
 
-from cqs.service.accounts import Accounts
-from cqs.service.credentials import Credentials
-from cqs.service.passwords import Passwords
-from cqs.service.seal import Sealer
+from cqs.auth.accounts import Accounts
+from cqs.auth.credentials import Credentials
+from cqs.auth.encryption import Sealer
+from cqs.auth.passwords import Passwords
 from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.testing.clock import ManualClock
 

@@ -7,12 +7,11 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from cqs.api.access import Access
-from cqs.api.authenticator import Mode, access_of
+from cqs.api.auth.access import Access
+from cqs.api.auth.authenticator import Mode, access_of
+from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.origins import Origins
-from cqs.api.request import Reply, Request
-from cqs.api.request_ids import RequestIds
+from cqs.api.request import Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.identity import Role
 from tests.engine import Bench, make_bench

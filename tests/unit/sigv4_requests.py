@@ -14,7 +14,7 @@ from botocore import auth as botocore_auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotocoreCredentials
 
-from cqs.api.sigv4 import Verifier
+from cqs.api.auth.sigv4 import Verifier
 from cqs.identity import Caller, Credential
 from cqs.testing.clock import ManualClock
 

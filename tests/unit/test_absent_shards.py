@@ -7,8 +7,8 @@ import pytest
 from cqs.errors import InvalidParameterValue
 from cqs.service import repair, residency
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.visibility import change
+from cqs.sharding.shard import shard_of
 from tests.engine import make_bench
 
 SECOND_MS, HOUR_MS = 1_000, 3_600_000

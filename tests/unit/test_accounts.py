@@ -7,9 +7,9 @@ import asyncio
 import pytest
 from argon2 import PasswordHasher
 
+from cqs.auth.passwords import Passwords
 from cqs.errors import IdentityError
 from cqs.identity import Role
-from cqs.service.passwords import Passwords
 from tests.unit.people import OURS, People, cheap_passwords, make_people
 
 PASSWORD = "correct horse battery"

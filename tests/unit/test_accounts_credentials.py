@@ -7,12 +7,12 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from cqs.auth import credentials as credentials_module
+from cqs.auth.accounts import Accounts
+from cqs.auth.credentials import LOOK_MS, STALE_MS_MAX, unopened
+from cqs.auth.encryption import Sealer
 from cqs.errors import ServiceUnavailable, StoreUnavailable
 from cqs.identity import Identities, Role
-from cqs.service import credentials as credentials_module
-from cqs.service.accounts import Accounts
-from cqs.service.credentials import LOOK_MS, STALE_MS_MAX, unopened
-from cqs.service.seal import Sealer
 from cqs.store.identity import MemoryIdentities
 from tests.unit.people import OURS, People, make_people
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.auth.accounts import KEYS_PER_USER_MAX
+from cqs.auth.credentials import unopened
+from cqs.auth.encryption import Sealer
 from cqs.errors import IdentityError
 from cqs.identity import Role
-from cqs.service.accounts import KEYS_PER_USER_MAX
-from cqs.service.credentials import unopened
-from cqs.service.seal import Sealer
 from tests.unit.people import MASTER_KEY, OURS, People, make_people
 
 

@@ -7,10 +7,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from cqs.auth.accounts import Accounts, is_administrating
 from cqs.errors import IdentityError
 from cqs.identity import DEFAULT_ACCOUNT, Identities, Role
-from cqs.service.accounts import Accounts
-from cqs.service.administrators import is_administrating
 from cqs.store.identity import MemoryIdentities
 from tests.unit.people import make_people
 

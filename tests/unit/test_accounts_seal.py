@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from cqs.auth import users_file
+from cqs.auth.encryption import CanNotOpen, Sealer, master_key_of, read_or_make_master_key
 from cqs.errors import ConfigError
 from cqs.identity import Role
-from cqs.service import boot_accounts
-from cqs.service.private_file import make_private_file
-from cqs.service.seal import CanNotOpen, Sealer, master_key_of, read_or_make_master_key
+from cqs.util.files import make_private_file
 from tests.unit.people import MASTER_KEY, OURS, make_people
 
 SECRET = b"wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"
@@ -145,7 +145,7 @@ role = "read_only"
 
 async def test_declared_users_and_keys_are_made() -> None:
     people = make_people()
-    await boot_accounts.declare(people.accounts, boot_accounts.read(BOOT, "boot.toml"), "boot.toml")
+    await users_file.declare(people.accounts, users_file.read(BOOT, "boot.toml"), "boot.toml")
 
     alice, probe = (await people.accounts.identities()).users
     assert (alice.account, alice.role, probe.account, probe.role) == (
@@ -158,13 +158,13 @@ async def test_declared_users_and_keys_are_made() -> None:
 
 async def test_declaring_again_changes_nothing_and_brings_no_disabled_key_back() -> None:
     people = make_people()
-    declared = boot_accounts.read(BOOT, "boot.toml")
-    await boot_accounts.declare(people.accounts, declared, "boot.toml")
+    declared = users_file.read(BOOT, "boot.toml")
+    await users_file.declare(people.accounts, declared, "boot.toml")
     await people.accounts.set_key_enabled("AKIAALICE", False)
     await people.accounts.set_role("probe", Role.OPERATOR)
     before = await people.accounts.identities()
 
-    await boot_accounts.declare(people.accounts, declared, "boot.toml")
+    await users_file.declare(people.accounts, declared, "boot.toml")
 
     assert await people.accounts.identities() == before
     assert people.credentials.find("AKIAALICE") is None
@@ -173,9 +173,9 @@ async def test_declaring_again_changes_nothing_and_brings_no_disabled_key_back()
 async def test_nodes_that_start_at_the_same_time_make_the_same_users_once() -> None:
     people = make_people()
     others = [make_people(people.store) for _ in range(3)]
-    declared = boot_accounts.read(BOOT, "boot.toml")
+    declared = users_file.read(BOOT, "boot.toml")
 
-    await asyncio.gather(*(boot_accounts.declare(one.accounts, declared, "boot.toml") for one in (people, *others)))
+    await asyncio.gather(*(users_file.declare(one.accounts, declared, "boot.toml") for one in (people, *others)))
 
     everybody = await people.accounts.identities()
     assert [user.name for user in everybody.users] == ["alice", "probe"]
@@ -185,11 +185,11 @@ async def test_nodes_that_start_at_the_same_time_make_the_same_users_once() -> N
 async def test_declared_user_of_no_account_is_of_the_servers_own() -> None:
     people = make_people()
     people.accounts.home = OURS
-    await boot_accounts.declare(people.accounts, boot_accounts.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
+    await users_file.declare(people.accounts, users_file.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
 
     assert [user.account for user in (await people.accounts.identities()).users] == [OURS]
     people.accounts.home = "222233334444"
-    await boot_accounts.declare(people.accounts, boot_accounts.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
+    await users_file.declare(people.accounts, users_file.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
 
 
 @pytest.mark.parametrize(
@@ -204,7 +204,7 @@ async def test_declared_user_of_no_account_is_of_the_servers_own() -> None:
 )
 def test_mistake_in_the_file_is_named(text: str, reason: str) -> None:
     with pytest.raises(ConfigError) as error:
-        boot_accounts.read(text.encode(), "boot.toml")
+        users_file.read(text.encode(), "boot.toml")
 
     assert reason in str(error.value)
 
@@ -222,10 +222,10 @@ def test_mistake_in_the_file_is_named(text: str, reason: str) -> None:
 )
 async def test_user_that_can_not_be_made_is_named(text: str, reason: str) -> None:
     people = make_people()
-    await boot_accounts.declare(people.accounts, boot_accounts.read(BOOT, "boot.toml"), "boot.toml")
+    await users_file.declare(people.accounts, users_file.read(BOOT, "boot.toml"), "boot.toml")
 
     with pytest.raises(ConfigError) as error:
-        await boot_accounts.declare(people.accounts, boot_accounts.read(text.encode(), "boot.toml"), "boot.toml")
+        await users_file.declare(people.accounts, users_file.read(text.encode(), "boot.toml"), "boot.toml")
     assert reason in str(error.value)
 
 
@@ -234,9 +234,9 @@ def test_file_that_others_may_read_is_refused(tmp_path: Path) -> None:
     path.write_bytes(BOOT)
     path.chmod(0o644)
     with pytest.raises(ConfigError, match="chmod 600"):
-        boot_accounts.read_file(path)
+        users_file.read_file(path)
 
     path.chmod(0o600)
-    assert [user.name for user in boot_accounts.read_file(path).user] == ["alice", "probe"]
+    assert [user.name for user in users_file.read_file(path).user] == ["alice", "probe"]
     with pytest.raises(ConfigError, match="No such file"):
-        boot_accounts.read_file(tmp_path / "absent.toml")
+        users_file.read_file(tmp_path / "absent.toml")

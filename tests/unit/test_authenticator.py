@@ -7,9 +7,10 @@ from ipaddress import ip_network
 import msgspec
 import pytest
 
-from cqs.api.access import OpenAccess
-from cqs.api.authenticator import EnforcedAccess, Mode, Proxies, SignedAccess, access_of
+from cqs.api.auth.access import OpenAccess
+from cqs.api.auth.authenticator import EnforcedAccess, Mode, Proxies, SignedAccess, access_of
 from cqs.api.request import head_of
+from cqs.auth.credentials import STALE_MS_MAX
 from cqs.errors import (
     InvalidClientTokenId,
     MissingAuthenticationToken,
@@ -18,7 +19,6 @@ from cqs.errors import (
     SignatureDoesNotMatch,
 )
 from cqs.identity import Caller, Circumstances
-from cqs.service.credentials import STALE_MS_MAX
 from tests.unit.people import OURS, make_people
 from tests.unit.signed_world import SignedWorld, make_signed_world, request_of
 from tests.unit.sigv4_requests import Raw, replaced

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from cqs.api import operations
-from cqs.api.authenticator import Mode
-from cqs.service.policy_actions import GRANTABLE, OWNER_ONLY, permission_of
+from cqs.api.auth.authenticator import Mode
+from cqs.auth.policy.actions import GRANTABLE, OWNER_ONLY, permission_of
 from tests.unit.people import OURS, THEIRS
 from tests.unit.signed_world import DEAD_ARN, URL, SignedWorld, make_signed_world, members, said
 
@@ -70,7 +70,7 @@ def test_every_action_is_tried() -> None:
 async def test_foreign_queue_is_refused_exactly_like_one_that_does_not_exist(action: str, mode: Mode) -> None:
     world = await make_signed_world(mode)
     call = await with_handles(world, CALLS[action])
-    heard = list(world.bench.witness.heard)
+    heard = list(world.bench.listener.heard)
     queues = list(world.bench.engine.registry)
 
     answer = said(await world.call("bob", action, **call))
@@ -78,7 +78,7 @@ async def test_foreign_queue_is_refused_exactly_like_one_that_does_not_exist(act
     if action != "CancelMessageMoveTask":
         assert answer == said(await world.call("bob", action, **at_nowhere(call)))
     assert answer[1] in ("QueueDoesNotExist", "ResourceNotFoundException")
-    assert world.bench.witness.heard == heard and list(world.bench.engine.registry) == queues
+    assert world.bench.listener.heard == heard and list(world.bench.engine.registry) == queues
 
 
 @pytest.mark.parametrize("action", CALLS)
@@ -205,7 +205,7 @@ async def test_read_only_user_reads_and_changes_nothing(mode: Mode) -> None:
     world = await make_signed_world(mode)
     may: set[str] = set()
     before = list(world.bench.engine.registry)
-    heard = list(world.bench.witness.heard)
+    heard = list(world.bench.listener.heard)
     for action, call in {**CALLS, "ListQueues": {}, "CreateQueue": {"QueueName": "new"}}.items():
         status, kind, _ = said(await world.call("probe", action, **call))
         assert (status, kind) in ((200, ""), (403, "AccessDeniedException")), action
@@ -216,7 +216,7 @@ async def test_read_only_user_reads_and_changes_nothing(mode: Mode) -> None:
         "GetQueueAttributes", "GetQueueUrl", "ListDeadLetterSourceQueues", "ListMessageMoveTasks", "ListQueueTags",
         "ListQueues",
     }  # fmt: skip
-    assert list(world.bench.engine.registry) == before and world.bench.witness.heard == heard
+    assert list(world.bench.engine.registry) == before and world.bench.listener.heard == heard
 
 
 @pytest.mark.parametrize("mode", [Mode.SIGNED, Mode.ENFORCED])

@@ -7,14 +7,13 @@ import random
 
 import pytest
 
+from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.origins import Origins
-from cqs.api.request import Reply
-from cqs.api.request_ids import RequestIds
+from cqs.api.request import Reply, RequestIds
 from cqs.api.urls import BaseUrls
+from cqs.auth import credentials
+from cqs.auth.credentials import STALE_MS_MAX
 from cqs.errors import StoreUnavailable
-from cqs.service import credentials
-from cqs.service.credentials import STALE_MS_MAX
 from tests.engine import until
 from tests.unit.people import make_people
 from tests.unit.signed_world import SignedWorld, make_signed_world, request_of, said

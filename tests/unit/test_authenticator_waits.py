@@ -8,10 +8,10 @@ import json
 import pytest
 
 from cqs.api.request import Reply
+from cqs.auth.credentials import STALE_MS_MAX
 from cqs.identity import Role
 from cqs.queue import Queue
 from cqs.service import queues
-from cqs.service.credentials import STALE_MS_MAX
 from tests.engine import until
 from tests.unit.people import THEIRS
 from tests.unit.signed_world import URL, SignedWorld, make_signed_world, members, said

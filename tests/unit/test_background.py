@@ -8,9 +8,9 @@ from collections.abc import Callable, Coroutine
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.service import background as background_module
-from cqs.service.background import TURNS_AT_ONCE, Background
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
+from cqs.util import tasks as background_module
+from cqs.util.tasks import TURNS_AT_ONCE, Background
 from tests.engine import make_bench, until
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-from cqs.banner import Start
+from cqs.runtime.banner import Start
 
 
 def test_a_shell_does_not_take_the_brackets_of_an_ipv6_address_for_a_pattern() -> None:

@@ -10,10 +10,10 @@ from unittest.mock import Mock
 import pytest
 from aiohttp import StreamReader, web
 
+from cqs.api.errors import BadRequest, CrowdedOut
 from cqs.api.http.body import Body
-from cqs.api.http.bounds import Bounds
-from cqs.api.http.room import Room
-from cqs.api.wire_errors import BadRequest, CrowdedOut
+from cqs.api.http.limits import Bounds
+from cqs.api.http.memory_budget import Room
 
 
 def held_by(error: BaseException | None) -> Iterator[object]:

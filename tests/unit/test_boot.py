@@ -6,10 +6,10 @@ import tomllib
 
 import pytest
 
-from cqs import boot
 from cqs.config.queues import read_queues
 from cqs.errors import ConfigError
 from cqs.queue import QueueName
+from cqs.runtime import declared_queues
 from tests.engine import ACCOUNT, Bench, make_bench
 
 
@@ -20,7 +20,7 @@ async def bench() -> Bench:
 
 async def declare(bench: Bench, text: str) -> None:
     declared = read_queues(tomllib.loads(text)["queue"], "file q.toml", ACCOUNT)
-    await boot.declare(bench.engine, declared)
+    await declared_queues.declare(bench.engine, declared)
 
 
 async def test_queue_and_its_dead_letter_queue_are_made(bench: Bench) -> None:

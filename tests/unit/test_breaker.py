@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from cqs.cluster.breaker import FAILURES_MAX, PAUSE_MAX_MS, PAUSE_MIN_MS, Breaker
+from cqs.cache.redis.breaker import FAILURES_MAX, PAUSE_MAX_MS, PAUSE_MIN_MS, Breaker
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ from statistics import quantiles
 import pytest
 
 from cqs.errors import ReceiptHandleIsInvalid
-from cqs.metrics.call_times import BUCKETS, CallTimes
-from cqs.metrics.queue_stats import QueueStats
-from cqs.metrics.rings import QUEUE_PEAKS, QUEUE_SUMS, QUEUE_TIMES, Ring
-from cqs.metrics.shares import share_of, together
+from cqs.metrics.histogram import BUCKETS, CallTimes
+from cqs.metrics.queues import QueueStats
+from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, QUEUE_TIMES, Ring
+from cqs.metrics.workers import share_of, together
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
 from cqs.service.draft_rules import Draft

@@ -11,10 +11,9 @@ from cassandra import Unavailable
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.decisions import decide
-from cqs.store.cassandra.exchange import Decision, Write
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.driver.lwt import decide
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Decision, Statement, Write
 
 LOST, AWAY = OutcomeUnknown("lost answer"), StoreUnavailable("away")
 DONE, REFUSED = Decision(True, []), Decision(False, [])

@@ -10,13 +10,13 @@ from typing import cast
 import pytest
 
 from cqs.queue import Queue
-from cqs.store.cassandra.claim_plan import Call
-from cqs.store.cassandra.claimer import Claimer
-from cqs.store.cassandra.claims import Claims
-from cqs.store.cassandra.exchange import Decision, Write
+from cqs.store.cassandra.dedup.batcher import Claimer
+from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, Takeovers
+from cqs.store.cassandra.dedup.rows import Call
+from cqs.store.cassandra.dedup.window import Claims
+from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.takeovers import CONFIRMED_MARGIN_MS, Takeovers
+from cqs.store.cassandra.statements import Decision, Write
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.store_home import WINDOW_MS, Maker

@@ -11,7 +11,7 @@ from cassandra.cluster import NoHostAvailable
 from cqs.doctor.cassandra_checks import findings_of
 from cqs.doctor.finding import Finding
 from cqs.store.cassandra import Options
-from cqs.store.cassandra.failures import reason_of
+from cqs.store.cassandra.driver.errors import reason_of
 from cqs.store.cassandra.probe import Look, NodeLook
 
 NODES = [NodeLook(f"10.0.0.{number}", "", "dc1", "5.0.6", "batch") for number in (1, 2, 3)]

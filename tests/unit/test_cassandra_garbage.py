@@ -7,9 +7,9 @@ from typing import Any, cast
 
 from cqs.queue import GENERATION_BITS
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.garbage import Sweeping
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.sweeping import Sweeping
 from cqs.testing.clock import ManualClock
 
 USED, PURGED, GONE = 7 << GENERATION_BITS | 3, 7 << GENERATION_BITS | 2, 8 << GENERATION_BITS

@@ -7,8 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from cqs.store.cassandra import Options
-from cqs.store.cassandra.hosts import is_half_down
-from cqs.store.cassandra.link import Link
+from cqs.store.cassandra.driver.connect import Link, is_half_down
 
 
 @pytest.mark.parametrize(

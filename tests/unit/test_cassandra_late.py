@@ -11,11 +11,10 @@ from cqs import ids
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of
-from cqs.store.cassandra.earlier_clock import EarlierClock
-from cqs.store.cassandra.exchange import Row
-from cqs.store.cassandra.marks import Marks
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.statements import Statement
+from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.low_water import Marks
+from cqs.store.cassandra.statements import Row, Statement
 from cqs.testing.clock import ManualClock
 
 

@@ -11,8 +11,8 @@ from cassandra.query import BatchType, PreparedStatement
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cqs.store.cassandra.cluster import PROTOCOL_VERSION
-from cqs.store.cassandra.packing import Packer, Unpackable, request_of
+from cqs.store.cassandra.driver.connect import PROTOCOL_VERSION
+from cqs.store.cassandra.driver.direct_write import Packer, Unpackable, request_of
 from cqs.store.cassandra.statements import UNSET
 
 TYPES = (cqltypes.LongType, cqltypes.Int32Type, cqltypes.ShortType, cqltypes.VarcharType, cqltypes.BytesType)

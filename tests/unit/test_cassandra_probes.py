@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra.silence import Silence
+from cqs.store.cassandra.driver.breaker import Silence
 
 SILENT_S = 1.5
 

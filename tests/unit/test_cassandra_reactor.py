@@ -13,7 +13,7 @@ from cassandra import AuthenticationFailed, ConsistencyLevel
 from cassandra.connection import ConnectionException, ConnectionShutdown, DefaultEndPoint
 from cassandra.protocol import QueryMessage
 
-from cqs.store.cassandra.reactor import LoopConnection, connections_of
+from cqs.store.cassandra.driver.reactor import LoopConnection, connections_of
 from tests.tls import certificate
 from tests.unit.cassandra_node import FakeNode
 

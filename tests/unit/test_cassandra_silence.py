@@ -12,8 +12,8 @@ from cassandra.connection import ConnectionShutdown
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.coordination import PROBES, CassandraCoordination
-from cqs.store.cassandra.exchange import Write
-from cqs.store.cassandra.session import RETRY_S_MIN
+from cqs.store.cassandra.driver.session import RETRY_S_MIN
+from cqs.store.cassandra.statements import Write
 from cqs.testing.clock import ManualClock
 from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from cqs.child import Child
-from cqs.frames import take_frames
+from cqs.util.child_process import Child
+from cqs.util.frames import take_frames
 
 BIG = 32 << 20
 """More than a socket takes at once."""
@@ -39,7 +39,7 @@ class Hearing:
 @pytest.fixture
 def hearing(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hearing]:
     it = Hearing()
-    monkeypatch.setattr("cqs.child.subprocess.Popen", it.start)
+    monkeypatch.setattr("cqs.util.child_process.subprocess.Popen", it.start)
     yield it
     it.link.close()
 

@@ -6,9 +6,8 @@ from collections.abc import Sequence
 
 from cqs import limits
 from cqs.queue import Queue
-from cqs.store.claims import Claims
-from cqs.store.interface import Wanted
-from cqs.store.windows import Held
+from cqs.store.dedup import Claims
+from cqs.store.interface import Held, Wanted
 from cqs.testing.clock import ManualClock
 
 DAY_MS = 86_400_000

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from cqs import __version__
 from cqs.cli import cli, main
 from cqs.config.settings import settings
-from cqs.loading import loading
+from cqs.util.interrupt import loading
 
 ROOT = Path(__file__).parents[2]
 
@@ -190,7 +190,7 @@ _LATE_MODULES = ("cqs.cli", "click", "cqs.commands.serve", "cqs.server", "uvloop
 
 @pytest.mark.parametrize(
     ("moment", "is_lost"),
-    [("cqs.loading", False), *((one, is_lost) for one in _LATE_MODULES for is_lost in (False, True))],
+    [("cqs.util.interrupt", False), *((one, is_lost) for one in _LATE_MODULES for is_lost in (False, True))],
 )
 def test_ctrl_c_during_the_imports_ends_a_command_quietly(moment: str, is_lost: bool, tmp_path: Path) -> None:
     """`is_lost`: it arrives in a finalizer, where an exception would be printed and forgotten."""

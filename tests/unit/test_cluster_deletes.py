@@ -12,9 +12,9 @@ from cqs.queue import Queue
 from cqs.service import queues
 from cqs.service.delete import delete
 from cqs.service.deliver import Delivery
-from cqs.service.engine import shard_of
 from cqs.service.marking import FRESH_S, is_doubted, run
 from cqs.service.visibility import change
+from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
 from tests.cluster import Cut, Town, two_nodes, waits_for_marks
 from tests.engine import Bench

@@ -12,10 +12,10 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, Sto
 from cqs.queue import Queue
 from cqs.service import queues, repair, residency, revisibility
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.marking import FRESH_S, LINGER_S
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import Draft, send
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Stored
 from cqs.store.memory import MemoryStore
 from tests.cluster import PLACE, Cut, two_nodes, waits_for_marks

@@ -9,7 +9,7 @@ import pytest
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.service import residency
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
 from tests.cluster import two_nodes
 

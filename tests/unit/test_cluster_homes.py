@@ -5,9 +5,9 @@ from __future__ import annotations
 from cqs.cache.interface import Residency
 from cqs.errors import StoreUnavailable
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.homes import BELIEVED_MS, GRACE_MS, HOLD_MS
 from cqs.service.visibility import change
+from cqs.sharding.shard import shard_of
 from tests.datacenters import LONG_MS, SECOND_MS, move_to, pass_ms, two
 
 

@@ -12,10 +12,10 @@ from cqs.errors import QueueDoesNotExist, ServiceUnavailable
 from cqs.queue import Queue, QueueName
 from cqs.service import lookup, queues, residency
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.hearing import HEARD_MS
 from cqs.service.homes import BELIEVED_MS, CHECK_MS, GRACE_MS, HOLD_MS, Homes
-from cqs.store.coordination import Home, News
+from cqs.sharding.shard import shard_of
+from cqs.store.coordination import Announcement, Home
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, drain, pass_ms, two, unserved
 from tests.engine import Bench
@@ -177,7 +177,7 @@ async def cut_off(bench: Bench, queue: Queue, patched: pytest.MonkeyPatch) -> No
     async def home(*_: object) -> Home | None:
         return known
 
-    async def news() -> list[News]:
+    async def news() -> list[Announcement]:
         return []
 
     patched.setattr(coordination, "home", home)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.entry import State
-from cqs.cache.interface import Residency
-from cqs.service.engine import shard_of
+from cqs.cache.interface import Residency, State
 from cqs.service.homes import HOLD_MS
 from cqs.service.peek import find, oldest, peek
+from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, pass_ms, two
 from tests.engine import Bench

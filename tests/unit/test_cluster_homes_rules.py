@@ -7,8 +7,8 @@ import pytest
 from cqs.errors import ServiceUnavailable, StoreUnavailable
 from cqs.service import queues
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.homes import AWAY_MS, BELIEVED_MS, COVER_MS, HOLD_MS, RETURN_MS
+from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, move_to, pass_ms, two
 

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.interface import Shard
 from cqs.errors import OutcomeUnknown
 from cqs.queue import Queue
 from cqs.service import queues
-from cqs.service.engine import shard_of
 from cqs.service.homes import HOLD_MS, RETURN_MS, Homes
-from cqs.store.coordination import News
+from cqs.sharding.shard import Shard, shard_of
+from cqs.store.coordination import Announcement
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, pass_ms, two
 from tests.engine import Bench
@@ -69,7 +68,7 @@ async def test_a_home_taken_by_a_node_that_died_before_it_could_tell_begins_when
     coordination = b.engine.cluster.coordination
     announce = coordination.announce
 
-    async def lost(news: News) -> None:
+    async def lost(news: Announcement) -> None:
         if news.subject.startswith(f"{queue.uid}/0/dc2/2"):
             raise OutcomeUnknown("lost")
         await announce(news)

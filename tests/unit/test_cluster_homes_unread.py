@@ -7,8 +7,8 @@ import pytest
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import homes as homes_module
-from cqs.service.engine import shard_of
 from cqs.service.homes import CHECK_MS, READS_MS, Homes
+from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Home
 from tests.cluster import Town
 from tests.datacenters import two

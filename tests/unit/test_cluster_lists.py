@@ -7,9 +7,9 @@ from collections.abc import Mapping
 import pytest
 
 from cqs.service import marking, residency
-from cqs.service.engine import shard_of
 from cqs.service.lists import SPLIT_LOOKS, Listed
 from cqs.service.membership import LIFE_MS
+from cqs.sharding.shard import shard_of
 from tests.cluster import PLACE, Town
 from tests.engine import Bench
 

@@ -7,11 +7,11 @@ import asyncio
 import msgspec
 import pytest
 
-from cqs.cache.interface import Residency, Shard
+from cqs.cache.interface import Residency
 from cqs.errors import CacheUnavailable, CannotStart
 from cqs.service import move_tasks
-from cqs.service.engine import shard_of
 from cqs.service.leadership import LEASE_MS
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import MoveStatus
 from tests.cluster import Town
 from tests.engine import until

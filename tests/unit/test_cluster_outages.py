@@ -8,11 +8,11 @@ from cqs.cache.interface import Residency
 from cqs.errors import CacheUnavailable
 from cqs.service import heartbeat, repair
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.fallback import _own_first
 from cqs.service.marking import FRESH_S
 from cqs.service.membership import LIFE_MS
 from cqs.service.visibility import change
+from cqs.sharding.shard import shard_of
 from tests.cluster import PLACE, Cut, two_nodes, waits_for_marks
 
 SECOND_MS = 1_000

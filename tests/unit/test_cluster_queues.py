@@ -17,8 +17,9 @@ from cqs.errors import (
 from cqs.queue import Queue, QueueName, Redrive
 from cqs.service import lookup, news, queues, tags
 from cqs.service.cluster import LOOKUPS_BURST
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.sharding.shard import shard_of
 from tests.cluster import Town, two_nodes
 from tests.engine import ACCOUNT, make_bench, until
 

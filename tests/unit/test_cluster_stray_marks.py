@@ -7,7 +7,7 @@ import pytest
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import marking, repair
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
 from tests.cluster import Cut, Town, two_nodes, waits_for_marks
 from tests.engine import Bench

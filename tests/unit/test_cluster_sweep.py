@@ -10,9 +10,9 @@ from structlog.testing import capture_logs
 
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
-from cqs.service.engine import shard_of
 from cqs.service.membership import LIFE_MS
 from cqs.service.sweep import LOOK_MS, PASS_MS, SIGHT_MS, SOON_MS, Sweep, run
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Stored
 from tests.cluster import Town
 from tests.engine import Bench

@@ -7,11 +7,11 @@ import pytest
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import dirt
-from cqs.service.engine import shard_of
 from cqs.service.membership import LIFE_MS
 from cqs.service.send import Draft, send
 from cqs.service.telling import DROPPED, TELL, TOLD, WHOLE, hear
-from cqs.store.coordination import News
+from cqs.sharding.shard import shard_of
+from cqs.store.coordination import Announcement
 from tests.cluster import PLACE, Cut, Town, waits_for_marks
 from tests.engine import Bench
 
@@ -54,7 +54,7 @@ async def test_news_that_had_no_answer_is_told_again() -> None:
     coordination = a.engine.cluster.coordination
     announce = coordination.announce
 
-    async def lost(news: News) -> None:
+    async def lost(news: Announcement) -> None:
         assert news.kind == TELL
         raise OutcomeUnknown("lost")
 
@@ -145,7 +145,7 @@ async def test_an_answer_to_an_earlier_run_of_a_node_cleans_nothing_of_the_next(
     town, a, b, _, queue = await cut_off_with_a_message()
     a.engine.dirt.tell(shard_of(queue), 1, 0.0, 0.0)
     for kind in (TOLD, DROPPED):
-        await b.engine.cluster.coordination.announce(News(kind, f"a 1/{queue.storage_id}/1/"))
+        await b.engine.cluster.coordination.announce(Announcement(kind, f"a 1/{queue.storage_id}/1/"))
 
     await town.beat("b")
     news = await a.engine.cluster.coordination.news()

@@ -16,8 +16,9 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from cqs.cli import main
-from cqs.commands.client import CallFailed, Client, client_of, endpoint_of
-from cqs.commands.signer import Keys, signed
+from cqs.client.http import CallFailed, Client
+from cqs.client.signer import Keys, signed
+from cqs.commands.endpoint import client_of, endpoint_of
 from cqs.errors import ConfigError
 
 NOW = datetime(2026, 3, 4, 5, 6, 7, tzinfo=UTC)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 from types import SimpleNamespace
 
-from cqs.cache.interface import Residency, Shard, Sight
+from cqs.cache.interface import Residency, Sight
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import counting
 from cqs.service import queues as queues_service
-from cqs.service.engine import shard_of
 from cqs.service.peek import with_messages
 from cqs.service.statistics import survey
+from cqs.sharding.shard import Shard, shard_of
 from tests.engine import Bench, make_bench
 
 

@@ -34,7 +34,7 @@ async def test_send_that_is_broken_off_is_in_doubt(name: str, is_done: bool) -> 
     with pytest.raises(asyncio.CancelledError):
         await bench.send(queue, "one")
 
-    assert bench.witness.names() == ["doubtful"]
+    assert bench.listener.names() == ["doubtful"]
 
 
 @pytest.mark.parametrize("is_done", [True, False])
@@ -48,7 +48,7 @@ async def test_delete_that_is_broken_off_is_in_doubt(is_done: bool) -> None:
     with pytest.raises(asyncio.CancelledError):
         await delete.delete(bench.engine, queue, one.handle)
 
-    assert bench.witness.of("doubtful") == [("orders", (one.message.address,))]
+    assert bench.listener.of("doubtful") == [("orders", (one.message.address,))]
 
 
 @pytest.mark.parametrize(("name", "is_told"), [("orders", False), ("orders.fifo", True)])
@@ -66,7 +66,7 @@ async def test_delete_that_frees_a_group_is_told_with_when_it_began(name: str, i
     bench.cache.remove = slow_remove  # type: ignore[method-assign, assignment]
     await delete.delete(bench.engine, queue, one.handle)
 
-    assert bench.witness.begins == [asked_ms if is_told else 0]
+    assert bench.listener.begins == [asked_ms if is_told else 0]
 
 
 async def test_delete_that_the_store_has_done_is_told() -> None:
@@ -79,7 +79,7 @@ async def test_delete_that_the_store_has_done_is_told() -> None:
     with pytest.raises(asyncio.CancelledError):
         await delete.delete(bench.engine, queue, one.handle)
 
-    assert bench.witness.of("deleted") == [("orders", (one.message.address,))]
+    assert bench.listener.of("deleted") == [("orders", (one.message.address,))]
 
 
 @pytest.mark.parametrize("is_done", [True, False])
@@ -92,7 +92,7 @@ async def test_move_that_is_broken_off_is_in_doubt_in_both_queues(is_done: bool)
     with pytest.raises(asyncio.CancelledError):
         await step(bench.engine, handle, no_pause)
 
-    assert [queue for queue, _ in bench.witness.of("doubtful")] == [dead.name, orders.name]
+    assert [queue for queue, _ in bench.listener.of("doubtful")] == [dead.name, orders.name]
 
 
 async def test_move_that_the_store_has_done_is_told() -> None:
@@ -104,7 +104,7 @@ async def test_move_that_the_store_has_done_is_told() -> None:
     with pytest.raises(asyncio.CancelledError):
         await step(bench.engine, handle, no_pause)
 
-    assert [(source, target) for source, target, _ in bench.witness.moves][-1] == (dead.name, orders.name)
+    assert [(source, target) for source, target, _ in bench.listener.moves][-1] == (dead.name, orders.name)
 
 
 @pytest.mark.parametrize("error", [StoreUnavailable("gone"), OutcomeUnknown("no answer"), asyncio.CancelledError()])
@@ -121,7 +121,7 @@ async def test_change_that_is_not_written_down_may_show_the_message_at_once(
     with pytest.raises(type(error)):
         await visibility.change(bench.engine, queue, one.handle, timeout_ms)
 
-    assert [(receipt.receive_number, until_ms) for receipt, until_ms in bench.witness.hides] == [
+    assert [(receipt.receive_number, until_ms) for receipt, until_ms in bench.listener.hides] == [
         (one.received.receive_number, bench.clock.now_ms())
     ]
 
@@ -140,7 +140,7 @@ async def test_purge_or_deletion_of_a_queue_that_is_broken_off_is_in_doubt(
     with pytest.raises(type(error)):
         await end(bench.engine, queue)
 
-    assert bench.witness.heard == [("queue_doubtful", "orders", (queue.generation,))]
+    assert bench.listener.heard == [("queue_doubtful", "orders", (queue.generation,))]
 
 
 async def test_deletion_of_a_queue_is_told_when_its_repetition_finds_it_gone() -> None:
@@ -154,7 +154,7 @@ async def test_deletion_of_a_queue_is_told_when_its_repetition_finds_it_gone() -
     with pytest.raises(QueueDoesNotExist):
         await queues.delete(bench.engine, queue)
 
-    assert bench.witness.names() == ["queue_doubtful", "queue_deleted"]
+    assert bench.listener.names() == ["queue_doubtful", "queue_deleted"]
 
 
 async def test_purge_of_which_the_others_may_not_have_heard_is_in_doubt() -> None:
@@ -167,4 +167,4 @@ async def test_purge_of_which_the_others_may_not_have_heard_is_in_doubt() -> Non
     with pytest.raises(asyncio.CancelledError):
         await queues.purge(a.engine, queue, broken_off)
 
-    assert a.witness.of("queue_doubtful") == [(queue.name, (queue.generation,))]
+    assert a.listener.of("queue_doubtful") == [(queue.name, (queue.generation,))]

@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from cqs.config import Config, load
-from cqs.service.private_file import is_private
+from cqs.util.files import is_private
 from tests.needs import needs
 from tests.unit.sources import ROOT
 

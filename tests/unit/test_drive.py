@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 
-from cqs.api.http.drive import Run, run_at_once
+from cqs.api.http.eager import Run, run_at_once
 
 
 async def later(word: str) -> str:

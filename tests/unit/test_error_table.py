@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from cqs import errors
-from cqs.api import wire_errors
-from cqs.api.error_table import TABLE, UNAVAILABLE, WireError, wire_error
+from cqs.api import errors as wire_errors
+from cqs.api.errors import TABLE, UNAVAILABLE, WireError, wire_error
 
 ABSTRACT = {wire_errors.HttpError}
 

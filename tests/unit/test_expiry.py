@@ -11,8 +11,8 @@ import pytest
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import expiry, repair, residency, revisibility
-from cqs.service.engine import shard_of
 from cqs.service.expiry import DELETED_AT_ONCE, SKEW_MS_MAX
+from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
 from tests.cluster import Town
 from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
@@ -62,7 +62,7 @@ async def test_what_could_not_be_deleted_is_not_told_to_have_expired() -> None:
     with pytest.raises(StoreUnavailable):
         await expiry.erase(bench.engine, queue, [message.address])
 
-    assert bench.witness.of("expired") == []
+    assert bench.listener.of("expired") == []
 
 
 async def test_a_fill_by_a_node_whose_clock_jumped_deletes_nothing() -> None:
@@ -88,7 +88,7 @@ async def test_what_a_cache_whose_clock_jumped_drops_stays_and_comes_back(is_rec
     assert await one.node.bodies(one.queue) == []
 
     assert await one.stored() == ["one"]
-    assert one.node.witness.of("expired") == []
+    assert one.node.listener.of("expired") == []
     one.cache_clock.advance_ms(-HOUR_MS)
     await repair.step(one.node.engine)
     for clock in (one.here, one.cache_clock):
@@ -129,7 +129,7 @@ async def test_what_is_old_by_all_clocks_is_deleted() -> None:
     assert await one.node.bodies(one.queue) == []
 
     assert await one.stored() == []
-    assert one.node.witness.of("expired")
+    assert one.node.listener.of("expired")
 
 
 async def test_a_moved_message_is_as_old_as_when_it_was_sent() -> None:

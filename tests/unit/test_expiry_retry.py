@@ -9,7 +9,7 @@ import pytest
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import residency, revisibility
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from tests.engine import Bench, make_bench
 
 MINUTE_MS = 60_000
@@ -33,7 +33,7 @@ async def test_a_failed_delete_is_repeated_after_a_pause_until_it_succeeds(error
         assert await stored_after(bench, queue, wait_ms) == ["one"]
 
     assert await stored_after(bench, queue, MINUTE_MS) == []
-    assert len(bench.witness.of("expired")) == 1
+    assert len(bench.listener.of("expired")) == 1
 
 
 async def test_a_queue_whose_deletes_always_fail_holds_up_no_other() -> None:

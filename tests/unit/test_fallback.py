@@ -8,7 +8,8 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.errors import CacheUnavailable, InvalidParameterValue
 from cqs.service import delete, repair, residency, visibility
-from cqs.service.engine import Tuning, shard_of
+from cqs.service.engine import Tuning
+from cqs.sharding.shard import shard_of
 from tests.engine import make_bench, until
 
 
@@ -21,7 +22,7 @@ async def test_messages_are_received_while_the_cache_is_cut_off() -> None:
     await bench.send(queue, "three")
 
     assert sorted(await bench.bodies(queue)) == ["one", "three", "two"]
-    assert bench.witness.of("received_from_store")
+    assert bench.listener.of("received_from_store")
 
 
 async def test_what_was_handed_out_from_the_store_is_hidden_until_its_own_time() -> None:

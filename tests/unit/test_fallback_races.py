@@ -9,14 +9,13 @@ from collections.abc import Sequence
 
 import pytest
 
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Shard
+from cqs.cache.interface import Entry
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import delete, repair, residency, revisibility
-from cqs.service.engine import shard_of
 from cqs.service.handed import Handed
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease
 from tests.engine import Bench, make_bench
 from tests.unit.dead_letters import one_pair

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.frames import framed, take_frames
+from cqs.util.frames import framed, take_frames
 
 
 @pytest.mark.parametrize("step", [1, 3, 7, 8, 9, 100])

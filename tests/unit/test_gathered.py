@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cqs.metrics.gathered import gathered
+from cqs.metrics.workers import gathered
 
 PAGE = """# HELP a_total What a is.
 # TYPE a_total counter

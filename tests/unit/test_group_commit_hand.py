@@ -8,7 +8,7 @@ import pytest
 
 from cqs.errors import StoreUnavailable
 from cqs.store.group_commit import GroupCommit
-from cqs.store.hand_thread import HandThread
+from cqs.store.sqlite.executors import HandThread
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from cqs import heap
+from cqs.runtime import process_tuning
 from cqs.service import queues
 from cqs.service.delete import delete
 from tests.collector import collector_off
@@ -19,7 +19,7 @@ _CIRCLES = """
 import gc
 import weakref
 
-from cqs import heap
+from cqs.runtime import process_tuning as heap
 
 class Circle:
     pass
@@ -51,7 +51,7 @@ assert len(gc.get_objects(generation=2)) < heap.SURVIVORS_MAX
 def _collector() -> Iterator[None]:
     """Restores the garbage collector's settings afterwards."""
     callbacks = list(gc.callbacks)
-    heap.set_aside()
+    process_tuning.set_aside()
     yield
     gc.set_debug(0)
     gc.garbage.clear()
@@ -61,18 +61,18 @@ def _collector() -> Iterator[None]:
 
 def test_so_many_survivors_are_set_aside_and_never_looked_through_again() -> None:
     before = gc.get_freeze_count()
-    many = [[] for _ in range(heap.SURVIVORS_MAX)]  # type: ignore[var-annotated]
+    many = [[] for _ in range(process_tuning.SURVIVORS_MAX)]  # type: ignore[var-annotated]
 
     gc.collect()
 
     assert gc.get_freeze_count() >= before + len(many)
-    assert len(gc.get_objects(generation=2)) < heap.SURVIVORS_MAX
+    assert len(gc.get_objects(generation=2)) < process_tuning.SURVIVORS_MAX
 
 
 def test_few_survivors_are_looked_through_again() -> None:
     gc.collect()
     before = gc.get_freeze_count()
-    few = [[] for _ in range(heap.SURVIVORS_MAX // 2)]  # type: ignore[var-annotated]
+    few = [[] for _ in range(process_tuning.SURVIVORS_MAX // 2)]  # type: ignore[var-annotated]
 
     gc.collect()
 

@@ -13,8 +13,9 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import queues, tags
 from cqs.service.deliver import Delivery
-from cqs.service.engine import Tuning, shard_of
+from cqs.service.engine import Tuning
 from cqs.service.oldest import Head, behind, merged, oldest
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
 from cqs.testing.clock import ManualClock
 from tests.cluster import Town

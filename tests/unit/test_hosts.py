@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.hosts import hosts_of, with_port
+from cqs.util.net import hosts_of, with_port
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from cqs.clock import SystemClock
 from cqs.commands import identity_command
 from cqs.config import load
 from cqs.errors import CannotStart, ConfigError, IdentityError
-from cqs.people import accounts_for_command, open_people
+from cqs.runtime.identities import accounts_for_command, open_people
 from cqs.store.sqlite.store import SqliteStore
 from tests.integration.doctor_case import doctor
 from tests.unit.people import cheap_passwords
@@ -28,7 +28,7 @@ Run = Callable[..., Result]
 
 @pytest.fixture(autouse=True)
 def _cheap(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cqs.people.Passwords", cheap_passwords)
+    monkeypatch.setattr("cqs.runtime.identities.Passwords", cheap_passwords)
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ import pytest
 from cqs.cache.interface import Received
 from cqs.events import EventName
 from cqs.ids import text_of
+from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
-from cqs.journal.told import LINES_MAX
 from cqs.message import Attribute, Message
 from cqs.receipt import Receipt
 from tests.unit.journal_bench import QUEUE, JournalBench

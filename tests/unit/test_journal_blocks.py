@@ -10,9 +10,9 @@ import pytest
 
 from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of
-from cqs.journal.blocks import block_of, lines_of
+from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
-from cqs.journal.told import LINES_MAX
+from cqs.journal.reader import block_of, lines_of
 from cqs.message import Attribute
 from tests.unit.journal_bench import QUEUE, JournalBench
 

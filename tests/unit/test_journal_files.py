@@ -13,14 +13,14 @@ import pytest
 from cqs.clock import SystemClock
 from cqs.errors import CannotStart
 from cqs.events import EventName
-from cqs.file_lock import lock
 from cqs.journal import files
 from cqs.journal.files import files_of, finish_leftovers, node_name, prune
 from cqs.journal.journal import Journal
+from cqs.journal.options import JournalRules
 from cqs.journal.recorder import leave_unended
-from cqs.journal.rules import JournalRules
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
+from cqs.util.files import lock
 from tests.unit.journal_bench import QUEUE, JournalBench, lines_of
 
 

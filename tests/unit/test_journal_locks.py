@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cqs.file_lock import lock, wait_for_lock
 from cqs.journal import files, writer
 from cqs.journal.files import files_of, finish_leftovers
+from cqs.util.files import lock, wait_for_lock
 from tests.unit.journal_bench import JournalBench
 
 

@@ -7,14 +7,13 @@ from collections.abc import Sequence
 
 import pytest
 
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Residency, Shard
+from cqs.cache.interface import Entry, Residency
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import delete, queues, repair
-from cqs.service.engine import shard_of
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.sharding.shard import Shard, shard_of
 from tests.cluster import two_nodes
 from tests.engine import Bench, make_bench
 

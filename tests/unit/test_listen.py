@@ -10,7 +10,7 @@ import pytest
 
 from cqs.config.settings import Listening
 from cqs.errors import CannotStart, ConfigError
-from cqs.listen import endpoint_of, open_sockets, url_elsewhere
+from cqs.runtime.sockets import endpoint_of, open_sockets, url_elsewhere
 
 
 @contextmanager

@@ -14,7 +14,7 @@ from typing import TextIO
 import pytest
 import structlog
 
-from cqs import log_output, logs
+from cqs.runtime import logs
 
 Reader = Callable[[], bytes]
 Ends = tuple[TextIO, Reader]
@@ -59,7 +59,7 @@ def opening(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
 @pytest.mark.usefixtures("opening")
 def test_a_reader_that_stopped_holds_up_nobody_and_is_told_how_many_lines_are_missing(ends: Ends) -> None:
     stream, read = ends
-    output = log_output.of_stream(stream, wait_s=0.0)
+    output = logs.of_stream(stream, wait_s=0.0)
 
     assert [output.write(f"{number} {LONG}") for number in range(1_000)] == [0] * 1_000
     first = read().split()[0::2]
@@ -73,7 +73,7 @@ def test_a_reader_that_stopped_holds_up_nobody_and_is_told_how_many_lines_are_mi
 def test_a_terminal_that_shows_nothing_holds_up_nobody() -> None:
     reading, writing = pty.openpty()
     with os.fdopen(writing, "w") as stream:
-        output = log_output.of_stream(stream, wait_s=0.0)
+        output = logs.of_stream(stream, wait_s=0.0)
 
         for _ in range(1_000):
             output.write(LONG)
@@ -87,7 +87,7 @@ def test_a_line_that_was_cut_is_followed_by_a_new_line() -> None:
     reading, writing = os.pipe()
     fcntl.fcntl(writing, fcntl.F_SETPIPE_SZ, 4_096)
     with os.fdopen(writing, "w") as stream:
-        output = log_output.of_stream(stream, wait_s=0.0)
+        output = logs.of_stream(stream, wait_s=0.0)
 
         output.write("x" * 10_000)
         cut = drained(reading)
@@ -120,7 +120,7 @@ def test_a_reader_that_is_only_slow_gets_every_line() -> None:
     reading, writing = os.pipe()
     fcntl.fcntl(writing, fcntl.F_SETPIPE_SZ, 4_096)
     with os.fdopen(writing, "w") as stream, ThreadPoolExecutor(1) as others:
-        output = log_output.of_stream(stream, wait_s=60.0)
+        output = logs.of_stream(stream, wait_s=60.0)
         read = others.submit(lambda: [os.read(reading, 1_001) for _ in range(500)])
 
         missing = [output.write(LONG) for _ in range(500)]

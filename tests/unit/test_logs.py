@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import structlog
 
-from cqs import logs
+from cqs.runtime import logs
 
 
 @pytest.fixture

@@ -7,9 +7,8 @@ import re
 
 import pytest
 
-from cqs.cache.counts import Counts
-from cqs.cache.interface import QueueCache, Shard
-from cqs.cache.memory import MemoryCache
+from cqs.cache.interface import Counts, QueueCache
+from cqs.cache.memory.cache import MemoryCache
 from cqs.errors import CacheUnavailable
 from cqs.metrics.calls import Calls
 from cqs.metrics.declarations import ALL, CACHE_SECONDS, Kind
@@ -17,6 +16,7 @@ from cqs.metrics.depths import Depth, Depths, age_s
 from cqs.metrics.histogram import Histogram
 from cqs.metrics.timed import LayerTimes, timed
 from cqs.queue import QueueName
+from cqs.sharding.shard import Shard
 from cqs.store.interface import Store
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock

@@ -13,10 +13,10 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import delete, move_tasks, queues
-from cqs.service.engine import shard_of
 from cqs.service.move_batch import NO_QUEUE, NO_SOURCE
 from cqs.service.move_runner import LEASE_MS, TOO_LONG, step
 from cqs.service.send import Draft, send
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus
 from tests.engine import Bench, make_bench, until
 from tests.unit.dead_letters import carry_out, newest, one_pair, running

@@ -9,9 +9,9 @@ import pytest
 from cqs import ids
 from cqs.message import Attribute
 from cqs.service import move_tasks, queues
-from cqs.service.engine import shard_of
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import Draft, send
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveStatus
 from tests.engine import make_bench, until
 from tests.unit.dead_letters import bury, carry_out, is_active, newest, one_pair, running, source_of
@@ -137,7 +137,7 @@ async def test_expired_messages_are_deleted_and_not_moved() -> None:
 
     assert await bench.bodies(orders) == ["new"]
     assert await bench.stored(dead) == []
-    assert len(bench.witness.of("expired")) == 1
+    assert len(bench.listener.of("expired")) == 1
 
 
 async def test_move_wakes_a_waiting_receive() -> None:

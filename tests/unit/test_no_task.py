@@ -1,4 +1,4 @@
-"""On Python 3.11 a request is no task (`cqs.api.http.drive`)."""
+"""On Python 3.11 a request is no task (`cqs.api.http.eager`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ IN_TASKS = {
 
 
 def test_what_needs_a_task_is_used_only_where_one_runs_it() -> None:
-    """A request would end in a RuntimeError: use `cqs.within` or `gather` instead."""
+    """A request would end in a RuntimeError: use `cqs.util.aio` or `gather` instead."""
     found = {path.relative_to(CQS).as_posix() for path in CQS.rglob("*.py") if NEEDS_A_TASK.search(path.read_text())}
 
     assert found == IN_TASKS

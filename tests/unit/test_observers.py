@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from cqs import observers
-from cqs.backends import folder_of
 from cqs.config import load
 from cqs.config.settings import Config, Journaling, Storage
 from cqs.errors import ConfigError
-from cqs.journal.rules import JournalRules
+from cqs.journal.options import JournalRules
+from cqs.runtime import wiring
+from cqs.runtime.backends import folder_of
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 
@@ -24,17 +24,17 @@ async def test_a_server_in_memory_leaves_the_journal_of_another_server_alone(tmp
     before = os.listdir(tmp_path / "journal")
 
     here = load({"in_memory": True, "data_dir": str(tmp_path)}, {}).config
-    await observers.begin(observers.journal_of(here, clock), here, clock, rng)
+    await wiring.begin(wiring.journal_of(here, clock), here, clock, rng)
 
     assert os.listdir(tmp_path / "journal") == before
 
 
 def test_a_server_in_memory_needs_a_directory_for_its_journal(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"journal: a server in memory .* give journal_dir"):
-        observers.journal_of(load({"in_memory": True, "journal": "full"}, {}).config, ManualClock())
+        wiring.journal_of(load({"in_memory": True, "journal": "full"}, {}).config, ManualClock())
 
     told = load({"in_memory": True, "journal": "full", "journal_dir": str(tmp_path)}, {}).config
-    assert observers.journal_of(told, ManualClock()) is not None
+    assert wiring.journal_of(told, ManualClock()) is not None
 
 
 def test_a_folder_in_a_home_that_nobody_has_is_named() -> None:
@@ -44,4 +44,4 @@ def test_a_folder_in_a_home_that_nobody_has_is_named() -> None:
     with pytest.raises(ConfigError, match=told):
         folder_of(homeless.storage)
     with pytest.raises(ConfigError, match=told):
-        observers.journal_folder(homeless)
+        wiring.journal_folder(homeless)

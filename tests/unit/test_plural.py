@@ -8,10 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from admin.formats import counted as counted_with_commas
-from admin.formats import times
+from admin.render.formats import counted as counted_with_commas
+from admin.render.formats import times
 from cqs.doctor.finding import Finding, Level, as_text
-from cqs.plural import counted, plural
+from cqs.util.plural import counted, plural
 from tests.unit.sources import ROOT, sources
 
 PLURALS = (

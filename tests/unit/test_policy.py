@@ -14,14 +14,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from cqs import limits
+from cqs.auth.policy import actions
+from cqs.auth.policy.conditions import KEYS, OPERATORS, Glob
+from cqs.auth.policy.model import Verdict
+from cqs.auth.policy.parser import PATTERN_LENGTH_MAX, read, read_stored
 from cqs.errors import InvalidAttributeValue
 from cqs.identity import Caller
-from cqs.service import policy_actions
-from cqs.service.glob import Glob
-from cqs.service.policy import Verdict
-from cqs.service.policy_conditions import OPERATORS
-from cqs.service.policy_keys import KEYS
-from cqs.service.policy_reader import PATTERN_LENGTH_MAX, read, read_stored
 from tests.unit.policy_callers import OWNER, QUEUE_ARN, caller_of
 
 
@@ -56,7 +54,7 @@ CASES = [(said, *case) for said in TABLE.policy for case in said.cases]
     ids=[f"{said.name}-{n}" for said in TABLE.policy for n, _ in enumerate(said.cases)],
 )
 def test_policy_says(said: Said, caller: str, action: str, circumstances: str, verdict: str) -> None:
-    permission = policy_actions.permission_of(action)
+    permission = actions.permission_of(action)
 
     assert read(said.text).verdict(caller_of(caller, circumstances), permission, QUEUE_ARN) is Verdict(verdict)
 
@@ -126,7 +124,7 @@ CALLERS = st.builds(
     st.sampled_from(["bob@222233334444", "222233334444", "eve@999988887777", f"alice@{OWNER}"]),
     st.sampled_from(["", "tls", "ip=10.0.0.1", "ip=11.0.0.1 ua=boto", "tls ip=10.9.9.9 ua=curl"]),
 )
-ACTIONS = st.sampled_from(sorted(policy_actions.ALL))
+ACTIONS = st.sampled_from(sorted(actions.ALL))
 
 
 def verdict(statements: list[dict[str, object]], caller: Caller, action: str) -> Verdict:

@@ -8,14 +8,15 @@ import json
 import msgspec
 import pytest
 
+from cqs.auth.authorize import authorize_account, authorize_queue
+from cqs.auth.policy import actions
+from cqs.auth.policy.conditions import KNOWN_LENGTH_MAX, KNOWN_MAX, condition
+from cqs.auth.policy.model import SPEAKING_MAX
+from cqs.auth.policy.parser import read_stored
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Caller, Circumstances, Role
 from cqs.queue import Queue, Settings
-from cqs.service import permissions, policy_actions
-from cqs.service.access import authorize_account, authorize_queue
-from cqs.service.policy import SPEAKING_MAX
-from cqs.service.policy_conditions import KNOWN_LENGTH_MAX, KNOWN_MAX, condition
-from cqs.service.policy_reader import read_stored
+from cqs.service import permissions
 from tests.unit.policy_callers import OWNER, QUEUE_ARN, caller_of
 
 
@@ -42,7 +43,7 @@ ALICE, BOB = caller_of(f"alice@{OWNER}"), caller_of("bob@222233334444")
 
 
 def test_owner_may_everything_without_a_policy_and_others_do_not_see_the_queue() -> None:
-    for action in sorted(policy_actions.ALL | policy_actions.PERMISSION_OF_BATCH.keys()):
+    for action in sorted(actions.ALL | actions.PERMISSION_OF_BATCH.keys()):
         authorize_queue(ALICE, action, queue_with())
         with pytest.raises(QueueDoesNotExist, match=r"^The specified queue does not exist\.$"):
             authorize_queue(BOB, action, queue_with())
@@ -63,13 +64,13 @@ def test_policy_lets_another_account_in_for_what_it_names_only() -> None:
         authorize_queue(caller_of("eve@999988887777"), "SendMessage", queue)
 
 
-@pytest.mark.parametrize("action", sorted(policy_actions.OWNER_ONLY))
+@pytest.mark.parametrize("action", sorted(actions.OWNER_ONLY))
 def test_no_policy_gives_away_what_only_the_owner_may(action: str) -> None:
     with pytest.raises(AccessDenied):
         authorize_queue(BOB, action, queue_with(grant()))
 
 
-@pytest.mark.parametrize("action", sorted(policy_actions.GRANTABLE))
+@pytest.mark.parametrize("action", sorted(actions.GRANTABLE))
 def test_everything_else_can_be_given_away(action: str) -> None:
     authorize_queue(BOB, action, queue_with(grant()))
 
@@ -114,7 +115,7 @@ def test_read_only_user_changes_nothing_whatever_the_policy_says() -> None:
     probe = msgspec.structs.replace(ALICE, user="probe", role=Role.READ_ONLY)
     queue = queue_with(grant())
     may = set()
-    for action in policy_actions.ALL:
+    for action in actions.ALL:
         try:
             authorize_queue(probe, action, queue)
         except AccessDenied:
@@ -144,7 +145,7 @@ def test_unreadable_stored_policy_gives_others_nothing_and_leaves_the_owner_to_m
 def test_actions_that_add_permission_takes_are_those_that_policies_give_away() -> None:
     extensions = {"PeekMessages", "GetMessage", "ResendMessage", "HealthCheck", "GetNodeStatistics"}
 
-    assert permissions.GRANTABLE - {"*"} == policy_actions.GRANTABLE - extensions
+    assert permissions.GRANTABLE - {"*"} == actions.GRANTABLE - extensions
 
 
 def test_every_pair_of_callers_and_accounts_is_kept_apart() -> None:

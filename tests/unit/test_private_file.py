@@ -7,7 +7,7 @@ import stat
 
 import pytest
 
-from cqs.service.private_file import is_private
+from cqs.util.files import is_private
 
 ROOT, OTHER = 0, 999
 

@@ -6,7 +6,7 @@ from ipaddress import ip_network
 
 import pytest
 
-from cqs.proxies import HOPS_MAX, address_of, client_of
+from cqs.util.net import HOPS_MAX, address_of, client_of
 
 PROXIES = (ip_network("10.0.0.0/8"), ip_network("fd00::/8"))
 

@@ -18,8 +18,8 @@ from cqs.errors import (
 )
 from cqs.queue import DedupScope, Redrive, ThroughputLimit
 from cqs.service import queues, tags
-from cqs.service.engine import shard_of
 from cqs.service.send import Draft, send
+from cqs.sharding.shard import shard_of
 from tests.engine import make_bench
 
 
@@ -202,7 +202,7 @@ async def test_purge_leaves_nothing_and_works_on() -> None:
     assert (counts.ready, counts.in_flight, counts.delayed) == (0, 0, 0)
     assert await bench.stored(purged) == []
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.ABSENT
-    assert bench.witness.names().count("purged") == 1
+    assert bench.listener.names().count("purged") == 1
     await bench.send(purged, "later")
     assert await bench.bodies(purged) == ["later"]
 

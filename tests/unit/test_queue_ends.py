@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import pytest
 
-from cqs.cache.interface import Residency, Shard
+from cqs.cache.interface import Residency
 from cqs.errors import (
     CacheUnavailable,
     OutcomeUnknown,
@@ -18,8 +18,9 @@ from cqs.errors import (
     UnsupportedOperation,
 )
 from cqs.service import queues
-from cqs.service.engine import Tuning, shard_of
+from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.sharding.shard import Shard, shard_of
 from tests.engine import make_bench, until
 
 LAX = Tuning(is_purge_wait_on=False)

@@ -10,9 +10,10 @@ from cqs.cache.interface import Residency
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import queues
-from cqs.service.engine import Engine, shard_of
+from cqs.service.engine import Engine
 from cqs.service.hearing import HEARD_MS
 from cqs.service.send import Draft, send_batch
+from cqs.sharding.shard import shard_of
 from tests.cluster import Cut, two_nodes, waits_for_marks
 from tests.engine import make_bench
 

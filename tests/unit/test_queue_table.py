@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cqs.message import Attribute, Message
-from cqs.metrics.queue_table import GONE_KEPT_MS, QueueTable
-from cqs.metrics.witness import MetricsWitness
+from cqs.metrics.listener import MetricsListener
+from cqs.metrics.queues import GONE_KEPT_MS, QueueTable
 from cqs.queue import Queue
 
 
@@ -113,11 +113,11 @@ def test_uids_of_deleted_queues_are_forgotten() -> None:
 
 def test_sizes_count_attributes_and_bytes() -> None:
     table = QueueTable()
-    witness = MetricsWitness(table)
+    listener = MetricsListener(table)
     queue = queue_of("a", 1)
 
-    witness.sent(queue, [message_of("x"), message_of("x" * 1_024), message_of("x" * 1_025), message_of("é")])
-    witness.sent(queue, [message_of("x", Attribute("name", "String", b"value"))])
+    listener.sent(queue, [message_of("x"), message_of("x" * 1_024), message_of("x" * 1_025), message_of("é")])
+    listener.sent(queue, [message_of("x", Attribute("name", "String", b"value"))])
 
     stats = table.meet(queue)
     assert stats.sent == 5
@@ -127,9 +127,9 @@ def test_sizes_count_attributes_and_bytes() -> None:
 
 def test_dead_letters_and_moved_messages_are_told_apart() -> None:
     table = QueueTable()
-    witness = MetricsWitness(table)
+    listener = MetricsListener(table)
     source, target = queue_of("a", 1), queue_of("b", 2)
 
-    witness.moved(source, target, [(1, message_of("x", source_arn=source.arn)), (2, message_of("y"))])
+    listener.moved(source, target, [(1, message_of("x", source_arn=source.arn)), (2, message_of("y"))])
 
     assert (table.meet(source).dead_lettered, table.meet(source).redriven, table.meet(target).arrived) == (1, 1, 2)

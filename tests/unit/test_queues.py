@@ -18,7 +18,8 @@ from cqs.errors import (
 )
 from cqs.queue import DedupScope, Queue, QueueName, Redrive, RedriveAllow, RedrivePermission, ThroughputLimit
 from cqs.service import queues
-from cqs.service.engine import Tuning, shard_of
+from cqs.service.engine import Tuning
+from cqs.sharding.shard import shard_of
 from tests.engine import ACCOUNT, Bench, make_bench
 
 FIFO = {"is_fifo": True}

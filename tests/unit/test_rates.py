@@ -8,15 +8,13 @@ import random
 
 import pytest
 
-from cqs.api.dispatch import Dispatcher
-from cqs.api.origins import Origins
-from cqs.api.rates import Rates
-from cqs.api.request import Reply
-from cqs.api.request_ids import RequestIds
+from cqs.api.auth.cors import Origins
+from cqs.api.dispatch import Dispatcher, Rates
+from cqs.api.request import Reply, RequestIds
 from cqs.api.urls import BaseUrls
+from cqs.cache.long_poll import Waiters
 from cqs.errors import RequestThrottled
 from cqs.identity import Caller
-from cqs.service.long_poll import Waiters
 from cqs.testing.clock import ManualClock
 from tests.protocol.world import eventually
 from tests.unit.signed_world import URL, SignedWorld, make_signed_world, said

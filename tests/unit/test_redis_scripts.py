@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cqs.cache.interface import Shard
 from cqs.cache.redis import keys
 from cqs.cache.redis.scripts import NAMES, all_scripts, load
+from cqs.sharding.shard import Shard
 from tests.unit.sources import ROOT
 
 FOLDER = ROOT / "cqs" / "cache" / "redis" / "scripts"

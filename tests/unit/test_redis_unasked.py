@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from cqs.cache.redis.address import Address
 from cqs.cache.redis.connection import Link, Send
-from cqs.cache.redis.refusals import PROTECTED
+from cqs.cache.redis.replies import PROTECTED
+from cqs.cache.redis.url import Address
 from tests.engine import until
 
 DENIED = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set.\r\n"

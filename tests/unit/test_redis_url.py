@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.cache.redis.address import Address
-from cqs.cache.redis.url import name_of, parse, shown
+from cqs.cache.redis.url import Address, name_of, parse, shown
 from cqs.errors import ConfigError
 
 

@@ -9,7 +9,7 @@ import pytest
 from cqs.cache.interface import DEAD_BATCH_MAX
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.service import redrive
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.engine import Bench, make_bench, until
 from tests.unit.dead_letters import one_pair

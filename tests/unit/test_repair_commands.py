@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from cqs.commands.client import CallFailed
+from cqs.client.http import CallFailed
 from tests.protocol.world import STANDARD
 from tests.unit.test_commands import Shell, shell
 

@@ -9,7 +9,7 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.errors import CacheUnavailable
 from cqs.service import repair
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import shard_of
 from tests.engine import make_bench
 
 

@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 
 from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.errors import CacheUnavailable
-from cqs.service.engine import shard_of
 from cqs.service.revisibility import PAUSE_MAX_MS, run, step
+from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.engine import make_bench
 

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from cqs.cluster.ring import Ring
+from cqs.sharding.rendezvous import Ring
 
 RECORDED = ["redis-2", "redis-3", "redis-3", "redis-3", "redis-1", "redis-3", "redis-3", "redis-1"]
 KEYS = [b"cqs:{%d:0}:state" % number for number in range(6_000)]

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from cqs.metrics.rings import RANGES, RESOLUTIONS, SAMPLE_S, Ring
+from cqs.metrics.timeseries import RANGES, RESOLUTIONS, SAMPLE_S, Ring
 
 FIELDS = (("sent",), ("visible",))
 NOW_S = 1_700_000_400

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from cqs.api.http.room import PLACE_FREE, Place, Room
+from cqs.api.http.memory_budget import PLACE_FREE, Place, Room
 
 
 def places(room: Room, count: int) -> tuple[list[Place], list[int]]:

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from cqs.api import rulings
-from cqs.api.rulings import Rulings
+from cqs.api.auth import authenticator
+from cqs.api.auth.authenticator import Rulings
 from cqs.identity import Caller, Role
 from cqs.queue import Queue
 from tests.unit.people import OURS, THEIRS
@@ -86,7 +86,7 @@ def test_only_the_very_same_caller_and_queue_are_known() -> None:
 
 def test_what_is_kept_is_bounded() -> None:
     kept = Rulings()
-    for number in range(2 * rulings.KEPT_MAX + 1):
+    for number in range(2 * authenticator.KEPT_MAX + 1):
         kept.keep_allowed(BOB, f"Action{number}", QUEUE)
         kept.keep_caller(BOB, (number,), BOB)
 

@@ -10,10 +10,9 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from cqs import scratch
 from cqs.errors import CannotStart
-from cqs.file_lock import lock
-from cqs.scratch import Scratch
+from cqs.util import files
+from cqs.util.files import Scratch, lock
 
 PREFIX = "cqs-test-"
 
@@ -78,7 +77,7 @@ def test_folder_that_another_process_takes_for_a_leftover_is_given_up(
             return False
         return lock(fd)
 
-    monkeypatch.setattr(scratch, "lock", late)
+    monkeypatch.setattr(files, "lock", late)
     mine = Scratch(PREFIX)
 
     assert len(refused) == 1

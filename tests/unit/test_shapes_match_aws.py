@@ -17,7 +17,7 @@ import msgspec
 import pytest
 
 from cqs.api import operations
-from cqs.api.error_table import TABLE
+from cqs.api.errors import TABLE
 from cqs.api.shapes.shape import MAP_KEYS, Shape
 
 QUERY = json.loads((Path(__file__).parents[1] / "data" / "sqs_query_model.json").read_text())

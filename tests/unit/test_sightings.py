@@ -8,9 +8,9 @@ from collections.abc import Callable
 import pytest
 
 from cqs.cluster.sightings import Sightings
+from cqs.runtime.readiness import CLOCKS_APART_MS, clocks_apart
 from cqs.service.membership import BEAT_MS, Membership
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
-from cqs.surroundings import CLOCKS_APART_MS, clocks_apart
 from cqs.testing.clock import ManualClock
 
 Late = Callable[[], int]

@@ -7,11 +7,9 @@ import hashlib
 import msgspec
 import pytest
 
-from cqs.api import sigv4
-from cqs.api.sigv4 import Verifier
-from cqs.api.sigv4_canonical import QUERY_MEMBERS_MAX
-from cqs.api.sigv4_claim import iso_of
-from cqs.api.sigv4_key import SigningKey
+from cqs.api.auth import sigv4
+from cqs.api.auth.sigv4 import SigningKey, Verifier
+from cqs.api.auth.sigv4_parser import QUERY_MEMBERS_MAX, iso_of
 from cqs.errors import (
     IncompleteSignature,
     InvalidClientTokenId,

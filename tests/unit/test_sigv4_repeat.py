@@ -5,10 +5,9 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from cqs.api import sigv4_repeat
+from cqs.api.auth import sigv4
+from cqs.api.auth.sigv4 import SKEW_S_MAX, Repeats, Verifier
 from cqs.api.request import Head
-from cqs.api.sigv4 import SKEW_S_MAX, Verifier
-from cqs.api.sigv4_repeat import Repeats
 from cqs.clock import Clock
 from cqs.errors import InvalidClientTokenId, SignatureDoesNotMatch, SqsError
 from cqs.identity import Credential
@@ -121,7 +120,7 @@ def test_nothing_is_kept_of_sessions(clock: Clock) -> None:
 
 
 def test_what_is_kept_is_bounded(warm: Verifier, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sigv4_repeat, "KEPT_MAX", 2)
+    monkeypatch.setattr(sigv4, "KEPT_MAX", 2)
     for _ in range(5):
         verified(warm, sign(headers=SEND | {f"x-amz-{_}": "1"}))
 

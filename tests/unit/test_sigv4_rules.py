@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cqs.api.sigv4_key import SigningKey
+from cqs.api.auth.sigv4 import SigningKey
 from cqs.errors import (
     IncompleteSignature,
     RequestExpired,

@@ -7,12 +7,11 @@ from collections.abc import AsyncIterator, Sequence
 
 import pytest
 
-from cqs.cache.entry import Entry
-from cqs.cache.interface import Residency, Shard
+from cqs.cache.interface import Entry, Residency
 from cqs.errors import ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import move_tasks, residency
-from cqs.service.engine import shard_of
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Stored
 from tests.engine import Bench, make_bench
 from tests.unit.dead_letters import newest, one_pair

@@ -11,10 +11,9 @@ import pytest
 from cqs.errors import DataInUse, OutcomeUnknown, StoreUnavailable
 from cqs.message import Attribute, Message
 from cqs.queue import QueueName
-from cqs.store.interface import Lease, Move
+from cqs.store.interface import Held, Lease, Move
+from cqs.store.sqlite.ipc import Reply, pack_jobs, pack_reply, unpack_jobs, unpack_reply
 from cqs.store.sqlite.jobs import Append, Checkpoint, Delete, Job, Leases, Relocate, Trim, Work
-from cqs.store.sqlite.wire import Reply, pack_jobs, pack_reply, unpack_jobs, unpack_reply
-from cqs.store.windows import Held
 
 PLAIN = Message(address=(1 << 122) - 1, body="hello", sent_ms=1)
 FULL = Message(

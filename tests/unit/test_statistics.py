@@ -8,15 +8,14 @@ from dataclasses import replace
 
 import pytest
 
-from cqs.cache.counts import Counts
-from cqs.cache.interface import SURVEYED_MAX, Shard, Sight
+from cqs.cache.interface import SURVEYED_MAX, Counts, Sight
 from cqs.errors import CacheUnavailable
 from cqs.metrics.node import NodeMetrics
-from cqs.metrics.rings import Ring
+from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue
 from cqs.service import statistics
-from cqs.service.engine import shard_of
 from cqs.service.statistics import PASS_S_MAX, Sampler
+from cqs.sharding.shard import Shard, shard_of
 from tests.engine import Bench, until
 from tests.protocol.measured import measured_bench
 
@@ -169,7 +168,7 @@ async def test_deleted_queue_is_no_longer_deep() -> None:
     await bench.send(queue, "one")
     await Sampler(bench.engine).sample()
 
-    bench.engine.metrics.witness.queue_deleted(queue)
+    bench.engine.metrics.listener.queue_deleted(queue)
 
     assert bench.engine.metrics.depths.totals() == Counts()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.store.report import StoreHost, StoreReport
+from cqs.store.interface import StoreHost, StoreReport
 from tests.datacenters import unserved
 from tests.protocol.measured import Measured
 from tests.protocol.world import make_world

@@ -11,9 +11,9 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import repair
 from cqs.service.delete import delete
-from cqs.service.engine import shard_of
 from cqs.service.entries import new_entries
 from cqs.service.epochs import Epochs
+from cqs.sharding.shard import shard_of
 from tests.engine import Bench, make_bench
 
 

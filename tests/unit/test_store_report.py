@@ -10,13 +10,13 @@ from typing import cast
 import pytest
 from cassandra.cluster import Cluster
 
-from cqs.backends import store_of, store_report
 from cqs.clock import SystemClock
 from cqs.config.load import load
 from cqs.errors import ConfigError
-from cqs.store.cassandra.hosts import hosts_of
-from cqs.store.report import StoreHost, StoreReport
-from cqs.store.sqlite.files import files_of
+from cqs.runtime.backends import store_of, store_report
+from cqs.store.cassandra.driver.connect import hosts_of
+from cqs.store.interface import StoreHost, StoreReport
+from cqs.store.sqlite.data_dir import files_of
 from cqs.store.sqlite.schema import FILE_NAME
 
 

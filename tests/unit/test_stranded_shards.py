@@ -7,9 +7,9 @@ from collections.abc import Sequence
 import msgspec
 from structlog.testing import capture_logs
 
-from cqs.cache.interface import Shard, Sight
-from cqs.service.engine import shard_of
+from cqs.cache.interface import Sight
 from cqs.service.sweep import Sweep
+from cqs.sharding.shard import Shard, shard_of
 from tests.cluster import Town
 from tests.unit.test_cluster_sweep import no_pause
 

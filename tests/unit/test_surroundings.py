@@ -9,14 +9,14 @@ from typing import cast
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.backends import CacheServers
 from cqs.config import Config
 from cqs.errors import StoreUnavailable
 from cqs.journal.journal import Journal
+from cqs.runtime.backends import CacheServers
+from cqs.runtime.readiness import Surroundings
 from cqs.service.membership import MISSED_MAX, Membership
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import Store
-from cqs.surroundings import Surroundings
 from cqs.testing.clock import ManualClock
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from cqs.cache.interface import Shard, ShardState
+from cqs.cache.interface import ShardState
 from cqs.errors import CacheUnavailable
-from cqs.service.engine import shard_of
 from cqs.service.registry import Registry
 from cqs.service.sweep import Sweep
+from cqs.sharding.shard import Shard, shard_of
 from tests.unit.test_cluster_sweep import no_pause, one_that_was_never_put
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.tenants import NOISY_BUSY_MS_MIN, NOISY_IN_FLIGHT_MIN, WINDOW_MS, BusyMeter, is_noisy
+from cqs.cache.memory.fairness import NOISY_BUSY_MS_MIN, NOISY_IN_FLIGHT_MIN, WINDOW_MS, BusyMeter, is_noisy
 
 START_MS = 1_000 * WINDOW_MS
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cqs.cluster.token_buckets import TokenBuckets
+from cqs.util.token_bucket import TokenBuckets
 
 
 def test_burst_goes_through_at_once_and_the_next_waits_for_a_token() -> None:

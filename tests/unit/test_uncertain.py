@@ -11,8 +11,8 @@ from cqs.ids import text_of
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import repair, residency
-from cqs.service.engine import shard_of
 from cqs.service.send import Draft, send
+from cqs.sharding.shard import shard_of
 from tests.cluster import two_nodes, waits_for_marks
 from tests.engine import Bench, make_bench
 

@@ -7,9 +7,9 @@ import pytest
 from cqs.errors import OutcomeUnknown
 from cqs.service.delete import delete, erase
 from cqs.service.deliver import Delivery
-from cqs.service.engine import shard_of
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.visibility import change
+from cqs.sharding.shard import shard_of
 from cqs.store.interface import LEASE_SOON_MS
 from tests.cluster import two_nodes
 from tests.engine import make_bench
@@ -84,11 +84,11 @@ async def test_sends_and_deletes_of_an_unknown_outcome_are_told(is_done: bool) -
     with pytest.raises(OutcomeUnknown):
         await erase(bench.engine, queue, [one.message.address])
 
-    (sent, deleted) = bench.witness.of("doubtful")
+    (sent, deleted) = bench.listener.of("doubtful")
     assert len(sent[1]) == 1
     assert deleted[1] == (one.message.address,)
-    assert len(bench.witness.of("sent")) == 1
-    assert bench.witness.of("deleted") == []
+    assert len(bench.listener.of("sent")) == 1
+    assert bench.listener.of("deleted") == []
 
 
 async def test_a_released_message_keeps_the_lease_of_whoever_takes_it_next() -> None:

@@ -3,7 +3,7 @@ passed in, not waited for."""
 
 from __future__ import annotations
 
-from cqs.api.http.unread import READ_MIN, STALLED_S_MIN, Unread
+from cqs.api.http.connections import READ_MIN, STALLED_S_MIN, Unread
 
 SIZE = 10_000_000
 

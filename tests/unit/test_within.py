@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.within import within
+from cqs.util.aio import with_timeout
 
 FOR_EVER_S = 600
 CQS = Path(__file__).parents[2] / "cqs"
@@ -18,7 +18,7 @@ async def test_a_result_in_time_is_returned() -> None:
         await asyncio.sleep(0)
         return "done"
 
-    assert await within(FOR_EVER_S, work()) == "done"
+    assert await with_timeout(FOR_EVER_S, work()) == "done"
 
 
 async def test_an_error_in_time_is_raised() -> None:
@@ -26,7 +26,7 @@ async def test_an_error_in_time_is_raised() -> None:
         raise ValueError("broken")
 
     with pytest.raises(ValueError, match="broken"):
-        await within(FOR_EVER_S, work())
+        await with_timeout(FOR_EVER_S, work())
 
 
 async def test_what_takes_longer_is_cancelled_and_has_ended() -> None:
@@ -40,7 +40,7 @@ async def test_what_takes_longer_is_cancelled_and_has_ended() -> None:
             ended.append(True)
 
     with pytest.raises(TimeoutError):
-        await within(0, work())
+        await with_timeout(0, work())
 
     assert ended == [True]
 
@@ -52,7 +52,7 @@ async def test_a_cancellation_together_with_the_result_is_not_lost(steps: int) -
 
     async def loop() -> None:
         while True:
-            await within(FOR_EVER_S, event.wait())
+            await with_timeout(FOR_EVER_S, event.wait())
             event.clear()
 
     task = asyncio.create_task(loop())
@@ -70,7 +70,7 @@ async def test_a_cancellation_together_with_the_result_is_not_lost(steps: int) -
 
 async def test_a_cancelled_caller_ends_the_work() -> None:
     awaited = asyncio.get_running_loop().create_future()
-    task = asyncio.create_task(within(FOR_EVER_S, awaited))
+    task = asyncio.create_task(with_timeout(FOR_EVER_S, awaited))
     await asyncio.sleep(0)
 
     task.cancel()

@@ -1,4 +1,7 @@
-"""SendMessage, ReceiveMessage, DeleteMessage."""
+"""SendMessage, ReceiveMessage, DeleteMessage.
+
+ChangeMessageVisibility.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,10 @@ from cqs.api.shapes.messages import (
     SendMessageRequest,
     SendMessageResult,
 )
+from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
 from cqs.errors import InvalidAttributeName
 from cqs.message import Message as StoredMessage
-from cqs.service import delete, receive, send
+from cqs.service import delete, receive, send, visibility
 from cqs.service.deliver import Delivery
 from cqs.service.draft_rules import Draft
 from cqs.service.receive import ReceiveRequest
@@ -154,3 +158,9 @@ def system_attributes(message: StoredMessage, receive_count: int, first_receive_
         "DeadLetterQueueSourceArn": message.source_arn or "",
     }
     return {name: value for name, value in known.items() if value}
+
+
+async def change_message_visibility(context: Context, request: ChangeMessageVisibilityRequest) -> None:
+    queue = await context.queue(request.queue_url)
+    timeout_ms = parameters.visibility_ms(request.visibility_timeout)
+    await visibility.change(context.engine, queue, request.receipt_handle, timeout_ms)

@@ -16,13 +16,13 @@ from cqs.api.shapes.extensions import (
     StoreHost,
     StorePlaces,
 )
-from cqs.cache.counts import Counts
+from cqs.cache.interface import Counts
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
 from cqs.metrics.declarations import CONNECTIONS
 from cqs.metrics.depths import age_s
 from cqs.metrics.node import NodeMetrics, ratio_of
-from cqs.metrics.rings import QUEUE_PEAKS, QUEUE_SUMS, RANGES, Ring
+from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, RANGES, Ring
 from cqs.queue import Queue
 from cqs.service import statistics
 from cqs.service.engine import Engine

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import ClassVar, Protocol
 
 from cqs import limits
-from cqs.api.error_table import wire_error
+from cqs.api.errors import wire_error
 from cqs.api.shapes.batches import BatchResultErrorEntry
 from cqs.errors import (
     BatchEntryIdsNotDistinct,

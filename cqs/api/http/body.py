@@ -15,10 +15,10 @@ import asyncio
 
 from aiohttp import StreamReader, web
 
-from cqs.api.http.bounds import Bounds
+from cqs.api.errors import BadRequest, CrowdedOut, RequestEntityTooLarge, RequestTimeout
 from cqs.api.http.connection import Connection
-from cqs.api.http.room import Room
-from cqs.api.wire_errors import BadRequest, CrowdedOut, RequestEntityTooLarge, RequestTimeout
+from cqs.api.http.limits import Bounds
+from cqs.api.http.memory_budget import Room
 
 
 class Body:

@@ -20,10 +20,10 @@ from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
 from aiohttp.streams import EMPTY_PAYLOAD
 from aiohttp.web_protocol import _ErrInfo
 
-from cqs.api.http.bounds import Bounds
+from cqs.api.errors import BadRequest, HttpError, RequestHeaderFieldsTooLarge
 from cqs.api.http.connections import Connections
-from cqs.api.http.room import PLACE_FREE, Room
-from cqs.api.wire_errors import BadRequest, HttpError, RequestHeaderFieldsTooLarge
+from cqs.api.http.limits import Bounds
+from cqs.api.http.memory_budget import PLACE_FREE, Room
 
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"

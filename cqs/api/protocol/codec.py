@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
-from cqs.api.error_table import WireError
+from cqs.api.errors import WireError
 from cqs.api.operations import Operation
 from cqs.api.request import Head, Reply, Request
 from cqs.api.shapes.shape import Shape

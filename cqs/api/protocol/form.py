@@ -21,8 +21,8 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
+from cqs.api.errors import MalformedInput, MalformedQueryString
 from cqs.api.shapes.shape import MAP_KEYS, Shape
-from cqs.api.wire_errors import MalformedInput, MalformedQueryString
 from cqs.errors import InvalidParameterValue, MissingParameter
 
 FIELDS_MAX = 2_000

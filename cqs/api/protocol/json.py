@@ -12,12 +12,11 @@ from collections.abc import Mapping
 import msgspec
 
 from cqs.api import urls
-from cqs.api.error_table import WireError
+from cqs.api.errors import SerializationError, UnknownOperation, WireError
 from cqs.api.operations import BY_TARGET, Operation
 from cqs.api.protocol.codec import REQUEST_ID, Undelivered
 from cqs.api.request import Head, Reply, Request
 from cqs.api.shapes.shape import Shape
-from cqs.api.wire_errors import SerializationError, UnknownOperation
 from cqs.errors import MissingParameter
 
 CONTENT_TYPE = b"application/x-amz-json-1.0"

@@ -7,13 +7,12 @@ import asyncio
 import re
 
 from cqs.api import urls
-from cqs.api.error_table import TABLE, WireError
+from cqs.api.errors import TABLE, InvalidAction, NoSuchVersion, UnknownOperation, WireError
 from cqs.api.operations import BY_NAME, Operation
 from cqs.api.protocol import form, query_json, xml
 from cqs.api.protocol.codec import REQUEST_ID, Undelivered
 from cqs.api.request import Head, Headers, Reply, Request
 from cqs.api.shapes.shape import Shape
-from cqs.api.wire_errors import InvalidAction, NoSuchVersion, UnknownOperation
 from cqs.errors import QueueDoesNotExist
 
 _FORM = b"application/x-www-form-urlencoded"

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from cqs.api.error_table import WireError
+from cqs.api.errors import WireError
 from cqs.api.shapes.shape import MAP_KEYS, Shape
 
 CONTENT_TYPE = b"application/json"

@@ -18,7 +18,7 @@ from functools import lru_cache
 import msgspec
 
 from cqs import limits
-from cqs.api.error_table import WireError
+from cqs.api.errors import WireError
 from cqs.api.shapes.shape import MAP_KEYS, Shape
 
 CONTENT_TYPE = b"text/xml"

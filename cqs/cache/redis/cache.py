@@ -17,29 +17,29 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import count
 from typing import TypeVar, cast
 
-from cqs.cache.counts import Counts
-from cqs.cache.entry import Entry, State
 from cqs.cache.interface import (
     BROWSED_MAX,
     VESTING_LEASE_MS,
+    Counts,
+    Entry,
     Outcome,
+    Page,
     Residency,
     Revealed,
-    Shard,
     ShardState,
     Sight,
+    State,
     Taken,
     TakeRequest,
     Ticket,
 )
-from cqs.cache.page import Page
-from cqs.cache.redis import browse, codec, keys
-from cqs.cache.redis.peek import page_of
+from cqs.cache.redis import codec, inspection, keys
+from cqs.cache.redis.inspection import look, peek_page, survey
 from cqs.cache.redis.replies import ConnectionLost, Reply
-from cqs.cache.redis.runner import ScriptRunner
+from cqs.cache.redis.router import Servers
+from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
-from cqs.cache.redis.servers import Servers
-from cqs.cache.redis.survey import look, survey
+from cqs.sharding.shard import Shard
 
 KEEP_MS = 3_600_000
 FILL_LEASE_MS = 10_000
@@ -200,11 +200,11 @@ class RedisCache:
         async def look(addresses: Sequence[int]) -> list[Entry | None]:
             return await self.lookup(shard, addresses)
 
-        return await page_of(scan, look, state, after, limit)
+        return await peek_page(scan, look, state, after, limit)
 
     async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
-        words = (*browse.spot_of(after), min(limit, BROWSED_MAX), int(not is_bare))
-        return browse.page_of(await self._run(_BROWSE, shard, state, *words))
+        words = (*inspection.spot_of(after), min(limit, BROWSED_MAX), int(not is_bare))
+        return inspection.page_of(await self._run(_BROWSE, shard, state, *words))
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         known: list[Entry | None] = []

@@ -18,12 +18,11 @@ from typing import cast
 
 import hiredis
 
-from cqs.cache.redis.address import Address
-from cqs.cache.redis.refusals import in_words
-from cqs.cache.redis.replies import ConnectionLost, Reply, UnknownScript, settle, unasked
+from cqs.cache.redis.replies import ConnectionLost, Reply, UnknownScript, in_words, settle, unasked
 from cqs.cache.redis.script import Script
+from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
-from cqs.within import within
+from cqs.util.aio import with_timeout
 
 Word = bytes | str | int | float
 Send = Callable[..., "asyncio.Future[Reply]"]
@@ -70,9 +69,9 @@ class Link:
         return self._reason if self._is_refused else f"can't be reached: {self._reason}"
 
     async def connected(self, timeout_s: float) -> bool:
-        """Waits up to `timeout_s` for a connection; whether there is one. Needs no task (`cqs.api.http.drive`)."""
+        """Waits up to `timeout_s` for a connection; whether there is one. Needs no task (`cqs.api.http.eager`)."""
         with contextlib.suppress(TimeoutError):
-            await within(timeout_s, self._gained.wait())
+            await with_timeout(timeout_s, self._gained.wait())
         return self._is_ready
 
     async def start(self) -> None:

@@ -10,7 +10,7 @@ one key for all shards of a server. Every key has an expiry.
 
 from __future__ import annotations
 
-from cqs.cache.interface import Shard
+from cqs.sharding.shard import Shard
 
 SHARD_KEYS = (
     "state", "meta", "body", "hidden", "due", "tomb", "replays", "replayed",

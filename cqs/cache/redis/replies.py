@@ -1,4 +1,7 @@
-"""Redis replies, and what their errors mean."""
+"""Redis replies, and what their errors mean.
+
+Why a Redis server that was reached refused us, in words.
+"""
 
 from __future__ import annotations
 
@@ -45,3 +48,26 @@ def unasked(reply: object) -> str:
     """Why a connection ends whose server replied to nothing. A server that refuses connections says so at once, before
     it reads anything (protected mode, `maxclients`)."""
     return str(reply) if isinstance(reply, hiredis.ReplyError) else f"sent an invalid reply: {reply!r}, unasked"
+
+
+WRONG_LOGIN = "the user or password is wrong"
+NO_LOGIN = "it requires a password and none is given"
+NEEDLESS_LOGIN = "a password is given but the server has none"
+PROTECTED = "it accepts connections from its own machine only (protected mode)"
+TOO_LITTLE = "the user lacks permissions"
+_WORDS = (
+    ("without any password configured", NEEDLESS_LOGIN),
+    ("WRONGPASS", WRONG_LOGIN),
+    ("invalid password", WRONG_LOGIN),
+    ("NOAUTH", NO_LOGIN),
+    ("DENIED Redis is running in protected mode", PROTECTED),
+)
+
+
+def in_words(error: Exception, server: object) -> str:
+    """Translates Redis' error into our words, without the server's address, which the caller adds. Other texts are
+    returned unchanged."""
+    reason = str(error).removeprefix(f"Redis {server}: ")
+    if reason.startswith("NOPERM"):
+        return f"{TOO_LITTLE} ({reason})"
+    return next((words for theirs, words in _WORDS if theirs in reason), reason)

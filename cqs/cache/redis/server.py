@@ -1,9 +1,9 @@
 """One Redis server as the cache sees it: a link, its gate, its identity and its memory.
 
 Each new connection greets the server before any other command: it determines which life of the server this is
-(`cqs.cache.redis.life`), and refuses a server that is unfit (`cqs.cache.redis.fitness`), with the reason. The server is
-checked again every LOOK_S: if it has become a replica or has started to evict keys, it is given up within a second and
-its shards are served from the store until it is fixed.
+(`cqs.cache.redis.incarnation`), and refuses a server that is unfit (`cqs.cache.redis.health`), with the reason. The
+server is checked again every LOOK_S: if it has become a replica or has started to evict keys, it is given up within a
+second and its shards are served from the store until it is fixed.
 
 Content is kept up to a budget for the server's total memory: the value in the last INFO plus what this node has put
 since. So nothing is counted per shard, and nothing drifts when keys expire; with N nodes, the budget may be exceeded by
@@ -22,16 +22,15 @@ from typing import Protocol, cast
 import msgspec
 import structlog
 
-from cqs.cache.redis.address import Address
+from cqs.cache.interface import ServerReport
 from cqs.cache.redis.connection import Link, Send
-from cqs.cache.redis.fitness import disk_warnings, fields_of, is_short, keys_of, run_id_of, told, why_full, why_unfit
-from cqs.cache.redis.life import Life
-from cqs.cache.redis.refusals import in_words
-from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
+from cqs.cache.redis.health import disk_warnings, fields_of, is_short, keys_of, run_id_of, told, why_full, why_unfit
+from cqs.cache.redis.incarnation import Life
+from cqs.cache.redis.replies import ConnectionLost, Refused, Reply, in_words
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import all_scripts
 from cqs.cache.redis.server_list import ServerList
-from cqs.cache.report import ServerReport
+from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 
 REGAIN_S = 0.5
@@ -40,7 +39,7 @@ _log = structlog.get_logger("cqs.redis")
 
 
 class Gate(Protocol):
-    """A circuit breaker; see `cqs.cluster.breaker`."""
+    """A circuit breaker; see `cqs.cache.redis.breaker`."""
 
     @property
     def is_open(self) -> bool: ...

@@ -14,7 +14,7 @@ deletes.
 Shards that a list places on other servers stay to be dropped until a node of that list has dropped them, no matter
 which node recorded the list. If another list is recorded before that, or a list that is not the direct successor, nodes
 of a list in between may have served those shards elsewhere: a new life of the server begins in the same step
-(`cqs.cache.redis.life`).
+(`cqs.cache.redis.incarnation`).
 
 Two lists may have no server in common, or none that a node of the newer one can reach. So nodes also announce their
 lists in their heartbeats (`cqs.service.lists`): a node that hears of a list that takes precedence over its own
@@ -34,7 +34,7 @@ from typing import NamedTuple, cast
 
 from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Send
-from cqs.cache.redis.life import KEPT_MS
+from cqs.cache.redis.incarnation import KEPT_MS
 from cqs.cache.redis.script import Script
 from cqs.errors import CacheUnavailable
 

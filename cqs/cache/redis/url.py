@@ -5,15 +5,35 @@
 
 `rediss://` is the first form over TLS. Nodes must agree on the servers, which they identify by address; if nodes reach
 a server under different addresses, `#name` at the end identifies it.
+
+Where a Redis server listens, and the credentials.
 """
 
 from __future__ import annotations
 
 import ssl
+from dataclasses import dataclass
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from cqs.cache.redis.address import Address
 from cqs.errors import ConfigError
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """`path` = a unix socket. `name` = what all nodes call it."""
+
+    host: str = "127.0.0.1"
+    port: int = 6379
+    path: str = ""
+    username: str = ""
+    password: str = ""
+    database: int = 0
+    tls: ssl.SSLContext | None = None
+    name: str = ""
+
+    def __str__(self) -> str:
+        return self.path or f"{self.host}:{self.port}"
+
 
 _FORMS = "redis://[user:password@]host[:port][/database], rediss://… or unix:///path"
 _PORT = 6379

@@ -20,11 +20,11 @@ from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import FAR_STAMP
-from cqs.store.cassandra.decisions import decide
-from cqs.store.cassandra.earlier_clock import store_ms
-from cqs.store.cassandra.exchange import Write, whole
-from cqs.store.cassandra.session import Session
-from cqs.store.coordination import DirtyMark, Home, News, Node, in_order
+from cqs.store.cassandra.clock import store_ms
+from cqs.store.cassandra.driver.lwt import decide
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Write, whole
+from cqs.store.coordination import Announcement, DirtyMark, Home, Node, in_order
 from cqs.store.definitions import Definitions
 
 MINUTE_MS = 60_000
@@ -129,15 +129,15 @@ class CassandraCoordination:
     async def repaired(self, mark: DirtyMark) -> None:
         await self._session.write([Write(cql.CLEAN, (FAR_STAMP, self.datacenter, *_key_of(mark)))])
 
-    async def announce(self, news: News) -> None:
+    async def announce(self, news: Announcement) -> None:
         minute = self._clock.now_ms() // MINUTE_MS
         await self._session.write([Write(cql.ANNOUNCE, (minute, news.kind, news.subject))])
 
-    async def news(self) -> list[News] | None:
+    async def news(self) -> list[Announcement] | None:
         now = self._clock.now_ms() // MINUTE_MS
         first = self._minute - LOOK_BACK_MINUTES
         is_too_long = now - first > MINUTES_MAX
-        fresh: list[News] = []
+        fresh: list[Announcement] = []
         heard: dict[UUID, int] = {}
         for minute in range(now - LOOK_BACK_MINUTES if is_too_long else first, now + LOOK_BACK_MINUTES + 1):
             for stamp, one in await self._fresh(minute):
@@ -148,16 +148,16 @@ class CassandraCoordination:
         self._heard = {stamp: minute for stamp, minute in self._heard.items() if minute >= now - 2 * LOOK_BACK_MINUTES}
         return None if is_too_long else fresh
 
-    async def _fresh(self, minute: int) -> list[tuple[UUID, News]]:
+    async def _fresh(self, minute: int) -> list[tuple[UUID, Announcement]]:
         """The minute's news that this node has not heard. During an outage there may be a lot of news: only unheard
         rows are read in full."""
         stamps = [stamp for (stamp,) in await self._session.all(cql.NEWS_STAMPS, (minute,))]
         unheard = [stamp for stamp in stamps if stamp not in self._heard]
-        found: list[tuple[UUID, News]] = []
+        found: list[tuple[UUID, Announcement]] = []
         for start in range(0, len(unheard), NEWS_AT_ONCE):
             asked = (minute, unheard[start : start + NEWS_AT_ONCE])
             rows = whole(await self._session.read(cql.READ_NEWS, asked))
-            found += [(stamp, News(kind, subject)) for stamp, kind, subject in rows]
+            found += [(stamp, Announcement(kind, subject)) for stamp, kind, subject in rows]
         return found
 
     async def _decide(self, write: Write) -> tuple[bool, object]:

@@ -14,8 +14,8 @@ import msgspec
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import AccessKey, Account, Identities, User
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.exchange import Row, Write, whole
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.definitions import Definitions
 from cqs.store.identity import may_replace
 

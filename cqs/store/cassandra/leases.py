@@ -34,14 +34,14 @@ from msgspec.structs import replace
 from cqs import ids
 from cqs.clock import Clock
 from cqs.queue import Queue
-from cqs.side_by_side import side_by_side
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import INCARNATION_MASK, address_of, by_row, place_of, ttl_s_of
-from cqs.store.cassandra.earlier_clock import EarlierClock
-from cqs.store.cassandra.exchange import Row, Write, whole
-from cqs.store.cassandra.partitions import Partitions, together
-from cqs.store.cassandra.session import Session
+from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Row, Write, whole
+from cqs.store.cassandra.write_batcher import Partitions, together
 from cqs.store.interface import Lease
+from cqs.util.aio import run_concurrently
 
 MINUTE_MS = 60_000
 LEASE_KEPT_MS = 600_000
@@ -181,7 +181,7 @@ class Leases:
             partial(self._session.read, cql.FIND_RECEIVES, (storage_id, row, [place_of(address) for address in some]))
             for row, some in asked
         ]
-        answers = await side_by_side([*leases, *receives], READS_AT_ONCE)
+        answers = await run_concurrently([*leases, *receives], READS_AT_ONCE)
         for found in answers[: len(leases)]:
             keep_newest(newest, map(_from_lease, whole(found)))
         for (row, _), found in zip(asked, answers[len(leases) :], strict=True):

@@ -25,14 +25,13 @@ from cqs.store.cassandra.addresses import (
     stamp_of,
     ttl_s_of,
 )
-from cqs.store.cassandra.cluster import PLAIN
-from cqs.store.cassandra.exchange import Row, Write
-from cqs.store.cassandra.failures import TooMuchToRead
-from cqs.store.cassandra.marks import Marks
-from cqs.store.cassandra.partitions import Partitions, together
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.statements import UNSET, Statement
-from cqs.store.cassandra.walk import Walk
+from cqs.store.cassandra.driver.connect import PLAIN
+from cqs.store.cassandra.driver.errors import TooMuchToRead
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.low_water import Marks
+from cqs.store.cassandra.range_read import Walk
+from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
+from cqs.store.cassandra.write_batcher import Partitions, together
 
 Page = list[tuple[int, Row]]
 """Addresses and columns."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from dataclasses import dataclass, field
 
-from cqs.hosts import with_port
+from cqs.util.net import with_port
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import schema
-from cqs.store.cassandra.link import Link
+from cqs.store.cassandra.driver.connect import Link
 from cqs.store.cassandra.options import Options
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"

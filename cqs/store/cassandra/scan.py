@@ -14,10 +14,10 @@ from collections.abc import AsyncIterator
 
 from cqs import ids
 from cqs.queue import Queue
-from cqs.store.cassandra.exchange import Row
 from cqs.store.cassandra.leases import Leases, Newest
-from cqs.store.cassandra.marks import Marks
+from cqs.store.cassandra.low_water import Marks
 from cqs.store.cassandra.messages import Messages, Page
+from cqs.store.cassandra.statements import Row
 from cqs.store.interface import Stored
 
 OCCUPIED_AT_ONCE = 25

@@ -56,7 +56,7 @@ CREATE TABLE IF NOT EXISTS confirmations (
 -- Deduplication ids and the last sequence of a FIFO queue: one partition per queue, so that one conditional batch takes
 -- ids and sequences for many sends in one round. 60 bytes per send for 5 minutes; read only by its full key. Rows end
 -- by TTL. A scope of its own holds notices, few and rare: messages of unknown outcome that are being decided about
--- (cqs/store/cassandra/takeovers.py).
+-- (cqs/store/cassandra/dedup/in_doubt.py).
 CREATE TABLE IF NOT EXISTS claims (
     queue_uid bigint,
     generation int,

@@ -14,9 +14,9 @@ from enum import StrEnum
 from importlib import resources
 
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra.exchange import whole
-from cqs.store.cassandra.link import Link
+from cqs.store.cassandra.driver.connect import Link
 from cqs.store.cassandra.options import Options
+from cqs.store.cassandra.statements import whole
 
 VERSION = 1
 _VERSION_NAME = "schema_version"

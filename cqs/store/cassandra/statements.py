@@ -1,13 +1,17 @@
 """All CQL used while serving, by name; prepared once, when the store opens.
 
 Values are positional. UNSET leaves a column unwritten, where NULL would write a tombstone.
+
+What a session is given, and what it returns.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
+from typing import Any, NamedTuple
 
 from cassandra.query import UNSET_VALUE
 
@@ -223,3 +227,27 @@ ALL: tuple[Statement, ...] = tuple([value for value in globals().values() if isi
 def qualified(cql: str, keyspace: str) -> str:
     """With the keyspace before each table that has none: Cassandra warns of prepared statements that depend on USE."""
     return _TABLE.sub(rf'\1 "{keyspace}".\2', cql)
+
+
+Row = tuple[Any, ...]
+Named = dict[str, Any]
+
+
+def whole(rows: Iterable[Row]) -> list[Row]:
+    """The rows without missing cells. A row's cells end one by one (by TTL, by writes with equal stamps and unequal
+    TTLs, or were never all there: an UPDATE after a DELETE), and its key may outlive them: such a row is gone."""
+    return [row for row in rows if None not in row]
+
+
+class Write(NamedTuple):
+    """A statement and its values."""
+
+    statement: Statement
+    values: Sequence[object]
+
+
+class Decision(NamedTuple):
+    """The result of a conditional write. `found`: the rows that conflicted, by column."""
+
+    is_applied: bool
+    found: list[Named]

@@ -17,21 +17,19 @@ from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.cassandra import schema
 from cqs.store.cassandra.addresses import at_of_ms
-from cqs.store.cassandra.catalog import Catalog
-from cqs.store.cassandra.claims import Claims
-from cqs.store.cassandra.earlier_clock import EarlierClock
-from cqs.store.cassandra.lease_keeper import LeaseKeeper
-from cqs.store.cassandra.lease_queues import LeaseQueues
+from cqs.store.cassandra.catalog import Catalog, MoveTasks
+from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.dedup.in_doubt import Takeovers
+from cqs.store.cassandra.dedup.window import Claims
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.garbage import Sweeping
+from cqs.store.cassandra.lease_cache import LeaseKeeper, LeaseQueues
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.marks import Marks
+from cqs.store.cassandra.low_water import Marks
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.move_tasks import MoveTasks
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.partitions import Partitions
 from cqs.store.cassandra.scan import scan
-from cqs.store.cassandra.session import Session
-from cqs.store.cassandra.sweeping import Sweeping
-from cqs.store.cassandra.takeovers import Takeovers
+from cqs.store.cassandra.write_batcher import Partitions
 from cqs.store.group_commit import CLOSED
 from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted, check_target
 

@@ -20,9 +20,9 @@ from cqs.identity import AccessKey, Account, Identities, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
 from cqs.store.identity import may_replace
-from cqs.store.sqlite.failures import told
-from cqs.store.sqlite.folder import Folder
-from cqs.store.sqlite.hands import Hands
+from cqs.store.sqlite.data_dir import Folder
+from cqs.store.sqlite.errors import told
+from cqs.store.sqlite.executors import Hands
 from cqs.store.sqlite.schema import create_or_check
 
 _TABLES = (

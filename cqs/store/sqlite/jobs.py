@@ -2,19 +2,22 @@
 
 appends ──► leases ──► deletes ──► everything else          a delete in the same commit as the append or lease of
                                                             its message wins, whichever was submitted first
+
+The result of each job of a batch, even if the whole batch fails.
 """
 
 from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Sequence
+from typing import TypeVar
 
 import msgspec
 
+from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import QueueName
-from cqs.store.interface import Lease, Move
-from cqs.store.windows import Held, Key
+from cqs.store.interface import Held, Key, Lease, Move
 
 WORK_PAGES = 4
 
@@ -70,3 +73,23 @@ class Trim(msgspec.Struct, frozen=True):
 
 
 Job = Append | Delete | Leases | Work | Relocate | Checkpoint | Trim
+
+
+AnyJob = TypeVar("AnyJob")
+Result = TypeVar("Result")
+
+
+def results_of(
+    run: Callable[[Sequence[AnyJob]], Sequence[Result | Exception]], jobs: Sequence[AnyJob], report: Callable[[], None]
+) -> Sequence[Result | Exception]:
+    """The results of `run(jobs)`. If that raises, the exception is every job's error; `report` is called while an
+    unexpected one is being handled."""
+    try:
+        return run(jobs)
+    except CqsError as error:
+        return [error] * len(jobs)
+    except Exception as error:
+        report()
+        failure = StoreUnavailable(f"The store failed unexpectedly: {error}")
+        failure.__cause__ = error
+        return [failure] * len(jobs)

@@ -21,7 +21,7 @@ from cqs.message import Message
 from cqs.store import rows
 from cqs.store.interface import Lease, Stored
 from cqs.store.sqlite import sql
-from cqs.store.sqlite.failures import is_damage, told
+from cqs.store.sqlite.errors import is_damage, told
 
 STEP_ROWS = 4_000
 

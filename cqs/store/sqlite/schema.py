@@ -20,8 +20,8 @@ import os
 import sqlite3
 from pathlib import Path
 
-from cqs import folders
 from cqs.errors import StoreUnavailable
+from cqs.util import files
 
 SCHEMA_VERSION = 1
 FILE_NAME = "messages.db"
@@ -120,7 +120,7 @@ def make_file(path: Path, mode: int) -> None:
     os.close(os.open(new, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode))
     connect(new, is_new=True).close()
     new.rename(path)
-    folders.sync(path.parent)
+    files.sync(path.parent)
 
 
 def create_or_check(connection: sqlite3.Connection, path: Path) -> None:

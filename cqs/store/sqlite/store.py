@@ -15,17 +15,17 @@ from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
-from cqs.store.claims import Claims
+from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, Tally
 from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
-from cqs.store.sqlite import catalog, inventory, reader, schema, sql
-from cqs.store.sqlite import claims as claim_rows
-from cqs.store.sqlite.failures import told
-from cqs.store.sqlite.folder import Folder
-from cqs.store.sqlite.hands import Hands
+from cqs.store.sqlite import catalog, reader, schema, sql, startup_scan
+from cqs.store.sqlite import dedup as claim_rows
+from cqs.store.sqlite.data_dir import Folder
+from cqs.store.sqlite.errors import told
+from cqs.store.sqlite.executors import Hands
 from cqs.store.sqlite.jobs import Append, Delete, Leases, Work
-from cqs.store.sqlite.upkeep import Upkeep
+from cqs.store.sqlite.maintenance import Upkeep
 
 _ROW_WEIGHT = 512
 
@@ -43,7 +43,7 @@ class SqliteStore:
         self._folder = Folder(path)
         self._claims = Claims(clock, self._find_stored)
         self._leases_soon = LeaseBuffer(self._post_leases)
-        self._parts: dict[int, inventory.Part] = {}
+        self._parts: dict[int, startup_scan.Part] = {}
         self._secret = b""
         self._is_open = False
         self._hands: Hands | None = None
@@ -85,7 +85,7 @@ class SqliteStore:
 
     async def _load(self, hands: Hands) -> None:
         living = {queue.storage_id for queue in await hands.read(catalog.queues)}
-        found = await hands.read(lambda db: inventory.take(db, living))
+        found = await hands.read(lambda db: startup_scan.take(db, living))
         gone = await hands.read(lambda db: claim_rows.load(db, living, self._claims))
         for queue_uid, sequence in found.last_sequences.items():
             self._claims.raise_sequence(queue_uid, sequence)

@@ -24,12 +24,11 @@ from cqs.message import Message
 from cqs.store import rows
 from cqs.store.interface import Lease, TargetGone
 from cqs.store.sqlite import catalog, sql
-from cqs.store.sqlite.ballast import Ballast
-from cqs.store.sqlite.failures import DiskFull, full_text, gone_text, told
-from cqs.store.sqlite.folder import identity_of
+from cqs.store.sqlite.batch import LeasedIds, Plan, Result, bytes_of
+from cqs.store.sqlite.data_dir import identity_of
+from cqs.store.sqlite.disk_reserve import Ballast
+from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, told
 from cqs.store.sqlite.jobs import Append, Checkpoint, Job, Relocate, Trim
-from cqs.store.sqlite.leased import LeasedIds
-from cqs.store.sqlite.plan import Plan, Result, bytes_of
 from cqs.store.sqlite.schema import PAGE_BYTES
 from cqs.store.tombstones import Tombstones
 

@@ -23,12 +23,12 @@ from pathlib import Path
 
 import structlog
 
-from cqs.child import Child
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.sqlite.failures import gone_text
-from cqs.store.sqlite.folder import identity_of
+from cqs.store.sqlite.data_dir import identity_of
+from cqs.store.sqlite.errors import gone_text
+from cqs.store.sqlite.ipc import pack_jobs, unpack_reply
 from cqs.store.sqlite.jobs import Job
-from cqs.store.sqlite.wire import pack_jobs, unpack_reply
+from cqs.util.child_process import Child
 
 STOP_S_MAX = 10.0
 """How long an idle writer may take to end."""

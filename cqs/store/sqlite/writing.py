@@ -17,12 +17,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from cqs.errors import StoreUnavailable
-from cqs.frames import framed, take_frames
-from cqs.store.results import results_of
-from cqs.store.sqlite.failures import check_writable, told
+from cqs.store.sqlite.errors import check_writable, told
+from cqs.store.sqlite.ipc import Reply, pack_reply, unpack_jobs
+from cqs.store.sqlite.jobs import results_of
 from cqs.store.sqlite.schema import connect
-from cqs.store.sqlite.wire import Reply, pack_reply, unpack_jobs
 from cqs.store.sqlite.writer import Writer
+from cqs.util.frames import framed, take_frames
 
 _READ_BYTES = 1 << 18
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from admin import console
-from admin.grace import Grace
+from admin.state.pending import Grace
 from cqs.cli import main
 
 WAIT_MS = 600_000

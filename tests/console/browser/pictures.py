@@ -17,7 +17,7 @@ from pathlib import Path
 
 from playwright.async_api import async_playwright
 
-from cqs.metrics.rings import SAMPLE_S
+from cqs.metrics.timeseries import SAMPLE_S
 from cqs.queue import Queue, Redrive
 from cqs.service import revisibility
 from cqs.service.deliver import Delivery

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.store.sqlite import ballast, health
+from cqs.store.sqlite import disk_reserve, executors
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite_home import SqliteHome, fill, kill, small_disk
@@ -25,7 +25,7 @@ def disk() -> Iterator[Path]:
 
 
 def trouble_of(store: SqliteStore, folder: Path) -> tuple[str, bool]:
-    return health.trouble(folder / "messages.db", store.hands)
+    return executors.trouble(folder / "messages.db", store.hands)
 
 
 async def test_every_message_can_be_deleted_on_a_full_disk_and_sends_come_back_by_themselves(
@@ -62,7 +62,7 @@ async def test_every_message_can_be_deleted_on_a_full_disk_and_sends_come_back_b
     assert is_refused
     assert await held(store, queue) == [late.address]
     assert trouble_of(store, disk / "data") == ("", False)
-    assert (disk / "data" / ballast.FILE_NAME).exists()
+    assert (disk / "data" / disk_reserve.FILE_NAME).exists()
     await home.close()
 
 
@@ -135,7 +135,7 @@ async def test_a_start_for_which_there_is_no_space_at_all_says_so(clock: ManualC
     home = SqliteHome(disk / "data", clock)
     await home.open()
     await home.close()
-    (home.folder / ballast.FILE_NAME).unlink()
+    (home.folder / disk_reserve.FILE_NAME).unlink()
     fill(disk / "filler")
 
     with pytest.raises(StoreUnavailable, match="is full, or a quota used up: free space there"):

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from cqs import folders
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
-from cqs.store.sqlite.folder import PATH_BYTES_MAX
+from cqs.store.sqlite.data_dir import PATH_BYTES_MAX
 from cqs.store.sqlite.jobs import Checkpoint
 from cqs.store.sqlite.schema import PAGE_BYTES, connect
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
+from cqs.util import files
 from tests.contract.sqlite_home import SqliteHome
 from tests.contract.store_home import Maker, addresses_of, held
 
@@ -42,7 +42,7 @@ async def test_names_of_all_that_was_made_are_durable(
     tmp_path: Path, clock: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[Path] = []
-    monkeypatch.setattr(folders, "sync", synced.append)
+    monkeypatch.setattr(files, "sync", synced.append)
     home = SqliteHome(tmp_path / "above" / "data", clock)
 
     await home.open()

@@ -8,12 +8,11 @@ import pytest
 
 from cqs.message import Attribute
 from cqs.queue import Queue
-from cqs.store import claims
-from cqs.store.interface import Move
-from cqs.store.sqlite import claims as claim_rows
-from cqs.store.sqlite import upkeep
+from cqs.store import dedup
+from cqs.store.interface import Expired, Move
+from cqs.store.sqlite import dedup as claim_rows
+from cqs.store.sqlite import maintenance
 from cqs.store.sqlite.store import SqliteStore
-from cqs.store.windows import Expired
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite_home import BrokenConnection, SqliteHome, next_commit
 from tests.contract.store_claims_suite import send
@@ -29,7 +28,7 @@ def rows(home: SqliteHome, table: str) -> object:
 async def test_what_a_purge_left_is_swept_without_touching_others(
     home: SqliteHome, store: SqliteStore, queue: Queue, make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(upkeep, "GARBAGE_BATCH", 7)
+    monkeypatch.setattr(maintenance, "GARBAGE_BATCH", 7)
     other = await store.create(make.queue("other"))
     emptied = purged(queue)
     old, kept, new = make.messages(40), make.messages(3), make.messages(2)
@@ -155,7 +154,7 @@ async def test_sequences_that_an_earlier_version_left_of_deleted_queues_are_dele
 async def test_an_id_that_is_used_anew_leaves_nothing_of_its_ended_window(
     home: SqliteHome, store: SqliteStore, make: Maker, clock: ManualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(claims, "EXPIRED_BATCH_MAX", 1)
+    monkeypatch.setattr(dedup, "EXPIRED_BATCH_MAX", 1)
     fifo = await store.create(make.fifo())
     for dedup_id in ("a", "b"):
         await send(store, fifo, make, dedup_id)
@@ -173,8 +172,8 @@ async def test_an_id_that_is_used_anew_leaves_nothing_of_its_ended_window(
 async def test_the_log_stays_bounded_and_space_comes_back(
     home: SqliteHome, store: SqliteStore, queue: Queue, make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(upkeep, "WAL_PAGES_MAX", 100)
-    monkeypatch.setattr(upkeep, "FREE_PAGES_MIN", 32)
+    monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
+    monkeypatch.setattr(maintenance, "FREE_PAGES_MIN", 32)
     wal = home.file.with_name(home.file.name + "-wal")
     largest_wal = largest_file = 0
     keeper = make.message("kept")
@@ -210,7 +209,7 @@ async def test_the_log_stays_bounded_whatever_the_messages_consist_of_and_when_t
     monkeypatch: pytest.MonkeyPatch,
     is_in_attributes: bool,
 ) -> None:
-    monkeypatch.setattr(upkeep, "WAL_PAGES_MAX", 100)
+    monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
     wal = home.file.with_name(home.file.name + "-wal")
     target = await store.create(make.queue("target"))
     text = "x" * 100_000
@@ -232,7 +231,7 @@ async def test_the_log_stays_bounded_whatever_the_messages_consist_of_and_when_t
 async def test_what_upkeep_could_not_do_is_done_later(
     home: SqliteHome, store: SqliteStore, queue: Queue, make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(upkeep, "RETRY_S", 0.01)
+    monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
     await store.append(queue, make.messages(5))
     BrokenConnection(store, "DELETE FROM messages", 10, times=3)
 

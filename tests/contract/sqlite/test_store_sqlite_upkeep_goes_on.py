@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from cqs.store.sqlite import upkeep
+from cqs.store.sqlite import maintenance
 from cqs.store.sqlite.jobs import Checkpoint
-from cqs.store.sqlite.upkeep import Upkeep
+from cqs.store.sqlite.maintenance import Upkeep
 from cqs.store.sqlite.writer import Writer
 from tests.contract.sqlite_home import SqliteHome
 from tests.contract.store_home import Maker, addresses_of
@@ -22,9 +22,9 @@ async def test_without_a_thread_for_a_while_the_log_is_written_back_later(
     home: SqliteHome, make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It ended at the first refusal: the log grew until the disk was full, and the store could not be closed."""
-    monkeypatch.setattr(upkeep, "RETRY_S", 0.01)
-    monkeypatch.setattr(upkeep, "WAL_PAGES_MAX", 100)
-    monkeypatch.setattr(upkeep, "ThreadPoolExecutor", _threads_after(3))
+    monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
+    monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
+    monkeypatch.setattr(maintenance, "ThreadPoolExecutor", _threads_after(3))
     store = await home.open()
     queue = await store.create(make.queue())
 
@@ -39,8 +39,8 @@ async def test_space_goes_back_to_the_disk_while_it_is_full_though_nothing_more_
     home: SqliteHome, make: Maker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The messages themselves filled the disk, and have been deleted: sends are refused until there is space."""
-    monkeypatch.setattr(upkeep, "FREE_PAGES_MIN", 32)
-    monkeypatch.setattr(upkeep, "RETRY_S", 0.01)
+    monkeypatch.setattr(maintenance, "FREE_PAGES_MIN", 32)
+    monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
     store = await home.open()
     writer = store.hands.writer
     assert isinstance(writer, Writer)

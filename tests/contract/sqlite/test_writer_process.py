@@ -17,8 +17,8 @@ import pytest
 
 from cqs.errors import DataInUse, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.store.sqlite import folder as folders
-from cqs.store.sqlite.folder import LOCK_NAME, Folder
+from cqs.store.sqlite import data_dir as folders
+from cqs.store.sqlite.data_dir import LOCK_NAME, Folder
 from cqs.store.sqlite.jobs import Append, Work
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock

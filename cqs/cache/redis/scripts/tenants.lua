@@ -1,4 +1,4 @@
--- The load of a standard shard's tenants, and which are noisy, by the rule of cqs/cache/tenants.py.
+-- The load of a standard shard's tenants, and which are noisy, by the rule of cqs/cache/memory/fairness.py.
 --
 --   tenants hash  group -> "backlog last_send_ms" + meter;  BLANK -> "ungrouped backlogged" + meter, for all together:
 --                 how many ready messages have no group, and how many groups have ready messages

@@ -1,0 +1,241 @@
+"""A folder of audit reports written by jobs: its list of files, and single files. Only regular files below the folder
+are served: no symbolic link leads out of it, no name leads above it.
+
+A summary of the files in a reports folder: the verdict of each audit (`report.json`; `figures.json` of a streaming
+one) and of each fault drill (`drills.json`), so that the list of reports shows them without opening one.
+
+The files were written by jobs; anything unexpected in them is ignored.
+
+The single messages with problems that an audit found, read from its figures, so that the console can link to each.
+
+The figures are a file written by a job; anything unexpected in it is ignored.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path, PurePosixPath
+from typing import TypeVar
+
+import msgspec
+
+from cqs import ids
+from cqs.identity import ACCOUNT_ID
+from cqs.queue import QueueName
+
+FILES_MAX = 500
+DEPTH_MAX = 3
+BYTES_MAX = 20_000_000
+TYPES = {
+    ".html": "text/html; charset=utf-8",
+    ".md": "text/plain; charset=utf-8",
+    ".txt": "text/plain; charset=utf-8",
+    ".json": "application/json",
+    ".jsonl": "text/plain; charset=utf-8",
+    ".csv": "text/csv; charset=utf-8",
+    ".png": "image/png",
+    ".svg": "image/svg+xml",
+}
+
+
+class Report(msgspec.Struct, frozen=True):
+    """A file. `name` is its path below the folder."""
+
+    name: str
+    size: int
+    changed_ms: int
+
+
+def listed(folder: Path) -> list[Report]:
+    """Newest first; at most FILES_MAX. Empty for a folder that can't be read."""
+    found: list[Report] = []
+    for path in _walk(folder, DEPTH_MAX):
+        told = path.stat(follow_symlinks=False)
+        found.append(Report(path.relative_to(folder).as_posix(), told.st_size, int(told.st_mtime * 1_000)))
+    found.sort(key=lambda report: report.changed_ms, reverse=True)
+    return found[:FILES_MAX]
+
+
+def read(folder: Path, name: str) -> tuple[bytes, str] | None:
+    """The bytes and content type of a listed file; None for anything else, or a file that is too large."""
+    if not any(report.name == name for report in listed(folder)):
+        return None
+    path = folder / name
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    except OSError:
+        return None
+    with os.fdopen(descriptor, "rb") as file:
+        content = file.read(BYTES_MAX + 1)
+    return (content, TYPES[path.suffix]) if len(content) <= BYTES_MAX else None
+
+
+def _walk(folder: Path, depth: int) -> list[Path]:
+    try:
+        entries = sorted(folder.iterdir())[: FILES_MAX * 2]
+    except OSError:
+        return []
+    found: list[Path] = []
+    for entry in entries:
+        if entry.is_symlink() or entry.name.startswith("."):
+            continue
+        if entry.is_dir() and depth > 1:
+            found += _walk(entry, depth - 1)
+        elif entry.is_file() and entry.suffix in TYPES:
+            found.append(entry)
+    return found
+
+
+SHOWN_MAX = 200
+FIGURES = "report.json"
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True):
+    """`at_ms` 0 = unknown."""
+
+    kind: str
+    queue: QueueName
+    address: str
+    at_ms: int
+    detail: str
+
+
+class _Row(msgspec.Struct):
+    kind: str = ""
+    account: str | None = None
+    queue: str | None = None
+    address: str | None = None
+    at_ms: int | None = None
+    detail: str | None = None
+
+
+class _Tables(msgspec.Struct):
+    findings: list[_Row] = []
+
+
+class _Figures(msgspec.Struct):
+    tables: _Tables = msgspec.field(default_factory=_Tables)
+
+
+def findings_of(content: bytes) -> list[Finding]:
+    """The first SHOWN_MAX; [] if the content is not an audit's figures."""
+    try:
+        rows = msgspec.json.decode(content, type=_Figures).tables.findings[:SHOWN_MAX]
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return []
+    return [found for row in rows if (found := _finding(row)) is not None]
+
+
+def _finding(row: _Row) -> Finding | None:
+    account, name, address = row.account or "", row.queue or "", row.address or ""
+    if not ACCOUNT_ID.fullmatch(account) or not name or ids.parse(address) is None:
+        return None
+    return Finding(
+        kind=row.kind,
+        queue=QueueName(account, name),
+        address=address,
+        at_ms=max(0, row.at_ms or 0),
+        detail=row.detail or "",
+    )
+
+
+DRILLS, PAGE, STREAM = "drills.json", "report.html", "figures.json"
+READ_MAX = 50
+"""Number of files that are read for the list, newest first."""
+READ_BYTES_MAX = 4_000_000
+DRILLS_MAX = 200
+T = TypeVar("T")
+_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
+
+
+class Audit(msgspec.Struct, frozen=True, kw_only=True):
+    """An audit, in one line. `name`: the page to open, relative to the folder; `lost` None = not proven."""
+
+    name: str
+    title: str
+    verdict: str
+    kind: str
+    acknowledged: int
+    lost: int | None
+    duplicates: int
+    changed_ms: int
+
+
+class Drill(msgspec.Struct, frozen=True, kw_only=True):
+    """A fault drill, as written by `python -m tests.drills --into FOLDER`. `broken`: the broken promises, [] =
+    passed."""
+
+    name: str = ""
+    place: str = ""
+    is_long: bool = False
+    messages: int = 0
+    acknowledged: int = 0
+    lost: int = 0
+    duplicated: int = 0
+    allowed: int = 0
+    resurrected: int = 0
+    stuck: int = 0
+    out_of_order: int = 0
+    p99_ms: float = 0.0
+    recovery_s: float = 0.0
+    failed_calls: int = 0
+    commit: str = ""
+    command: str = ""
+    broken: list[str] = []
+
+
+class _Verdict(msgspec.Struct):
+    state: str = ""
+    lost: int | None = None
+
+
+class _Totals(msgspec.Struct):
+    acknowledged: int = 0
+    duplicates: int = 0
+
+
+class _Summary(msgspec.Struct):
+    verdict: _Verdict
+    totals: _Totals
+    title: str = ""
+
+
+def audits_of(reports: Sequence[Report], read: Callable[[str], bytes | None]) -> list[Audit]:
+    """The audits among the reports, in their order. `read` returns a report's bytes by its name. Blocks on disk I/O."""
+    names = {report.name for report in reports}
+    figures = [
+        one for one in reports if PurePosixPath(one.name).name in (FIGURES, STREAM) and one.size <= READ_BYTES_MAX
+    ]
+    found = []
+    for report in figures[:READ_MAX]:
+        told = _decoded(read(report.name), _Summary)
+        if told is not None and told.verdict.state in _KINDS:
+            page = PurePosixPath(report.name).with_name(PAGE).as_posix()
+            found.append(
+                Audit(
+                    name=page if page in names else report.name,
+                    title=told.title or PurePosixPath(report.name).parent.as_posix(),
+                    verdict=told.verdict.state,
+                    kind=_KINDS[told.verdict.state],
+                    acknowledged=told.totals.acknowledged,
+                    lost=told.verdict.lost,
+                    duplicates=told.totals.duplicates,
+                    changed_ms=report.changed_ms,
+                )
+            )
+    return found
+
+
+def drills_of(content: bytes | None) -> list[Drill]:
+    """The drills of one `drills.json`, those that broke a promise first; [] if the content is not one."""
+    told = _decoded(content, dict[str, Drill])
+    rows = [row for row in (told or {}).values() if row.name][:DRILLS_MAX]
+    return sorted(rows, key=lambda row: not row.broken)
+
+
+def _decoded(content: bytes | None, kind: type[T]) -> T | None:
+    try:
+        return msgspec.json.decode(content, type=kind) if content is not None else None
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None

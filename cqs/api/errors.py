@@ -1,0 +1,191 @@
+"""Maps domain errors to the wire, in one complete table (sqs.md A8).
+
+    error class        JSON __type                           query code (header, XML)               status
+    QueueDoesNotExist  com.amazonaws.sqs#QueueDoesNotExist   AWS.SimpleQueueService.NonExistentQueue   400
+
+Any exception other than an SqsError (the store is unavailable, a bug) becomes ServiceUnavailable: the client can
+conclude nothing about the outcome and should retry. As on AWS, JSON clients that do not set x-amzn-query-mode get
+status 400 instead of an entry's own status, except for entries marked `is_http` and server faults.
+
+Protocol errors: what can be wrong with a request before it is understood. Like every SqsError they are sent to the
+client in its own protocol; `cqs.api.errors` has their names and statuses.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from cqs import errors
+from cqs.auth.credentials import KeysOutdated
+from cqs.errors import AccessDenied, SqsError
+
+
+class SerializationError(SqsError):
+    """The body does not conform to its protocol, or a member has the wrong type."""
+
+
+class UnknownOperation(SqsError):
+    """No such X-Amz-Target, or no action named at all."""
+
+    def __init__(self, text: str = "The requested operation is unknown.") -> None:
+        super().__init__(text)
+
+
+class InvalidAction(SqsError):
+    def __init__(self, action: str) -> None:
+        super().__init__(f"The action {action} is not valid for this endpoint.")
+
+
+class NoSuchVersion(SqsError):
+    def __init__(self, version: str) -> None:
+        super().__init__(f"The requested version ( {version} ) is not valid.")
+
+
+class MalformedInput(SqsError):
+    """A form that contradicts itself: a parameter given twice with different values, a list index that is not a
+    number."""
+
+
+class MalformedQueryString(SqsError):
+    """A form that can't be parsed: bad encoding, or more parameters than any request needs."""
+
+
+class HttpError(SqsError):
+    """Refused by the rules of HTTP: the status is the same in every protocol."""
+
+
+class BadRequest(HttpError):
+    """Not a well-formed HTTP/1 request, or one that two servers could interpret differently."""
+
+
+class MethodNotAllowed(HttpError):
+    def __init__(self) -> None:
+        super().__init__("Only GET, POST and OPTIONS are served here.")
+
+
+class RequestTimeout(HttpError):
+    def __init__(self) -> None:
+        super().__init__("The request took too long to arrive.")
+
+
+class CrowdedOut(HttpError):
+    """There was no memory left for the rest of the request, given all the other incoming requests."""
+
+    def __init__(self) -> None:
+        super().__init__("The server has too many unfinished requests. Send the request again.")
+
+
+class RequestEntityTooLarge(HttpError):
+    def __init__(self, size_max: int) -> None:
+        super().__init__(f"The request is larger than {size_max} bytes, which no message of legal size needs.")
+
+
+class RequestHeaderFieldsTooLarge(HttpError):
+    def __init__(self) -> None:
+        super().__init__("The request has too many or too long header fields.")
+
+
+class UnsupportedContentEncoding(HttpError):
+    def __init__(self) -> None:
+        super().__init__("Content-Encoding is not supported. Send the body as it is.")
+
+
+class OriginRefused(HttpError, AccessDenied):
+    """A web page that is not listed tried to call the API."""
+
+    def __init__(self, origin: str) -> None:
+        page = origin or "another site"
+        super().__init__(f"Requests from web pages of {page} are not allowed by this server: see its setting origins.")
+
+
+_SQS = "com.amazonaws.sqs#"
+_CORAL = "com.amazon.coral.service#"
+_PREFIX = "AWS.SimpleQueueService."
+
+
+class WireError(NamedTuple):
+    """How an error class appears to clients."""
+
+    json_type: str
+    query_code: str
+    status: int
+    is_sender: bool = True
+    """Whether the caller is at fault, or the server."""
+    is_http: bool = False
+    """The status is the same in every protocol."""
+
+    @property
+    def fault(self) -> str:
+        return "Sender" if self.is_sender else "Receiver"
+
+
+def _modelled(name: str, code: str = "", status: int = 400) -> WireError:
+    return WireError(_SQS + name, code or name, status)
+
+
+def _common(name: str, code: str, status: int = 400) -> WireError:
+    return WireError(_CORAL + name, code, status)
+
+
+def _http(code: str, status: int) -> WireError:
+    return WireError(_CORAL + code + "Exception", code, status, is_http=True)
+
+
+UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False, True)
+
+TABLE: dict[type[errors.SqsError], WireError] = {
+    errors.QueueDoesNotExist: _modelled("QueueDoesNotExist", _PREFIX + "NonExistentQueue"),
+    errors.QueueNameExists: _modelled("QueueNameExists", "QueueAlreadyExists"),
+    errors.QueueDeletedRecently: _modelled("QueueDeletedRecently", _PREFIX + "QueueDeletedRecently"),
+    errors.PurgeQueueInProgress: _modelled("PurgeQueueInProgress", _PREFIX + "PurgeQueueInProgress", 403),
+    errors.OverLimit: _modelled("OverLimit", status=403),
+    errors.MessageNotInflight: _modelled("MessageNotInflight", _PREFIX + "MessageNotInflight"),
+    errors.ReceiptHandleIsInvalid: _modelled("ReceiptHandleIsInvalid"),
+    errors.InvalidMessageContents: _modelled("InvalidMessageContents"),
+    errors.InvalidAttributeName: _modelled("InvalidAttributeName"),
+    errors.InvalidAttributeValue: _modelled("InvalidAttributeValue"),
+    errors.EmptyBatchRequest: _modelled("EmptyBatchRequest", _PREFIX + "EmptyBatchRequest"),
+    errors.TooManyEntriesInBatchRequest: _modelled(
+        "TooManyEntriesInBatchRequest", _PREFIX + "TooManyEntriesInBatchRequest"
+    ),
+    errors.BatchEntryIdsNotDistinct: _modelled("BatchEntryIdsNotDistinct", _PREFIX + "BatchEntryIdsNotDistinct"),
+    errors.InvalidBatchEntryId: _modelled("InvalidBatchEntryId", _PREFIX + "InvalidBatchEntryId"),
+    errors.BatchRequestTooLong: _modelled("BatchRequestTooLong", _PREFIX + "BatchRequestTooLong"),
+    errors.UnsupportedOperation: _modelled("UnsupportedOperation", _PREFIX + "UnsupportedOperation"),
+    errors.ResourceNotFound: _modelled("ResourceNotFoundException", status=404),
+    errors.RequestThrottled: _modelled("RequestThrottled"),
+    errors.InvalidParameterValue: _common("InvalidParameterValueException", "InvalidParameterValue"),
+    errors.ReceiptHandleExpired: _common("InvalidParameterValueException", "InvalidParameterValue"),
+    errors.MissingParameter: _common("MissingRequiredParameterException", "MissingParameter"),
+    errors.AccessDenied: _common("AccessDeniedException", "AccessDenied", 403),
+    errors.InvalidClientTokenId: _common("InvalidClientTokenId", "InvalidClientTokenId", 403),
+    errors.SignatureDoesNotMatch: _common("SignatureDoesNotMatch", "SignatureDoesNotMatch", 403),
+    errors.RequestExpired: _common("RequestExpired", "RequestExpired", 403),
+    errors.IncompleteSignature: _common("IncompleteSignature", "IncompleteSignature"),
+    errors.MissingAuthenticationToken: _common("MissingAuthenticationToken", "MissingAuthenticationToken", 403),
+    errors.ServiceUnavailable: UNAVAILABLE,
+    KeysOutdated: UNAVAILABLE,
+    SerializationError: _common("SerializationException", "SerializationException"),
+    UnknownOperation: _common("UnknownOperationException", "UnknownOperationException", 404),
+    InvalidAction: _common("InvalidActionException", "InvalidAction"),
+    NoSuchVersion: _common("NoSuchVersionException", "NoSuchVersion"),
+    MalformedInput: _common("MalformedInputException", "MalformedInput"),
+    MalformedQueryString: _common("MalformedQueryStringException", "MalformedQueryString"),
+    BadRequest: _http("BadRequest", 400),
+    MethodNotAllowed: _http("MethodNotAllowed", 405),
+    RequestTimeout: _http("RequestTimeout", 408),
+    CrowdedOut: _http("ServiceUnavailable", 503)._replace(is_sender=False),
+    RequestEntityTooLarge: _http("RequestEntityTooLarge", 413),
+    UnsupportedContentEncoding: _http("UnsupportedContentEncoding", 415),
+    RequestHeaderFieldsTooLarge: _http("RequestHeaderFieldsTooLarge", 431),
+    OriginRefused: WireError(_CORAL + "AccessDeniedException", "AccessDenied", 403, is_http=True),
+}
+
+
+def wire_error(error: errors.SqsError) -> WireError:
+    """The table entry for an error, or for its nearest base class that has one."""
+    for kind in type(error).__mro__:
+        entry = TABLE.get(kind)
+        if entry is not None:
+            return entry
+    return UNAVAILABLE

@@ -1,0 +1,104 @@
+"""What a client may use: sizes, times and connections.
+
+Which requests are refused because of their head, before any byte of the body is read. Pure, so that both lanes
+follow the same rules. The parser refuses most requests that two servers could interpret differently; this refuses the
+rest.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from cqs import limits
+from cqs.api.errors import (
+    BadRequest,
+    HttpError,
+    MethodNotAllowed,
+    RequestEntityTooLarge,
+    RequestHeaderFieldsTooLarge,
+    UnsupportedContentEncoding,
+)
+from cqs.api.request import Headers
+
+_ESCAPED_MAX = 6
+"""Bytes of JSON that one byte of a message may take: `\\u0041`."""
+_ENVELOPE_MAX = 65_536
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """Times in seconds, sizes in bytes."""
+
+    body_bytes_max: int = _ESCAPED_MAX * limits.MESSAGE_SIZE_MAX + _ENVELOPE_MAX
+    headers_max: int = 64
+    header_bytes_max: int = 16_384
+    """For the request target and all header fields together."""
+    header_s_max: float = 10.0
+    """From connecting, or from the first byte of a later request, until its headers are complete."""
+    body_s_max: float = 60.0
+    body_grace_s: float = 10.0
+    """After this, a body must have arrived at `body_rate_min` bytes per second."""
+    body_rate_min: int = 1_000
+    idle_s_max: float = 75.0
+    """Between two requests of a connection."""
+    linger_s_max: float = 2.0
+    """How long the server keeps reading from a refused client, so that the client can read the refusal."""
+    requests_bytes_max: int = 256_000_000
+    """For all requests being received or served, over all connections (`cqs.api.http.memory_budget`)."""
+    answers_bytes_max: int = 256_000_000
+    """For all answers that clients have not read, over all connections (`cqs.api.http.connections`)."""
+    unread_s_max: float = 60.0
+    """How long a client may go without reading any of its answer."""
+    connections_max: int = 10_000
+    connections_per_address_max: int = 10_000
+
+
+DEFAULT_BOUNDS = Bounds()
+
+
+METHODS = frozenset({b"GET", b"POST", b"OPTIONS"})
+_ONCE = frozenset(
+    {b"host", b"content-length", b"transfer-encoding", b"content-type", b"x-amz-target", b"authorization"}
+)
+_LENGTH_DIGITS_MAX = 18
+
+
+def refusal(
+    method: bytes,
+    target: bytes,
+    is_http_11: bool,
+    headers: Headers,
+    bounds: Bounds,
+    methods: frozenset[bytes] | None = METHODS,
+) -> HttpError | None:
+    """Why the request is refused; None when it is not. `methods` None = any."""
+    size = len(target) + sum(len(name) + len(value) + 4 for name, value in headers)
+    if len(headers) > bounds.headers_max or size > bounds.header_bytes_max:
+        return RequestHeaderFieldsTooLarge()
+    if methods is not None and method not in methods:
+        return MethodNotAllowed()
+    head: dict[bytes, bytes] = {}
+    for name, value in headers:
+        lower = name.lower()
+        if lower in head and lower in _ONCE:
+            return BadRequest(f"The header field {lower.decode('latin-1')} is given more than once.")
+        head[lower] = value
+    return _of_head(head, is_http_11, bounds)
+
+
+def _of_head(head: dict[bytes, bytes], is_http_11: bool, bounds: Bounds) -> HttpError | None:
+    if is_http_11 and b"host" not in head:
+        return BadRequest("The header field host is missing.")
+    if b"upgrade" in head:
+        return BadRequest("Only HTTP/1.1 is spoken here; there is nothing to upgrade to.")
+    coding = head.get(b"transfer-encoding")
+    if coding is not None and (not is_http_11 or coding.strip().lower() != b"chunked" or b"content-length" in head):
+        return BadRequest("The length of the body is not clear.")
+    if head.get(b"content-encoding", b"identity").strip().lower() != b"identity":
+        return UnsupportedContentEncoding()
+    length = head.get(b"content-length")
+    if length is not None and not (length.isdigit() and len(length) <= _LENGTH_DIGITS_MAX):
+        return BadRequest("Content-Length is not a number.")
+    if length is not None and int(length) > bounds.body_bytes_max:
+        return RequestEntityTooLarge(bounds.body_bytes_max)
+    return None

@@ -1,0 +1,68 @@
+"""Serializes replies, with the same header fields that aiohttp would write, in its order.
+
+Collects the replies of one event-loop iteration and writes them together at its end.
+
+    turn   read a ─ answer ─┐  read b ─ answer ─┐  read c ─ answer ─┐
+                            └──────── put ──────┴───────────────────┴─► write a, b, c
+
+A client process with many connections is woken once for all of them. Waking a process costs the kernel more than the
+write itself: a third of a small call, measured. A single reply waits only for the end of its iteration.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from email.utils import formatdate
+from http import HTTPStatus
+
+from cqs.api.request import Reply
+
+SERVER = "cqs"
+_STATUS_LINES = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
+_SERVER_FIELD = f"Server: {SERVER}\r\nContent-Length: ".encode()
+
+
+class ReplyWriter:
+    """Writes for all lanes of a process; the Date header is recomputed once per second."""
+
+    def __init__(self) -> None:
+        self._date_s = -1.0
+        self._end = b""
+
+    def bytes_of(self, reply: Reply, now_s: float) -> bytes:
+        """`now_s`: any monotonic clock."""
+        if now_s - self._date_s >= 1 or self._date_s < 0:
+            self._date_s = float(int(now_s))
+            self._end = f"\r\nDate: {formatdate(usegmt=True)}\r\n\r\n".encode()
+        parts = [_STATUS_LINES[reply.status]]
+        for name, value in reply.headers:
+            parts += name, b": ", value, b"\r\n"
+        parts += _SERVER_FIELD, b"%d" % len(reply.body), self._end, reply.body
+        return b"".join(parts)
+
+
+REPLIES_MAX = 32
+"""Maximum number of replies written together: the first of them waits for the others."""
+
+
+class Outbox:
+    """Belongs to one event loop. Preserves the order."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._replies: list[tuple[Callable[[Reply], None], Reply]] = []
+
+    def put(self, write: Callable[[Reply], None], reply: Reply) -> None:
+        """Calls `write(reply)` soon."""
+        replies = self._replies
+        if not replies:
+            self._loop.call_soon(self._flush)
+        replies.append((write, reply))
+        if len(replies) >= REPLIES_MAX:
+            self._flush()
+
+    def _flush(self) -> None:
+        replies, self._replies = self._replies, []
+        for write, reply in replies:
+            write(reply)

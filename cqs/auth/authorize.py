@@ -1,0 +1,77 @@
+"""Whether a caller may perform an action on a queue: role and policy together.
+
+    queue belongs to  allowed if
+    own account       the role includes the action, and no statement denies it
+    another account   the role includes it, the action can be granted to other accounts, and the policy allows it
+                      (otherwise QueueDoesNotExist, unless the policy allows the caller something)
+
+For an action that shows messages, the policy must admit ReceiveMessage as well: who is denied that must not read by a
+peek. A role is a ceiling: no policy lets a read-only user change anything. A stored policy that can't be parsed grants
+nothing to other accounts and denies nothing to the owner, who must be able to repair it.
+"""
+
+from __future__ import annotations
+
+from cqs.auth.policy.actions import OWNER_ONLY, asked_of_policy, is_in_role, permission_of
+from cqs.auth.policy.model import Policy, Verdict
+from cqs.auth.policy.parser import read_stored
+from cqs.errors import AccessDenied, QueueDoesNotExist
+from cqs.identity import Caller
+from cqs.queue import Queue
+
+
+def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
+    """Returns if the caller is allowed. Raises AccessDenied or QueueDoesNotExist."""
+    permission = permission_of(action)
+    text = queue.settings.policy
+    policy = read_stored(text) if text else None
+    asked, verdict = _ruling(policy, caller, permission, queue.arn)
+    is_in = is_in_role(caller.role, permission)
+    if caller.account == queue.account:
+        if verdict is Verdict.DENIED:
+            raise _denied(caller, asked, queue.arn, "with an explicit deny in a resource-based policy")
+        if not is_in:
+            raise _denied(caller, permission, queue.arn, f"because the role {caller.role.value} does not allow it")
+        return
+    if verdict is Verdict.ALLOWED and is_in and permission not in OWNER_ONLY:
+        return
+    if policy is None or not policy.allows_something_to(caller):
+        raise QueueDoesNotExist
+    why = (
+        "with an explicit deny in a resource-based policy"
+        if verdict is Verdict.DENIED
+        else f"because no resource-based policy allows the sqs:{asked.lower()} action"
+    )
+    raise _denied(caller, asked, queue.arn, why)
+
+
+def _ruling(policy: Policy | None, caller: Caller, permission: str, resource: str) -> tuple[str, Verdict]:
+    """The policy's verdict on the action, and the permission that it is about: of several, the one that is refused."""
+    if policy is None:
+        return permission, Verdict.SILENT
+    verdicts = {one: policy.verdict(caller, one, resource) for one in asked_of_policy(permission)}
+    for worst in (Verdict.DENIED, Verdict.SILENT):
+        for one, verdict in verdicts.items():
+            if verdict is worst:
+                return one, worst
+    return permission, Verdict.ALLOWED
+
+
+def authorize_server(caller: Caller, action: str, home: str) -> None:
+    """For actions on the server itself, which belongs to the account `home`. Raises AccessDenied."""
+    if caller.account != home:
+        why = f"because only users of the server's own account ({home}) may do this"
+        raise _denied(caller, action, f"arn:aws:sqs:*:{home}:*", why)
+
+
+def authorize_account(caller: Caller, action: str) -> None:
+    """For actions that need no existing queue: CreateQueue, ListQueues. Raises AccessDenied."""
+    if not is_in_role(caller.role, action):
+        permission, resource = permission_of(action), f"arn:aws:sqs:*:{caller.account}:*"
+        raise _denied(caller, permission, resource, f"because the role {caller.role.value} does not allow it")
+
+
+def _denied(caller: Caller, permission: str, resource: str, why: str) -> AccessDenied:
+    return AccessDenied(
+        f"User: {caller.arn} is not authorized to perform: sqs:{permission.lower()} on resource: {resource} {why}"
+    )

@@ -1,0 +1,304 @@
+"""The bookkeeping of one shard in memory: entries, states, counts, bodies. Order is the line's job.
+
+Every message is in `entries` and in exactly one of: the line (ready), or the due index (delayed or in flight, until
+`visible_ms`). The methods are the few transitions between these, and each leaves the books consistent;
+`cqs.cache.memory.shard` builds the cache's operations from them.
+
+When hidden messages become visible: their addresses by millisecond, and a heap of these milliseconds. The messages
+of one receive, and of all others in its millisecond, share one place in the heap.
+
+An address is never removed when it becomes outdated. It is valid only while its message is hidden until exactly that
+time; invalid ones are skipped when they come first, and swept when they outnumber the valid ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from copy import copy
+from heapq import heappop, heappush
+
+from cqs.cache.bodies import BodyBudget, cost
+from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, Received, State, Ticket
+from cqs.cache.memory.fifo import FifoLine
+from cqs.cache.memory.order import Line
+from cqs.cache.memory.standard import StandardLine
+from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
+from cqs.sharding.shard import Shard
+
+_SLACK = 1_024
+
+
+class DueIndex:
+    """The in-flight and delayed messages among `entries` (the shard's own dict), by the time they become visible."""
+
+    __slots__ = ("_by_ms", "_entries", "_pushes_left", "_times")
+
+    def __init__(self, entries: dict[int, Entry]) -> None:
+        self._entries = entries
+        self._by_ms: dict[int, list[int]] = {}
+        """Heaps of addresses."""
+        self._times: list[int] = []
+        self._pushes_left = _SLACK
+
+    def push(self, entry: Entry) -> None:
+        """Adds a message under its new `visible_ms`."""
+        addresses = self._by_ms.get(entry.visible_ms)
+        if addresses is None:
+            self._by_ms[entry.visible_ms] = [entry.address]
+            heappush(self._times, entry.visible_ms)
+        else:
+            heappush(addresses, entry.address)
+        self._pushes_left -= 1
+        if not self._pushes_left:
+            self._sweep()
+
+    def first(self) -> Entry | None:
+        """The hidden message that is due first (ties: lowest address); None when nothing is hidden."""
+        while self._times:
+            due_ms = self._times[0]
+            addresses = self._by_ms[due_ms]
+            while addresses:
+                entry = self._entries.get(addresses[0])
+                if entry is not None and _is_hidden_until(entry, due_ms):
+                    return entry
+                heappop(addresses)
+            del self._by_ms[heappop(self._times)]
+        return None
+
+    def hidden(self) -> Iterator[Entry]:
+        """All hidden messages, each once, in no particular order. Cost: the size of the index."""
+        self._sweep()
+        return (self._entries[address] for addresses in self._by_ms.values() for address in addresses)
+
+    def _sweep(self) -> None:
+        entries, known = self._entries, self._entries.keys()
+        self._by_ms = {
+            due_ms: sorted(valid)
+            for due_ms, addresses in self._by_ms.items()
+            if (valid := [address for address in known & addresses if _is_hidden_until(entries[address], due_ms)])
+        }
+        self._times = sorted(self._by_ms)
+        self._pushes_left = sum(map(len, self._by_ms.values())) + _SLACK
+
+
+def _is_hidden_until(entry: Entry, due_ms: int) -> bool:
+    return entry.visible_ms == due_ms and entry.state is not _READY
+
+
+_READY, _DELAYED, _IN_FLIGHT = State.READY, State.DELAYED, State.IN_FLIGHT
+
+
+class Ledger:
+    """Its fields may be read freely; only its methods change them."""
+
+    __slots__ = (
+        "_bodies", "_body_bytes", "_vesting", "delayed", "due", "entries", "in_flight", "line", "number", "ready",
+        "retention_ms", "shard", "vesting_ms",
+    )  # fmt: skip
+
+    def __init__(self, shard: Shard, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex) -> None:
+        self.shard = shard
+        self.number = number
+        """The last receive number issued."""
+        self.vesting_ms = NEVER_MS
+        self.entries: dict[int, Entry] = {}
+        self.line: Line = FifoLine(self.entries) if shard.is_fifo else StandardLine()
+        self.due = DueIndex(self.entries)
+        self.ready = self.delayed = self.in_flight = 0
+        self.retention_ms = retention_ms
+        """From the most recent call that stated it."""
+        self._bodies = bodies
+        self._body_bytes = 0
+        self._vesting = vesting
+
+    def set_retention(self, retention_ms: int) -> None:
+        if self.retention_ms != retention_ms:
+            self.retention_ms = retention_ms
+            head = self.line.head()
+            if head is not None:
+                self._vesting.expect(self, head.sent_ms + retention_ms)
+
+    def living(self, ticket: Ticket, now_ms: int) -> Entry | None:
+        """The message whose current, unexpired lease the ticket is."""
+        entry = self.entries.get(ticket.address)
+        if (
+            entry is None
+            or entry.state is not _IN_FLIGHT
+            or entry.receive_number != ticket.receive_number
+            or entry.visible_ms <= now_ms
+        ):
+            return None
+        return entry
+
+    def add(self, entries: Sequence[Entry], line_up: Callable[[Entry, int], None], now_ms: int) -> None:
+        """Adds those that are not known yet: hidden until their `visible_ms`, or ready, and then given to `line_up`.
+        They keep their contents while the budget lasts."""
+        known, free_bytes = self.entries, self._bodies.free_bytes
+        reserve = self._bodies.reserve_bytes(self._body_bytes)
+        for entry in entries:
+            if entry.address in known:
+                continue
+            known[entry.address] = entry
+            if entry.receive_number > self.number:
+                self.number = entry.receive_number
+            if entry.message is not None and free_bytes >= reserve and (size := cost(entry.message)) <= free_bytes:
+                free_bytes -= size
+            else:
+                entry.message = None
+            if entry.visible_ms > now_ms:
+                self._add_hidden(entry, now_ms)
+            else:
+                self._make_ready(entry)
+                line_up(entry, now_ms)
+        self._charge(self._bodies.free_bytes - free_bytes)
+
+    def lease(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
+        """Puts the message that `line.next` returned in flight, under the next receive number."""
+        number = self.number = self.number + 1
+        self.ready -= 1
+        self.in_flight += 1
+        entry.receive_number = number
+        entry.state = _IN_FLIGHT
+        entry.visible_ms = until_ms
+        self.line.start(entry, now_ms)
+        if until_ms > now_ms:
+            self.hide(entry, until_ms)
+        return received_of(entry, now_ms)
+
+    def lease_again(self, entry: Entry, until_ms: int, now_ms: int) -> None:
+        """Puts a ready message in flight from the middle of the line, under the receive number it already has. The old
+        object stays in the line, no longer ready; a copy replaces it."""
+        again = copy(entry)
+        self.entries[entry.address] = again
+        entry.state, entry.message = _IN_FLIGHT, None
+        self.line.leave(entry, now_ms)
+        self.ready -= 1
+        self.in_flight += 1
+        again.state = _IN_FLIGHT
+        self.line.start(again, now_ms)
+        self.hide(again, until_ms)
+
+    def hide(self, entry: Entry, until_ms: int) -> None:
+        """A delayed or in-flight message stays hidden until `until_ms`."""
+        entry.visible_ms = until_ms
+        self.due.push(entry)
+        if until_ms < self.vesting_ms:
+            self._vesting.expect(self, until_ms)
+
+    def unhide(self, entry: Entry, now_ms: int) -> None:
+        """Makes a delayed or in-flight message ready; `line_up` must follow."""
+        if entry.state is _IN_FLIGHT:
+            self.in_flight -= 1
+            self.line.finish(entry, now_ms)
+        else:
+            self.delayed -= 1
+        self._make_ready(entry)
+
+    def line_up(self, entries: Sequence[Entry], now_ms: int) -> None:
+        """Places messages that have become ready in the line: those with few receives in front, all others at the back,
+        each in the given order."""
+        self.line.rejoin([entry for entry in entries if 0 < entry.receive_count < RECEIVES_BEFORE_BACK])
+        for entry in entries:
+            if not 0 < entry.receive_count < RECEIVES_BEFORE_BACK:
+                self.line.join(entry, now_ms)
+
+    def undo(self, entry: Entry, now_ms: int) -> None:
+        """Makes an in-flight message ready in its old place, and does not count the receive."""
+        self.in_flight -= 1
+        entry.receive_count = max(0, entry.receive_count - 1)
+        if entry.receive_count == 0:
+            entry.first_receive_ms = 0
+        self._make_ready(entry)
+        self.line.undo(entry, now_ms)
+
+    def remove(self, addresses: Sequence[int], now_ms: int) -> int:
+        """Removes the messages from the shard, whatever their state. Returns how many it had."""
+        known, before, freed_bytes = self.entries, len(self.entries), 0
+        for address in addresses:
+            entry = known.pop(address, None)
+            if entry is None:
+                continue
+            state = entry.state
+            freed_bytes += _forget(entry)
+            if state is _IN_FLIGHT:
+                self.in_flight -= 1
+                self.line.finish(entry, now_ms)
+            elif state is _READY:
+                self.ready -= 1
+                self.line.leave(entry, now_ms)
+            else:
+                self.delayed -= 1
+        self._charge(-freed_bytes)
+        return before - len(known)
+
+    def remove_next(self, entry: Entry) -> None:
+        """Removes the message that `line.next` returned from the shard."""
+        self.ready -= 1
+        self._charge(-_forget(self.entries.pop(entry.address)))
+
+    def next_ms(self) -> int | None:
+        """When `reveal` has work: the first due message, or the expiry of the message that has waited longest."""
+        due = self.due.first()
+        head = self.line.head()
+        due_ms = NEVER_MS if due is None else due.visible_ms
+        expiry_ms = NEVER_MS if head is None else head.sent_ms + self.retention_ms
+        next_ms = min(due_ms, expiry_ms)
+        return None if next_ms == NEVER_MS else next_ms
+
+    def settle(self) -> int | None:
+        """Tells the vesting index exactly when the shard has work next, and returns that time."""
+        next_ms = self.next_ms()
+        self._vesting.settle(self, next_ms)
+        return next_ms
+
+    def close(self) -> dict[int, Entry]:
+        """Called when the shard is dropped: its work is cancelled and its share of the body budget released. Returns
+        the entries for the caller to free in batches; nothing else refers to them, even if something still refers to
+        this ledger."""
+        self._charge(-self._body_bytes)
+        self._vesting.settle(self, None)
+        entries, self.entries = self.entries, {}
+        self.line, self.due = StandardLine(), DueIndex(self.entries)
+        return entries
+
+    def _make_ready(self, entry: Entry) -> None:
+        entry.state = _READY
+        entry.visible_ms = 0
+        self.ready += 1
+        if entry.sent_ms + self.retention_ms < self.vesting_ms:
+            self._vesting.expect(self, entry.sent_ms + self.retention_ms)
+
+    def _add_hidden(self, entry: Entry, now_ms: int) -> None:
+        if entry.state is _IN_FLIGHT:
+            self.in_flight += 1
+            self.line.start(entry, now_ms)
+        else:
+            entry.state = _DELAYED
+            self.delayed += 1
+        self.hide(entry, entry.visible_ms)
+
+    def _charge(self, size: int) -> None:
+        self._body_bytes += size
+        self._bodies.free_bytes -= size
+
+
+def _forget(entry: Entry) -> int:
+    """Whatever still refers to the object sees that it is not ready. Returns what its content cost."""
+    message, entry.message, entry.state = entry.message, None, _IN_FLIGHT
+    return 0 if message is None else cost(message)
+
+
+def received_of(entry: Entry, received_ms: int) -> Received:
+    """The answer to a receiver about a message in flight."""
+    return Received(
+        address=entry.address,
+        sent_ms=entry.sent_ms,
+        group=entry.group,
+        sequence=entry.sequence,
+        message=entry.message,
+        receive_count=entry.receive_count,
+        first_receive_ms=entry.first_receive_ms,
+        receive_number=entry.receive_number,
+        received_ms=received_ms,
+        hidden_until_ms=entry.visible_ms,
+    )

@@ -1,0 +1,142 @@
+"""Looks at many shards, with one script per server and SURVEYED_MAX shards, so that neither a page nor a sample of
+thousands of queues costs a call for each.
+
+Pages of the messages in one state, in the order in which Redis holds them, at a cost that does not grow with the
+shard. Callers see a page's starting point as one number; for the script it is a position and the item before it:
+
+    part (1 byte) │ position (6 bytes) │ the item before it: of a list, or the member of a sorted set
+
+Pages of the messages in one state, in address order. Redis keeps no such order, so a page scans the whole shard, in
+steps of a few hundred messages so that other calls can run in between; it changes nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from heapq import nsmallest
+from typing import NamedTuple, cast
+
+from cqs.cache.interface import SURVEYED_MAX, Counts, Entry, Page, Residency, ShardState, Sight, State
+from cqs.cache.redis.codec import RESIDENCY, address_of, address_word, entry_of
+from cqs.cache.redis.replies import Reply
+from cqs.cache.redis.router import Servers
+from cqs.cache.redis.script import ScriptRunner
+from cqs.cache.redis.scripts import load
+from cqs.errors import CacheUnavailable
+from cqs.sharding.shard import Shard
+
+_SURVEY = load("survey")
+_ABSENT = Sight(ShardState(Residency.ABSENT, 0), Counts())
+
+
+async def survey(servers: Servers, shards: Sequence[Shard]) -> list[Sight | None]:
+    """See `QueueCache.survey`."""
+    places: dict[ScriptRunner, list[int]] = {}
+    for place, shard in enumerate(shards):
+        places.setdefault(servers.of(shard), []).append(place)
+    parts = [
+        (server, of_server[start : start + SURVEYED_MAX])
+        for server, of_server in places.items()
+        for start in range(0, len(of_server), SURVEYED_MAX)
+    ]
+    answers = await asyncio.gather(
+        *(look(server, servers, [shards[at] for at in part]) for server, part in parts), return_exceptions=True
+    )
+    failures = [answer for answer in answers if isinstance(answer, BaseException)]
+    for failure in failures:
+        if len(failures) == len(answers) or not isinstance(failure, CacheUnavailable):
+            raise failure
+    found: list[Sight | None] = [None] * len(shards)
+    for (_, part), sights in zip(parts, answers, strict=True):
+        for place, sight in zip(part, [] if isinstance(sights, BaseException) else sights, strict=False):
+            found[place] = sight
+    return found
+
+
+async def look(server: ScriptRunner, servers: Servers, shards: Sequence[Shard]) -> list[Sight]:
+    """Looks at up to SURVEYED_MAX shards of one server. Raises CacheUnavailable."""
+    reply = await servers.run_together(server, _SURVEY, shards)
+    return [_sight_of(cast("list[bytes | int]", words)) for words in cast("list[object]", reply)]
+
+
+def _sight_of(words: list[bytes | int]) -> Sight:
+    if not words:
+        return _ABSENT
+    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, standing = words
+    is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
+    return Sight(
+        ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
+        Counts(
+            ready=cast(int, ready),
+            in_flight=cast(int, in_flight),
+            delayed=cast(int, delayed),
+            oldest_ms=int(oldest) if oldest else None,
+            groups_in_flight=cast(int, groups),
+            noisy_groups=cast(int, noisy),
+        ),
+        stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
+    )
+
+
+PARTS_MAX = 3
+_PLACE_BYTES = 6
+
+
+class Spot(NamedTuple):
+    """Where a page begins, in the terms of `browse.lua`."""
+
+    part: int = 1
+    place: int = 0
+    before: bytes = b""
+
+
+def spot_of(after: int | None) -> Spot:
+    """The start for None, and for any number not made by `after_of`."""
+    raw = b"" if after is None or after < 0 else after.to_bytes((after.bit_length() + 7) // 8, "big")
+    if len(raw) <= _PLACE_BYTES or raw[0] > PARTS_MAX:
+        return Spot()
+    return Spot(raw[0], int.from_bytes(raw[1 : 1 + _PLACE_BYTES], "big"), raw[1 + _PLACE_BYTES :])
+
+
+def after_of(spot: Sequence[object]) -> int | None:
+    """None when there is no next page."""
+    part, place, before = cast("tuple[int, int, bytes]", tuple(spot))
+    if not part:
+        return None
+    return int.from_bytes(bytes([part]) + place.to_bytes(_PLACE_BYTES, "big") + before, "big")
+
+
+def page_of(reply: Reply) -> Page:
+    """Decodes the script's answer."""
+    end, *found = cast("list[list[object]]", reply)
+    page = Page([], after_of(end), [])
+    for part, place, before, word, *known in found:
+        address = address_of(cast(bytes, word))
+        entry, after = entry_of(address, cast("list[bytes | None]", known)), after_of((part, place, before))
+        assert entry is not None and after is not None
+        page.entries.append(entry)
+        page.afters.append(after)
+    return page
+
+
+async def peek_page(
+    scan: Callable[[bytes], Awaitable[tuple[bytes, list[bytes]]]],
+    look: Callable[[Sequence[int]], Awaitable[list[Entry | None]]],
+    state: State,
+    after: int | None,
+    limit: int,
+) -> Page:
+    """The first `limit` messages in that state above `after`. `scan` returns the next cursor and the addresses found
+    from a cursor on; b"0" starts and ends the scan."""
+    above = b"" if after is None else address_word(after)
+    found: list[bytes] = []
+    cursor = b"0"
+    while True:
+        cursor, words = await scan(cursor)
+        found = nsmallest(limit + 1, {word for word in words if word > above}.union(found))
+        if cursor == b"0":
+            break
+    addresses = [address_of(word) for word in found]
+    entries = [entry for entry in await look(addresses[:limit]) if entry is not None and entry.state is state]
+    return Page(entries, addresses[limit - 1] if len(addresses) > limit else None)

@@ -1,0 +1,177 @@
+"""The interface through which the service reports what happens to messages. Metrics, traces, the console's message
+histories and the event journal implement it. A listener never blocks and never raises."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from cqs.cache.interface import Received
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.receipt import Receipt
+
+
+class EventListener(Protocol):
+    """Is told every step of every message, after it happened. It may keep the arguments, which nobody modifies."""
+
+    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
+        """Messages of one call: they have one sender and one time."""
+
+    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """A send was answered with the first message that had its deduplication id."""
+
+    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """A send or a delete of these failed with OutcomeUnknown: it is unknown whether they are in the store."""
+
+    def received(
+        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
+    ) -> None:
+        """Messages received by one call; `message` is always set."""
+
+    def received_nothing(self, queue: Queue) -> None: ...
+
+    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
+        """A receive's response reached nobody."""
+
+    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
+        """`begun_ms`: the earliest time at which they may have been gone, where order depends on it (FIFO); 0 = now."""
+
+    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
+        """By the receive in the receipt. If it is unknown whether the change was written, `until_ms` is the earliest
+        possible."""
+
+    def revealed(self, queue: Queue, count: int) -> None:
+        """Visibility timeouts ended or delays came due."""
+
+    def expired(self, queue: Queue, addresses: Sequence[int]) -> None: ...
+
+    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        """Old address and new message, moved by redrive to a dead-letter queue or by a move task."""
+
+    def purged(self, queue: Queue) -> None:
+        """The messages of earlier generations of the queue are gone."""
+
+    def queue_deleted(self, queue: Queue) -> None:
+        """The queue and its messages are gone."""
+
+    def queue_doubtful(self, queue: Queue) -> None:
+        """A purge or deletion failed with OutcomeUnknown: it is unknown whether the messages of this generation of the
+        queue, and of earlier ones, are gone."""
+
+
+class NullListener:
+    """Ignores everything: for tools and tests that need no listener."""
+
+    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
+        pass
+
+    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
+        pass
+
+    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
+        pass
+
+    def received(
+        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
+    ) -> None:
+        pass
+
+    def received_nothing(self, queue: Queue) -> None:
+        pass
+
+    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
+        pass
+
+    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
+        pass
+
+    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
+        pass
+
+    def revealed(self, queue: Queue, count: int) -> None:
+        pass
+
+    def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
+        pass
+
+    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        pass
+
+    def purged(self, queue: Queue) -> None:
+        pass
+
+    def queue_deleted(self, queue: Queue) -> None:
+        pass
+
+    def queue_doubtful(self, queue: Queue) -> None:
+        pass
+
+
+class CompositeListener:
+    """A `EventListener` that forwards to several others, in order. The methods of the three frequent events are looked
+    up once: a look-up that meets another class each time is slow."""
+
+    def __init__(self, *listeners: EventListener) -> None:
+        self._all = listeners
+        self._sent = [listener.sent for listener in listeners]
+        self._received = [listener.received for listener in listeners]
+        self._deleted = [listener.deleted for listener in listeners]
+
+    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
+        for tell in self._sent:
+            tell(queue, messages)
+
+    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
+        for listener in self._all:
+            listener.deduplicated(queue, addresses)
+
+    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
+        for listener in self._all:
+            listener.doubtful(queue, addresses)
+
+    def received(
+        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
+    ) -> None:
+        for tell in self._received:
+            tell(queue, received, is_from_store=is_from_store, receiver_id=receiver_id)
+
+    def received_nothing(self, queue: Queue) -> None:
+        for listener in self._all:
+            listener.received_nothing(queue)
+
+    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
+        for listener in self._all:
+            listener.given_back(queue, received)
+
+    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
+        for tell in self._deleted:
+            tell(queue, addresses, begun_ms)
+
+    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
+        for listener in self._all:
+            listener.hidden(queue, receipt, until_ms)
+
+    def revealed(self, queue: Queue, count: int) -> None:
+        for listener in self._all:
+            listener.revealed(queue, count)
+
+    def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
+        for listener in self._all:
+            listener.expired(queue, addresses)
+
+    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        for listener in self._all:
+            listener.moved(source, target, messages)
+
+    def purged(self, queue: Queue) -> None:
+        for listener in self._all:
+            listener.purged(queue)
+
+    def queue_deleted(self, queue: Queue) -> None:
+        for listener in self._all:
+            listener.queue_deleted(queue)
+
+    def queue_doubtful(self, queue: Queue) -> None:
+        for listener in self._all:
+            listener.queue_doubtful(queue)

@@ -1,0 +1,281 @@
+"""Builds the parts of a server from the settings. Backends are chosen in `cqs.runtime.backends`.
+
+Builds the journal, metrics and traces from the settings.
+"""
+
+from __future__ import annotations
+
+import functools
+import platform
+import random
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import structlog
+
+from cqs import __version__
+from cqs.api.auth.authenticator import Mode, access_of
+from cqs.api.auth.cors import Origins, Unsigned
+from cqs.api.dispatch import Dispatcher, Rates
+from cqs.api.http.limits import Bounds
+from cqs.api.request import RequestIds
+from cqs.api.urls import BaseUrls
+from cqs.auth.credentials import Credentials
+from cqs.cache.interface import QueueCache
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.config import Config
+from cqs.config.values import with_home
+from cqs.errors import CannotStart, ConfigError
+from cqs.event_listener import CompositeListener, EventListener
+from cqs.ids import Addresses
+from cqs.journal import recorder
+from cqs.journal.journal import Journal
+from cqs.journal.options import JournalRules
+from cqs.metrics.declarations import JOURNAL_MISSING, STORE_SIZE
+from cqs.metrics.node import Build, NodeMetrics
+from cqs.metrics.timed import timed
+from cqs.receipt import Receipts
+from cqs.runtime import backends
+from cqs.runtime.backends import CacheServers, folder_of, store_name
+from cqs.runtime.process_tuning import connections_within
+from cqs.service.cluster import Cluster
+from cqs.service.engine import Engine, Tuning
+from cqs.service.fellows import Fellows, NoFellows
+from cqs.service.homed_cache import HomedCache
+from cqs.service.registry import Registry
+from cqs.service.sleepers import LocalWaiters
+from cqs.store.interface import Store
+from cqs.store.sqlite.schema import FILE_NAME as DATABASE
+from cqs.store.sqlite.store import SqliteStore
+
+if TYPE_CHECKING:
+    from cqs.tracing import Tracing
+
+
+_log = structlog.get_logger("cqs.journal")
+
+
+def journal_folder(config: Config) -> Path | None:
+    """The journal's folder; None if it is off."""
+    return None if config.journaling.journal == "off" else _rules_of(config).folder
+
+
+def journal_of(config: Config, clock: Clock) -> Journal | None:
+    """The journal, not opened yet; None if it is off. Raises ConfigError."""
+    if config.journaling.journal == "off":
+        return None
+    if config.storage.is_in_memory and not config.journaling.journal_dir:
+        raise ConfigError("journal: a server in memory has no data directory to keep it in; give journal_dir")
+    return Journal(_rules_of(config), clock)
+
+
+async def begin(journal: Journal | None, config: Config, clock: Clock, rng: random.Random) -> None:
+    """Opens the journal. If it is off, marks an existing journal in the folder as unended for its readers; not if this
+    server is in memory, since the folder is then another server's. Raises CannotStart."""
+    if journal is not None:
+        await journal.open()
+        return
+    if config.storage.is_in_memory:
+        return
+    rules = _rules_of(config)
+    try:
+        recorder.leave_unended(rules, clock, rng)
+    except OSError as error:
+        _log.warning("journal_not_marked", folder=str(rules.folder), reason=error.strerror or str(error))
+
+
+def _rules_of(config: Config) -> JournalRules:
+    wanted = config.journaling
+    folder = with_home(wanted.journal_dir).absolute() if wanted.journal_dir else folder_of(config.storage) / "journal"
+    return JournalRules(
+        folder=folder,
+        node=wanted.journal_node or socket.gethostname(),
+        sample_every=wanted.journal_sample if wanted.journal == "sampled" else 1,
+        file_bytes_max=wanted.journal_file_max,
+        file_age_ms=wanted.journal_file_age_ms,
+        disk_bytes_max=wanted.journal_max,
+    )
+
+
+def metrics_of(config: Config, clock: Clock, store: Store) -> NodeMetrics:
+    """The node's metrics, all zero; with an open SQLite store they include its commits and size."""
+    wanted = config.monitoring
+    metrics = NodeMetrics(
+        places=wanted.queue_series,
+        patterns=wanted.queue_series_patterns,
+        build=Build(
+            version=__version__,
+            python=platform.python_version(),
+            store=store_name(config),
+            cache="redis" if config.backends.redis else "memory",
+        ),
+        started_ms=clock.now_ms(),
+    )
+    if isinstance(store, SqliteStore):
+        store.hands.commits.observers.append(metrics.commit_done)
+        folder = folder_of(config.storage)
+        metrics.watch(STORE_SIZE, lambda: _size_of(folder))
+    return metrics
+
+
+def tracing_of(config: Config) -> Tracing | None:
+    """Tracing, exported as the environment says; None if it is off. Raises CannotStart if OpenTelemetry is not
+    installed."""
+    if config.monitoring.traces == "off":
+        return None
+    check_tracing(config)
+    from cqs.tracing import Tracing
+    from cqs.tracing.provider import provider_of
+
+    try:
+        return Tracing(provider_of())
+    except ValueError as error:
+        raise ConfigError(f"traces: a variable OTEL_* of the environment can't be used: {error}") from error
+
+
+def check_tracing(config: Config) -> None:
+    """Raises CannotStart if tracing is on and OpenTelemetry is not installed."""
+    if config.monitoring.traces != "off":
+        try:
+            import cqs.tracing
+            import cqs.tracing.provider  # noqa: F401
+        except ImportError as error:
+            raise CannotStart("OpenTelemetry is not installed: pip install 'cqs-server[otel]'") from error
+
+
+def _size_of(folder: Path) -> int:
+    """Total size of the database's files, in bytes. One may vanish meanwhile, as the log does when the writer ends."""
+    sizes = []
+    for path in folder.glob(f"{DATABASE}*"):
+        with suppress(FileNotFoundError):
+            sizes.append(path.stat().st_size)
+    return sum(sizes)
+
+
+if TYPE_CHECKING:
+    from cqs.tracing import Tracing
+
+
+async def engine_of(
+    config: Config,
+    store: Store,
+    servers: CacheServers,
+    clock: Clock,
+    rng: random.Random,
+    journal: Journal | None,
+    listeners: Sequence[EventListener] = (),
+    tracing: Tracing | None = None,
+    fellows: Fellows | None = None,
+) -> Engine:
+    """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
+    journal. With `tracing`, calls to both are also spans."""
+    registry, waiters = Registry(), Waiters(config.bounds.polls_max)
+    servers.wakeups.attach(LocalWaiters(registry, waiters))
+    cluster = backends.cluster_of(config, store, servers, clock, rng)
+    metrics = _metrics_of(config, clock, store, journal, cluster)
+    cache = servers.cache
+    if tracing is not None:
+        cache, store = tracing.cache(cache), tracing.store(store)
+        listeners = [*listeners, tracing.listener]
+    cache = timed(cache, QueueCache, metrics.cache)
+    return Engine(
+        clock=clock,
+        rng=rng,
+        addresses=Addresses(clock, rng),
+        cache=cache if cluster.homes is None else HomedCache(cache, cluster.homes),
+        store=timed(store, Store, metrics.store),
+        wakeups=servers.wakeups,
+        registry=registry,
+        waiters=waiters,
+        receipts=Receipts(await store.secret()),
+        listener=_all_of([metrics.listener, *([journal] if journal is not None else []), *listeners]),
+        metrics=metrics,
+        cluster=cluster,
+        fellows=fellows or NoFellows(),
+        tuning=_tuning_of(config),
+    )
+
+
+def _metrics_of(config: Config, clock: Clock, store: Store, journal: Journal | None, cluster: Cluster) -> NodeMetrics:
+    metrics = metrics_of(config, clock, store)
+    if journal is not None:
+        metrics.watch(JOURNAL_MISSING, lambda: journal.dropped)
+    metrics.is_leader = lambda: cluster.leadership.is_held
+    metrics.store_report = functools.partial(backends.store_report, config, store)
+    return metrics
+
+
+def _tuning_of(config: Config) -> Tuning:
+    behaviour = config.behaviour
+    return Tuning(
+        region=behaviour.region,
+        is_purge_wait_on=behaviour.is_purge_wait,
+        is_recreate_wait_on=behaviour.is_recreate_wait,
+        is_leases_on=config.storage.is_leases,
+        is_hint_on=not behaviour.is_strict,
+    )
+
+
+def _all_of(listeners: list[EventListener]) -> EventListener:
+    return listeners[0] if len(listeners) == 1 else CompositeListener(*listeners)
+
+
+def origins_of(config: Config) -> Origins:
+    """The web origins that may call the server."""
+    listening, unsigned = config.listening, Unsigned.NOWHERE
+    if config.security.auth == "open":
+        unsigned = Unsigned.ANYWHERE if listening.is_open_to_network else Unsigned.LOOPBACK
+    return Origins(listening.origins, unsigned)
+
+
+def dispatcher_of(
+    engine: Engine, credentials: Credentials, config: Config, tracing: Tracing | None = None
+) -> Dispatcher:
+    """The API, in the configured mode."""
+    listening, security, bounds = config.listening, config.security, config.bounds
+    access = access_of(
+        Mode(security.auth),
+        credentials,
+        engine.clock,
+        default_account=config.behaviour.account,
+        proxies=security.trusted_proxies,
+        is_verbose=config.logging.log_level == "debug",
+    )
+    make: Callable[..., Dispatcher] = Dispatcher if tracing is None else tracing.dispatcher
+    return make(
+        engine,
+        access,
+        RequestIds(engine.rng),
+        origins=origins_of(config),
+        base_urls=BaseUrls(
+            listening.public_url,
+            is_forwarded_trusted=listening.is_forwarded_trusted,
+            scheme="https" if listening.tls_cert else "http",
+        ),
+        catch_up=credentials.catch_up,
+        rates=Rates(engine.clock, bounds.request_rate, bounds.request_burst) if bounds.request_rate else None,
+        is_logging_requests=config.logging.log_level == "debug",
+        is_strict=config.behaviour.is_strict,
+    )
+
+
+def bounds_of(config: Config) -> Bounds:
+    """The limits per client, within what the machine allows."""
+    bounds = config.bounds
+    return Bounds(
+        body_bytes_max=bounds.body_max,
+        headers_max=bounds.header_fields_max,
+        header_bytes_max=bounds.header_max,
+        header_s_max=bounds.header_timeout_ms / 1_000,
+        body_s_max=bounds.body_timeout_ms / 1_000,
+        idle_s_max=bounds.keep_alive_ms / 1_000,
+        requests_bytes_max=max(bounds.request_memory, bounds.body_max),
+        answers_bytes_max=bounds.answer_memory,
+        unread_s_max=bounds.body_timeout_ms / 1_000,
+        connections_max=connections_within(bounds.connections_max),
+        connections_per_address_max=bounds.connections_per_address_max,
+    )

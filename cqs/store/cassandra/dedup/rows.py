@@ -1,0 +1,161 @@
+"""Claims as rows: taking, taking over and giving up, all by conditional batches in the queue's one partition.
+
+UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence = 1040      ┐ all
+INSERT INTO claims … dedup 'a', sequence 1041 … IF NOT EXISTS                           │ or
+UPDATE claims SET … dedup 'b', sequence 1042 … IF at = … AND tail = …  (its window ended)┘ none
+
+The claims requested in a FIFO queue, and the conditional batch that would grant them. Pure: state in, batch out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from enum import Enum
+from typing import NamedTuple
+
+from cqs import ids
+from cqs.queue import Queue
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import Named, Write, whole
+from cqs.store.dedup import SEQUENCE_MS_SHIFT
+from cqs.store.interface import Claim, Wanted
+
+TTL_MARGIN_MS = 600_000
+"""How much longer a row is kept than its window, to allow for clock skew."""
+
+Id = tuple[str, str]
+"""(scope, deduplication id)"""
+
+
+class Found(NamedTuple):
+    """A stored claim."""
+
+    address: int
+    sequence: int
+    claimed_ms: int
+    expires_ms: int
+
+
+class Take(NamedTuple):
+    """A request about to be granted. `old`: the claim it replaces."""
+
+    wish: Wanted
+    sequence: int
+    expires_ms: int
+    old: Found | None
+
+
+def set_sequence(queue: Queue, old: int | None, new: int) -> Write:
+    return Write(cql.SET_SEQUENCE, (new, queue.uid, old))
+
+
+def take(queue: Queue, one: Take, now_ms: int) -> Write:
+    """Writes the claim into an empty place, or into that of `old`."""
+    wish = one.wish
+    address = (ids.key_of(wish.address), ids.tail_of(wish.address))
+    key = (queue.uid, queue.generation, wish.scope, wish.dedup_id)
+    ttl_s = max(1, (one.expires_ms - now_ms + TTL_MARGIN_MS) // 1_000)
+    if one.old is None:
+        return Write(cql.TAKE_CLAIM, (*key, *address, one.sequence, now_ms, one.expires_ms, ttl_s))
+    old = (ids.key_of(one.old.address), ids.tail_of(one.old.address))
+    return Write(cql.TAKE_OVER_CLAIM, (ttl_s, *address, one.sequence, now_ms, one.expires_ms, *key, *old))
+
+
+def give_up(queue: Queue, key: Id, address: int) -> Write:
+    """Deletes the claim, if this address still holds it."""
+    return Write(cql.GIVE_UP_CLAIM, (queue.uid, queue.generation, *key, ids.key_of(address), ids.tail_of(address)))
+
+
+def last_sequence(rows: Sequence[Named], known: int | None) -> int | None:
+    """The last sequence according to the rows of a refused batch; `known` if they do not contain it."""
+    for row in rows:
+        if row.get("last_sequence") is not None:
+            return int(row["last_sequence"])
+    return known
+
+
+async def keys_in(session: Session, queue: Queue, scope: str) -> list[Id]:
+    """The ids with a claim in this scope."""
+    pages = session.pages(cql.CLAIMS_IN_SCOPE, (queue.uid, queue.generation, scope))
+    return [(scope, dedup_id) async for page in pages for (dedup_id,) in page]
+
+
+async def read(session: Session, queue: Queue, keys: Sequence[Id]) -> dict[Id, Found]:
+    """The claims that exist."""
+    rows = await session.read(cql.READ_CLAIMS, (queue.uid, queue.generation, list(keys)))
+    return {
+        (scope, dedup_id): Found(ids.pack(at, tail), sequence, claimed_ms, expires_ms)
+        for scope, dedup_id, at, tail, sequence, claimed_ms, expires_ms in whole(rows)
+    }
+
+
+class Refused(Enum):
+    """Why a call got nothing."""
+
+    BY_THIS_PROCESS = 1
+    BY_ANOTHER_NODE = 2
+
+
+class Call:
+    """The claims one caller requests. `has_waited`: another node held one of them when it last asked."""
+
+    __slots__ = ("answer", "has_waited", "queue", "wanted", "window_ms")
+
+    def __init__(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, *, has_waited: bool = False) -> None:
+        self.has_waited = has_waited
+        self.queue = queue
+        self.wanted = wanted
+        self.window_ms = window_ms
+        self.answer: asyncio.Future[list[Claim] | Refused]
+
+
+class Plan:
+    """The conditional batch that would grant the requests of all calls, and their answers if it is applied."""
+
+    def __init__(
+        self,
+        queue: Queue,
+        taken: dict[Id, Found],
+        confirmed: set[int],
+        old: dict[Id, Found],
+        now_ms: int,
+        last: int | None,
+    ) -> None:
+        self.writes: list[Write] = []
+        self.takes: dict[Id, Take] = {}
+        self.answers: dict[int, list[Claim]] = {}
+        self.sequence = last or 0
+        self._queue = queue
+        self._taken = taken
+        self._confirmed = confirmed
+        self._old = old
+        self._now_ms = now_ms
+
+    def add(self, call: Call) -> None:
+        """Skips a call that wants an id that another call of the batch takes."""
+        for wish in call.wanted:
+            if wish.dedup_id and (wish.scope, wish.dedup_id) in self.takes:
+                return
+        self.answers[id(call)] = [self._claim(call, wish) for wish in call.wanted]
+
+    def _claim(self, call: Call, wish: Wanted) -> Claim:
+        key = (wish.scope, wish.dedup_id)
+        if not wish.dedup_id:
+            return Claim(wish.address, self._next(), True)
+        known = self._taken.get(key)
+        if known is not None:
+            is_new = known.address == wish.address and known.address not in self._confirmed
+            return Claim(known.address, known.sequence, is_new)
+        mine = self.takes.get(key)
+        if mine is not None:
+            return Claim(mine.wish.address, mine.sequence, mine.wish.address == wish.address)
+        one = Take(wish, self._next(), self._now_ms + call.window_ms, self._old.get(key))
+        self.takes[key] = one
+        self.writes.append(take(self._queue, one, self._now_ms))
+        return Claim(wish.address, one.sequence, True)
+
+    def _next(self) -> int:
+        self.sequence = max(self.sequence + 1, self._now_ms << SEQUENCE_MS_SHIFT)
+        return self.sequence

@@ -1,0 +1,253 @@
+"""The connection to a Cassandra cluster: found, asked with plain CQL at start-up, and closed. Here the driver works in
+threads of its own; `session` sends prepared requests from the event loop.
+
+The driver's settings: which node is asked, for how long, and when a second one is asked as well.
+
+There are five profiles. PLAIN, for reads and stamped writes: when a node has not answered within HEDGE_S, a second one
+is asked too (speculative execution), so that a paused node costs half a second and not a timeout. DECIDE, for
+conditional writes: sent once, serial within the data centre (LOCAL_SERIAL), because the other one may be lost just when
+homes must move; `homes` has an epoch for the case that both decide during a partition. MESSAGES, for the writes of
+sends and deletes: like PLAIN or, with `is_each`, acknowledged by a quorum in every data centre (EACH_QUORUM), so that
+no data centre misses any when the other is lost; while one is unreachable, such writes are refused. CATALOGUE, for the
+conditional writes of queues: like DECIDE, but serial across the data centres (SERIAL), since a name that is created in
+both at once would be two queues; while too few replicas are alive, DECIDE is used instead, unless `is_each`. REPLICAS,
+for reads of what a minority of the replicas may have: answered by all of them, or not at all.
+
+A silent node is sent a heartbeat after HEARTBEAT_S, and counts as down when it does not answer within as long again;
+the driver's default of 30 s is too long. Until then, each request to it holds one of the connection's 32,768 stream ids
+even if a second node has answered, and a request that finds none free blocks its thread: our loop.
+
+TCP_NODELAY, which the driver does not set: otherwise a request may wait up to 40 ms for the server's delayed ACK of the
+previous one.
+
+Protocol version 4: it takes a fifth less client CPU than 5, whose frames repeat TCP's checksums.
+
+The hosts of the cluster, as the driver knows them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from cassandra import ConsistencyLevel
+from cassandra.auth import PlainTextAuthProvider
+from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, Session
+from cassandra.cluster import Session as DriverSession
+from cassandra.connection import Connection
+from cassandra.policies import (
+    ConstantSpeculativeExecutionPolicy,
+    DCAwareRoundRobinPolicy,
+    ExponentialReconnectionPolicy,
+    FallthroughRetryPolicy,
+    NoSpeculativeExecutionPolicy,
+    RoundRobinPolicy,
+    TokenAwarePolicy,
+)
+from cassandra.query import dict_factory, tuple_factory
+
+from cqs.errors import StoreUnavailable
+from cqs.store.cassandra.driver.errors import reason_of_node, told
+from cqs.store.cassandra.driver.reactor import LoopConnection, connections_of
+from cqs.store.cassandra.options import Options
+from cqs.store.cassandra.statements import Kind
+from cqs.store.group_commit import CLOSED
+from cqs.store.interface import StoreHost
+
+PLAIN = EXEC_PROFILE_DEFAULT
+DECIDE = "decide"
+MESSAGES = "messages"
+CATALOGUE = "catalogue"
+REPLICAS = "replicas"
+_ALL = "all"
+HEDGE_S = 0.5
+PROTOCOL_VERSION = 4
+RECONNECT_S_MIN, RECONNECT_S_MAX = 0.5, 4.0
+HEARTBEAT_S = 5.0
+WAITING_MAX = 8_000
+"""Maximum number of outstanding requests. A connection has 32,768 streams, of which abandoned requests may hold three
+quarters; when none is free, the driver waits for one, up to 2 s, in the event loop."""
+
+
+def make_cluster(
+    options: Options, connections: type[Connection] | None = None, *, reaches_all: bool = False
+) -> Cluster:
+    """The driver's cluster, not yet connected. `connections`: the class that serves its sockets; by default the
+    driver's own thread. `reaches_all`: connects to every node, including those of other data centres that no profile
+    uses."""
+    connect_s = options.connect_ms / 1_000
+    every = {_ALL: ExecutionProfile(load_balancing_policy=RoundRobinPolicy())} if reaches_all else {}
+    return Cluster(
+        connection_class=connections,
+        contact_points=list(options.hosts),
+        port=options.port,
+        protocol_version=PROTOCOL_VERSION,
+        auth_provider=PlainTextAuthProvider(options.user, options.password) if options.user else None,
+        ssl_context=options.tls,
+        connect_timeout=connect_s,
+        control_connection_timeout=connect_s,
+        sockopts=[(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)],
+        idle_heartbeat_interval=HEARTBEAT_S,
+        idle_heartbeat_timeout=HEARTBEAT_S,
+        reconnection_policy=ExponentialReconnectionPolicy(RECONNECT_S_MIN, RECONNECT_S_MAX, None),
+        monitor_reporting_enabled=False,
+        execution_profiles={
+            PLAIN: _profile(options),
+            DECIDE: _profile(options, is_decision=True),
+            MESSAGES: _profile(options, is_each=options.is_each),
+            CATALOGUE: _profile(options, is_decision=True, is_each=options.is_each, is_everywhere=True),
+            REPLICAS: _profile(options, is_all=True),
+            **every,
+        },
+    )
+
+
+@contextmanager
+def quiet_driver() -> Iterator[None]:
+    """Silences the driver's log: its failures are raised, and reported by the caller."""
+    log = logging.getLogger("cassandra")
+    log.setLevel(logging.CRITICAL)
+    try:
+        yield
+    finally:
+        log.setLevel(logging.NOTSET)
+
+
+def _profile(
+    options: Options,
+    *,
+    is_decision: bool = False,
+    is_each: bool = False,
+    is_everywhere: bool = False,
+    is_all: bool = False,
+) -> ExecutionProfile:
+    quorum = ConsistencyLevel.EACH_QUORUM if is_each else ConsistencyLevel.LOCAL_QUORUM
+    return ExecutionProfile(
+        load_balancing_policy=TokenAwarePolicy(DCAwareRoundRobinPolicy(options.datacenter)),
+        retry_policy=FallthroughRetryPolicy(),
+        consistency_level=ConsistencyLevel.ALL if is_all else quorum,
+        serial_consistency_level=ConsistencyLevel.SERIAL if is_everywhere else ConsistencyLevel.LOCAL_SERIAL,
+        request_timeout=options.request_ms / 1_000,
+        row_factory=dict_factory if is_decision else tuple_factory,
+        speculative_execution_policy=(
+            NoSpeculativeExecutionPolicy() if is_decision else ConstantSpeculativeExecutionPolicy(HEDGE_S, 1)
+        ),
+    )
+
+
+def hosts_of(cluster: Cluster) -> tuple[StoreHost, ...]:
+    """By data centre and address. Queries no host: one of them notifies the driver of changes, and for hosts it has
+    connections to, the driver knows by itself whether they answer. A host whose connection broke is not asked any more,
+    but the driver calls it down only when one of its two threads has time, which may be after the outage."""
+    sessions = tuple(cluster.sessions)
+    found = [
+        StoreHost(
+            address=str(host.address),
+            datacenter=host.datacenter or "",
+            rack=host.rack or "",
+            version=host.release_version or "",
+            is_up=False if any(_is_down(session, host) for session in sessions) else host.is_up,
+        )
+        for host in cluster.metadata.all_hosts()
+    ]
+    return tuple(sorted(found, key=lambda host: (host.datacenter, host.address)))
+
+
+def is_half_down(session: Session, datacenter: str) -> bool:
+    """Whether half of that data centre's hosts or more are down, as `hosts_of` would tell. Cheap enough for each
+    request."""
+    down = [_is_down(session, host) for host in session.cluster.metadata.all_hosts() if host.datacenter == datacenter]
+    return 2 * sum(down) >= len(down) > 0
+
+
+def _is_down(session: Session, host: Any) -> bool:
+    pool = session._pools.get(host)
+    return host.is_up is False or (pool is not None and pool.is_shutdown)
+
+
+PER_NODE_S = 10.0
+
+
+class Link:
+    """Belongs to one event loop. Calls raise StoreUnavailable, never a driver's error. `reaches_all`: connects to the
+    nodes of all data centres, and `connect` waits for each of them."""
+
+    def __init__(self, options: Options, *, reaches_all: bool = False) -> None:
+        self._options = options
+        self._reaches_all = reaches_all
+        self._place = options.place
+        self._cluster: Cluster | None = None
+        self._session: DriverSession | None = None
+        self._loop: asyncio.AbstractEventLoop
+        self._reactor: type[LoopConnection]
+
+    @property
+    def datacenter(self) -> str:
+        """The data centre whose replicas answer."""
+        assert self._cluster is not None
+        policy = self._cluster.profile_manager.default.load_balancing_policy
+        return self._options.datacenter or str(policy._child_policy.local_dc)
+
+    async def connect(self) -> None:
+        """Finds the cluster, without using a keyspace yet. Raises StoreUnavailable within about `connect_ms` a host."""
+        self._loop = asyncio.get_running_loop()
+        self._reactor = connections_of(self._loop)
+        with quiet_driver():
+            try:
+                self._cluster = make_cluster(self._options, self._reactor, reaches_all=self._reaches_all)
+                session: DriverSession = await asyncio.to_thread(self._cluster.connect, None, self._reaches_all)
+            except (Exception, asyncio.CancelledError) as error:
+                await self.close()
+                if isinstance(error, asyncio.CancelledError):
+                    raise
+                raise told(error, Kind.READ, self._options.place_asked) from error
+        session.default_fetch_size = None
+        self._session = session
+
+    async def ask(self, cql: str, values: Sequence[object] = ()) -> list[tuple[Any, ...]]:
+        """Runs CQL that is not prepared: for schema and start-up only."""
+        session = self._opened()
+        try:
+            return list(await asyncio.to_thread(session.execute, cql, tuple(values) or None, 60.0))
+        except Exception as error:
+            raise told(error, Kind.READ, self._place) from error
+
+    async def ask_each(self, cql: str) -> dict[str, list[tuple[Any, ...]] | Exception]:
+        """`ask` of each known node, by address; for a node that did not answer, the reason instead. Only for a session
+        that reaches all: any other may have no connection to some nodes."""
+        session = self._opened()
+        assert self._cluster is not None and self._reaches_all
+
+        async def one(host: Any) -> list[tuple[Any, ...]] | Exception:
+            try:
+                return list(await asyncio.to_thread(session.execute, cql, None, PER_NODE_S, host=host))
+            except Exception as error:
+                return StoreUnavailable(reason_of_node(error))
+
+        hosts = list(self._cluster.metadata.all_hosts())
+        answers = await asyncio.gather(*(one(host) for host in hosts))
+        return {str(host.address): answer for host, answer in zip(hosts, answers, strict=True)}
+
+    def hosts(self) -> tuple[StoreHost, ...]:
+        """As the driver knows them now; queries no host. Empty when closed."""
+        return hosts_of(self._cluster) if self._cluster is not None else ()
+
+    @property
+    def is_half_down(self) -> bool:
+        """Whether half of the hosts of this data centre or more are down, as the driver knows them now."""
+        return self._cluster is not None and is_half_down(self._opened(), self.datacenter)
+
+    async def close(self) -> None:
+        """Idempotent."""
+        cluster, self._cluster, self._session = self._cluster, None, None
+        if cluster is not None:
+            await asyncio.to_thread(cluster.shutdown)
+
+    def _opened(self) -> DriverSession:
+        if self._session is None:
+            raise StoreUnavailable(CLOSED)
+        return self._session

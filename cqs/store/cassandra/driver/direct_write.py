@@ -1,0 +1,198 @@
+"""The first attempt of a write of messages or leases: packed here, and sent over one of the driver's connections.
+
+Nearly all requests are such writes, and nearly all succeed at once. For each, the driver would build a bound statement,
+a query plan and a future with locks, a third of the process's time (docs/speed.md). So only success is handled here:
+
+    write ──► a live replica ──► written                                      DONE
+                │    ├─────────► refused before it wrote (no quorum …)        UNSENT ─┐
+                │    └─────────► any other error, or no answer in time        SENT ───┼─► the driver tries, as it does
+                └── none, or the write is large or does not fit its columns   UNSENT ─┘   for every other statement
+
+These writes are idempotent by their stamps, so an attempt that was given up may still arrive. The driver asks the first
+replica, and this attempt goes to the last: when one is slow, the driver's attempt is the speculative one.
+
+Packs prepared writes into requests of Cassandra's native protocol, version 4.
+
+    EXECUTE   id ║ consistency ║ flags ║ values ║ timestamp
+    BATCH     unlogged ║ count ║ (prepared ║ id ║ values) … ║ consistency ║ flags ║ timestamp
+    values    count ║ (length ║ bytes) …                       length -1: null, -2: unset
+
+The driver makes the same bytes at a higher cost. Only the column types of messages and leases are known here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from collections.abc import Callable, Mapping, Sequence
+from enum import Enum
+from functools import partial
+from typing import Any, BinaryIO, NamedTuple
+
+from cassandra.cluster import NoConnectionsAvailable
+from cassandra.connection import ConnectionBusy, ConnectionException
+from cassandra.protocol import ErrorMessage, PreparedQueryNotFound, ResultMessage
+
+from cqs.store.cassandra import statements
+from cqs.store.cassandra.driver.errors import was_never_sent
+from cqs.store.cassandra.driver.reactor import LoopConnection, settle
+from cqs.store.cassandra.statements import UNSET, Statement, Write
+
+_EXECUTE, _BATCH = 0x0A, 0x0D
+_UNLOGGED = _PREPARED = b"\x01"
+_HAS_VALUES, _HAS_TIMESTAMP = 0x01, 0x20
+_short, _int, _long = struct.Struct(">H").pack, struct.Struct(">i").pack, struct.Struct(">q").pack
+_options = struct.Struct(">HB").pack
+_NULL, _UNSET = _int(-1), _int(-2)
+
+
+def _blob(value: bytes) -> bytes:
+    return _int(len(value)) + value
+
+
+_PACKS: dict[str, Callable[[Any], bytes]] = {
+    "smallint": partial(struct.Struct(">ih").pack, 2),
+    "int": partial(struct.Struct(">ii").pack, 4),
+    "bigint": partial(struct.Struct(">iq").pack, 8),
+    "blob": _blob,
+    "varchar": lambda text: _blob(text.encode()),
+}
+Unpackable = (struct.error, TypeError, ValueError, AttributeError)
+"""What is raised for values that do not fit their columns."""
+
+
+class Request(NamedTuple):
+    """A request without its frame's header, in the form that the driver's connections send."""
+
+    opcode: int
+    body: bytes
+    tracing: bool = False
+    custom_payload: None = None
+
+    def send_body(self, out: BinaryIO, protocol_version: int) -> None:
+        out.write(self.body)
+
+
+class Packer:
+    """Of one prepared statement. Its methods raise one of `Unpackable`."""
+
+    __slots__ = ("_count", "_key_places", "_packs", "id")
+
+    def __init__(self, prepared: Any) -> None:
+        """`prepared`: the driver's PreparedStatement, with a partition key of several columns. Raises KeyError for a
+        column type that is not known here."""
+        self.id: bytes = _short(len(prepared.query_id)) + prepared.query_id
+        self._packs = [_PACKS[column.type.typename] for column in prepared.column_metadata]
+        self._count = _short(len(self._packs))
+        self._key_places: Sequence[int] = prepared.routing_key_indexes
+        assert len(self._key_places) > 1
+
+    def values(self, values: Sequence[object]) -> bytes:
+        pairs = zip(self._packs, values, strict=True)
+        return self._count + b"".join(
+            [_UNSET if value is UNSET else _NULL if value is None else pack(value) for pack, value in pairs]
+        )
+
+    def partition_key(self, values: Sequence[object]) -> bytes:
+        """As Cassandra hashes it: each column as a length of two bytes, the value, and a zero."""
+        return b"".join([self._packs[place](values[place])[2:] + b"\0" for place in self._key_places])
+
+
+def request_of(writes: Sequence[tuple[Packer, Sequence[object]]], consistency: int, now_us: int) -> Request:
+    """One write alone, several as an unlogged batch. `now_us` stamps those that have no timestamp of their own."""
+    if len(writes) == 1:
+        packer, values = writes[0]
+        options = _options(consistency, _HAS_VALUES | _HAS_TIMESTAMP)
+        return Request(_EXECUTE, b"".join((packer.id, options, packer.values(values), _long(now_us))))
+    parts = [_UNLOGGED, _short(len(writes))]
+    for packer, values in writes:
+        parts += (_PREPARED, packer.id, packer.values(values))
+    parts += (_options(consistency, _HAS_TIMESTAMP), _long(now_us))
+    return Request(_BATCH, b"".join(parts))
+
+
+BYTES_MAX = 256 << 10
+"""Beyond this the bytes cost more than the driver, and sending them twice to a slow node would slow it further."""
+
+
+class Attempt(Enum):
+    """What became of an attempt. SENT: it may or may not take effect."""
+
+    DONE = "done"
+    SENT = "sent"
+    UNSENT = "unsent"
+
+
+class Express:
+    """Belongs to the event loop of `reactor`."""
+
+    def __init__(
+        self, session: Any, reactor: type[LoopConnection], prepared: Mapping[Statement, Any], keyspace: str, here: str
+    ) -> None:
+        """`session`: the driver's, connected. `here`: the data centre whose nodes are asked."""
+        self._session = session
+        self._reactor = reactor
+        self._packers = {statement: Packer(prepared[statement]) for statement in statements.FREQUENT}
+        self._keyspace = keyspace
+        self._here = here
+        self.waiting = 0
+        """Attempts in progress."""
+
+    async def write(self, writes: Sequence[Write], profile: str, wait_s: float) -> Attempt:
+        """Tries writes to one partition, at the consistency of the driver's `profile`. Ends within `wait_s`."""
+        cluster = self._session.cluster
+        consistency, now_us = cluster.profile_manager.profiles[profile].consistency_level, cluster.timestamp_generator()
+        try:
+            packed = [(self._packers[statement], values) for statement, values in writes]
+            request = request_of(packed, consistency, now_us)
+            partition_key = packed[0][0].partition_key(packed[0][1])
+        except (KeyError, *Unpackable):
+            return Attempt.UNSENT
+        pool = self._pool_of(partition_key)
+        waiter: asyncio.Future[Attempt] = self._reactor.loop.create_future()
+        if pool is None or len(request.body) > BYTES_MAX or not self._send(pool, request, waiter):
+            return Attempt.UNSENT
+        timer = self._reactor.loop.call_later(wait_s, settle, waiter, Attempt.SENT)
+        self.waiting += 1
+        try:
+            return await waiter
+        finally:
+            self.waiting -= 1
+            timer.cancel()
+
+    def _pool_of(self, partition_key: bytes) -> Any:
+        """The driver's pool of the partition's last live replica here; None if there is none."""
+        for host in reversed(self._session.cluster.metadata.get_replicas(self._keyspace, partition_key)):
+            pool = self._session._pools.get(host)
+            if pool is not None and not pool.is_shutdown and host.is_up and host.datacenter == self._here:
+                return pool
+        return None
+
+    def _send(self, pool: Any, request: Request, waiter: asyncio.Future[Attempt]) -> bool:
+        """False: nothing was sent. The stream is held until the node answers or the connection ends."""
+        try:
+            connection, stream = pool.borrow_connection(timeout=0)
+        except (ConnectionException, NoConnectionsAvailable):
+            return False
+        try:
+            connection.send_msg(request, stream, partial(self._answered, pool, connection, waiter))
+        except (ConnectionException, ConnectionBusy):
+            pool.return_connection(connection)
+            return False
+        return True
+
+    def _answered(self, pool: Any, connection: Any, waiter: asyncio.Future[Attempt], answer: object) -> None:
+        """Called in the loop, or in a thread of the driver that closes the connection. By a returned connection that is
+        broken, the driver learns to replace it."""
+        pool.return_connection(connection)
+        self._reactor.tell(attempt_of(answer), waiter)
+
+
+def attempt_of(answer: object) -> Attempt:
+    """What a node's answer, or the error of its connection, says about a write."""
+    if isinstance(answer, ResultMessage):
+        return Attempt.DONE
+    is_refused = isinstance(answer, PreparedQueryNotFound) or (
+        isinstance(answer, ErrorMessage) and was_never_sent(answer.to_exception())
+    )
+    return Attempt.UNSENT if is_refused else Attempt.SENT

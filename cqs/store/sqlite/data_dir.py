@@ -1,0 +1,221 @@
+"""The data directory: its permissions, and the lock that keeps it to one process.
+
+SQLite's own locks would let two servers take turns in one file, each with its own view in memory. So an exclusive
+`flock` on a separate file is held as long as the store is open. The kernel releases it when the process is dead and its
+writer process (which inherited the lock) has finished its current commit. A start waits for that.
+
+The files of a SQLite store: their sizes, and whether they belong together.
+
+Inspects a data folder without locking it: a server may be using it.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from cqs.errors import DataInUse, StoreUnavailable
+from cqs.store.interface import StoreFile
+from cqs.store.sqlite.errors import told
+from cqs.store.sqlite.schema import FILE_NAME, SCHEMA_VERSION, make_file
+from cqs.util import files
+
+_WAL = "-wal"
+_SUFFIXES = ("", _WAL, "-shm")
+"""The database, the commits not yet in it (WAL), and the WAL's index."""
+_MAGIC = b"SQLite format 3\0"
+_VERSION_AT, _NOT_IN_WAL_MODE = 18, b"\x01"
+"""Offset of the header's write version, and its value in a file that no store has opened yet: SQLite sets it to 2
+before it creates a WAL, but not in what `VACUUM INTO` and `.recover` make."""
+
+
+def files_of(file: Path) -> tuple[StoreFile, ...]:
+    """Those files of the database at this path that exist now."""
+    found = []
+    for suffix in _SUFFIXES:
+        path = file.with_name(file.name + suffix)
+        try:
+            found.append(StoreFile(path=files.readable(path), size_bytes=path.stat().st_size))
+        except OSError:
+            continue
+    return tuple(found)
+
+
+def wal_fault(file: Path) -> tuple[str, str] | None:
+    """SQLite applies a WAL to whatever database it finds beside it, which damages any other than the one it was written
+    for. What is wrong and what to do if the database at this path is missing or another one; None = nothing. Raises
+    OSError."""
+    wal = file.with_name(file.name + _WAL)
+    if not _size_of(wal):
+        return None
+    if not file.exists():
+        remedy = "put it back; or restore a copy into an empty data directory"
+        return f"{file} is missing, but its latest commits are in {wal}", remedy
+    with file.open("rb") as opened:
+        header = opened.read(_VERSION_AT + 1)
+    if not header.startswith(_MAGIC) or header[_VERSION_AT:] != _NOT_IN_WAL_MODE:
+        return None
+    problem = f"{wal} belongs to the database that was there before {file.name}, and would damage this one"
+    return problem, f"move {wal.name} away, or restore into an empty data directory"
+
+
+def _size_of(path: Path) -> int:
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
+LOCK_NAME = "lock"
+FILE_MODE = 0o600
+FOLDER_MODE = 0o700
+LOOKS_MAX = 500
+"""How often, every _LOOK_S, a start checks whether a dead server's writer has ended."""
+_LOOK_S = 0.02
+PATH_BYTES_MAX = 488
+"""SQLite's 512, less the name of a new database and of the files beside it."""
+
+
+class Folder:
+    """A data directory and its lock."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.file = path / FILE_NAME
+        self._lock: int | None = None
+
+    def take(self) -> None:
+        """Creates the directory and its files if missing, readable only by their owner, and locks them. Raises
+        DataInUse, StoreUnavailable."""
+        try:
+            self._check_length()
+            files.make(self.path, FOLDER_MODE)
+            lock = os.open(self.path / LOCK_NAME, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
+        except OSError as error:
+            reason = "it is a file" if isinstance(error, FileExistsError) else error.strerror
+            raise StoreUnavailable(f"The data directory {self.path} can't be used: {reason}.") from error
+        try:
+            self._hold(lock)
+            self._take_file()
+        except OSError as error:
+            os.close(lock)
+            raise StoreUnavailable(f"{self.file} can't be opened for writing: {error.strerror}.") from error
+        except sqlite3.Error as error:
+            os.close(lock)
+            raise told(error, self.file) from error
+        except StoreUnavailable:
+            os.close(lock)
+            raise
+        self._lock = lock
+
+    def _check_length(self) -> None:
+        length = len(os.fsencode(self.path.resolve()))
+        if length > PATH_BYTES_MAX:
+            raise StoreUnavailable(
+                f"The data directory {self.path} can't be used: its path has {length} bytes, and SQLite allows "
+                f"{PATH_BYTES_MAX} for it."
+            )
+
+    def _take_file(self) -> None:
+        """An existing file must be a database. A new one is made under another name and moved into place when it is
+        valid, so that no crash leaves an empty file."""
+        if fault := wal_fault(self.file):
+            raise StoreUnavailable("{}: {}.".format(*fault))
+        try:
+            os.close(os.open(self.file, os.O_RDWR | os.O_CLOEXEC))
+        except FileNotFoundError:
+            make_file(self.file, FILE_MODE)
+        self.file.chmod(FILE_MODE)
+        if self.file.stat().st_size == 0:
+            raise StoreUnavailable(
+                f"{self.file} is empty, which a data file never is: restore a copy of it, or delete it if nothing was "
+                "ever in it."
+            )
+
+    def _hold(self, lock: int) -> None:
+        looks = 0
+        while not files.lock(lock):
+            looks += 1
+            owner = os.pread(lock, 32, 0).decode(errors="replace").strip()
+            if not owner.isdigit() or _is_alive(int(owner)) or looks > LOOKS_MAX:
+                raise DataInUse(str(self.path), owner or "unknown")
+            time.sleep(_LOOK_S)
+        with suppress(OSError):
+            os.ftruncate(lock, 0)
+            os.pwrite(lock, str(os.getpid()).encode(), 0)
+
+    @property
+    def lock(self) -> int:
+        """The lock's file descriptor, while it is held."""
+        assert self._lock is not None, "the folder is not taken"
+        return self._lock
+
+    def give_up(self) -> None:
+        """Idempotent."""
+        if self._lock is not None:
+            os.close(self._lock)
+            self._lock = None
+
+
+def _is_alive(pid: int) -> bool:
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    except PermissionError:
+        pass
+    return True
+
+
+def identity_of(file: Path) -> tuple[int, int] | None:
+    """Identifies the file at the path, if there is one."""
+    try:
+        status = os.stat(file)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino
+
+
+@dataclass(frozen=True, slots=True)
+class FileLook:
+    """The database of a data folder. `problem` says what is wrong with it; "" = nothing."""
+
+    path: Path
+    size_bytes: int
+    problem: str = ""
+
+
+def look(folder: Path) -> FileLook | None:
+    """None when there is no database yet. Reads the whole file (PRAGMA quick_check): about a second a GB."""
+    path = folder / FILE_NAME
+    try:
+        size = path.stat().st_size
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        return FileLook(path, 0, f"it can't be read: {error.strerror}")
+    if size == 0:
+        return FileLook(path, 0, "it is empty")
+    try:
+        return FileLook(path, size, _problem(path))
+    except sqlite3.Error as error:
+        return FileLook(path, size, str(error))
+
+
+def _problem(path: Path) -> str:
+    connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
+    try:
+        found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(3)")]
+        if found != ["ok"]:
+            return "; ".join(found)
+        tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
+        if not {"meta", "messages"} <= tables:
+            return "it is an SQLite file of another program"
+        (version,) = connection.execute("SELECT value FROM meta WHERE name = 'schema_version'").fetchone()
+        return "" if version == SCHEMA_VERSION else f"it has schema version {version}, and {SCHEMA_VERSION} is expected"
+    finally:
+        connection.close()

@@ -1,0 +1,82 @@
+"""Limits how long something may take, in requests, too, which are no task on Python 3.11 (`cqs.api.http.eager`).
+
+asyncio.timeout    needs a task
+asyncio.wait_for   loses a cancellation that comes together with the result, on Python 3.11: a loop that was told to
+                   end goes on, and who waits for its end waits for ever
+
+Runs many calls with bounded concurrency.
+
+Something undecided that callers wait for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+
+T = TypeVar("T")
+
+
+async def with_timeout(wait_s: float, work: Awaitable[T]) -> T:
+    """Its result. Raises TimeoutError after `wait_s`. Then, and if the caller is cancelled, the work is cancelled, and
+    has ended when this returns."""
+    future = asyncio.ensure_future(work)
+    try:
+        await asyncio.wait((future,), timeout=wait_s)
+    finally:
+        if is_late := not future.done():
+            future.cancel()
+            await asyncio.gather(future, return_exceptions=True)
+    if is_late:
+        raise TimeoutError
+    return future.result()
+
+
+async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]], at_once: int) -> list[T]:
+    """Their results, in order. Raises the error of the first that fails; calls after its portion are not started."""
+    answers: list[T] = []
+    for start in range(0, len(calls), at_once):
+        answers += await asyncio.gather(*[call() for call in calls[start : start + at_once]])
+    return answers
+
+
+async def run_independently(
+    calls: Sequence[Callable[[], Awaitable[object]]], at_once: int, is_late: Callable[[], bool]
+) -> None:
+    """Runs them in portions, until it is late. One that the store fails (StoreUnavailable, OutcomeUnknown) stops no
+    others."""
+    for start in range(0, len(calls), at_once):
+        await asyncio.gather(*[_unfailing(call) for call in calls[start : start + at_once]])
+        if is_late():
+            return
+
+
+async def _unfailing(call: Callable[[], Awaitable[object]]) -> None:
+    with contextlib.suppress(StoreUnavailable, OutcomeUnknown):
+        await call()
+
+
+class Settling:
+    """Belongs to one event loop. Callers that are woken must look again: the wake-up does not say what was decided."""
+
+    __slots__ = ("_waiters",)
+
+    def __init__(self) -> None:
+        self._waiters: list[asyncio.Future[None]] = []
+
+    async def settled(self) -> None:
+        """Returns at the next `wake`."""
+        waiter = asyncio.get_running_loop().create_future()
+        self._waiters.append(waiter)
+        await waiter
+
+    def wake(self) -> None:
+        """Wakes everybody who is waiting now."""
+        waiters, self._waiters = self._waiters, []
+        for waiter in waiters:
+            if not waiter.done():
+                waiter.set_result(None)
