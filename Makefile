@@ -5,10 +5,9 @@ PY := $(VENV)/bin/python
 PIP_INSTALL := -m pip install --quiet --disable-pip-version-check
 # Always write bytecode: otherwise each server that a test starts would compile all code again.
 export PYTHONDONTWRITEBYTECODE :=
-QUICK_TESTS := tests/unit tests/contract tests/protocol
 
 .DEFAULT_GOAL := help
-.PHONY: help run cluster cluster-2dc test check docs drills bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
+.PHONY: help run cluster cluster-2dc check test test-all lint docs drills bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' Makefile
@@ -22,15 +21,15 @@ cluster: $(VENV)/.cluster ## run a cluster: 3 Cassandra nodes, 2 Redis servers a
 cluster-2dc: $(VENV)/.cluster ## run two data centres, each a Cassandra node, a Redis server and an API node
 	@exec $(PY) -m deploy.cluster --two-datacenters
 
-test: test-env provision ## set up and run all tests, including short drills
+check: lint ## lint, types, layers and the quick tests; no services
+	$(PY) -m pytest -n 2 --dist loadgroup -m 'not slow and not needs and not extended'
+
+test: lint test-env provision ## what CI runs: also tests with a real Redis, Cassandra, Spark, browser and boto3
 	@$(PY) -m tests
 
-check: $(VENV)/.dev ## lint, types, layers, unit and contract tests; no services, under a minute
-	$(VENV)/bin/ruff check .
-	$(VENV)/bin/ruff format --check .
-	$(VENV)/bin/lint-imports --no-cache
-	$(VENV)/bin/mypy
-	$(PY) -m pytest -n 2 -m 'not slow and not needs' $(QUICK_TESTS)
+test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centres, all drills, other SDKs, long fuzzing
+	@.ci/provision --all
+	@$(PY) -m tests --all
 
 docs: $(VENV)/.serve ## write the generated pages docs/configuration.md and docs/metrics.md
 	$(VENV)/bin/cqs config --format markdown > docs/configuration.md
@@ -63,10 +62,16 @@ clean: ## remove environments, builds and the data of make run
 	rm -rf .venv .venv-query .venv-cli build dist .cqs .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
+lint: $(VENV)/.dev
+	$(VENV)/bin/ruff check .
+	$(VENV)/bin/ruff format --check .
+	$(VENV)/bin/lint-imports --no-cache
+	$(VENV)/bin/mypy
+
 provision:
 	@.ci/provision
 
-test-env: $(VENV)/.dev $(VENV)/.spark .venv-query/.done .venv-cli/.done
+test-env: $(VENV)/.dev $(VENV)/.spark .venv-query/.done
 
 $(VENV)/.serve: pyproject.toml
 	@.ci/venv $(VENV)

@@ -1,16 +1,16 @@
-"""A real Cassandra for the test session. The launcher itself is `deploy.cluster.ring`."""
+"""How tests connect to a real Cassandra. The launcher is `deploy.cluster.ring`; the shared node is a fixture of
+tests/conftest.py."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
 
 from cqs.store.cassandra import Options
 from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Node, Ring, Tuning
 
-__all__ = ["CassandraFailed", "Node", "Ring", "Tuning", "brief_java", "free_ports", "options_of", "session"]
+__all__ = ["CassandraFailed", "Node", "Ring", "Tuning", "brief_java", "free_ports", "options_of", "to_flags"]
 _ANSWER_MS = 30_000
 """A node that shares two cores with all tests may take more than 5 s to connect to, and more than 3 s to answer."""
 
@@ -27,7 +27,7 @@ def options_of(ring: Ring, keyspace: str = "cqs") -> Options:
     return Options(hosts=hosts, port=ring.port, keyspace=keyspace, connect_ms=_ANSWER_MS, request_ms=_ANSWER_MS)
 
 
-def session() -> Iterator[Ring]:
-    """For a session-scoped fixture: one node, with a low tombstone failure threshold to keep those tests quick."""
-    with Ring(tuning=Tuning(tombstones_max=2_000, is_brief=True, is_started_once=True)) as ring:
-        yield ring
+def to_flags(options: Options) -> list[str]:
+    """Returns the arguments of `cqs serve` for the keyspace."""
+    hosts = [word for host in options.hosts for word in ("--cassandra", host)]
+    return [*hosts, "--cassandra-port", str(options.port), "--cassandra-keyspace", options.keyspace]

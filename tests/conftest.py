@@ -1,14 +1,23 @@
-"""Common to all tests: `needs` marks, and isolation from the developer's shell, its settings and `nohup`.
+"""Common to all tests: tiers, seeds, the shared Cassandra node, and isolation from the developer's shell.
 
-Property-based tests use new random cases in each local run and the same ones in CI, so that a build fails only because
-of its own change. A failing case found at random is added as a test of its own.
+    marker                     runs in
+    none                       make check, make test, make test-all
+    slow, needs(programs)      make test, make test-all
+    extended                   make test-all
+
+With `--dist loadgroup` the tests of a module run in one process, and so do all tests that use one of `_SHARED`.
+
+Random choices are the same in every run, so that a build fails only because of its own change; `--seed` picks others.
+A failing case found that way is added as a test of its own.
 """
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import logging
 import os
+import secrets
 import signal
 from collections.abc import Iterator
 from contextlib import suppress
@@ -17,44 +26,45 @@ import pytest
 import structlog
 from hypothesis import settings
 
+from cqs.store.cassandra import Options, schema
 from cqs.store.sqlite import disk_reserve
-from tests import needs
+from tests import cassandra_server, needs
 
 _OURS = ("CQS_QUERY_PYTHON", "CQS_AWSCLI", "CQS_CELERY_PYTHON")
 """Paths of other interpreters for the tests; not settings of the server."""
 
-_SLOW = (
-    "contract/test_store_sqlite_crash.py",
-    "protocol/test_fuzz.py",
-    "protocol/test_lanes.py",
-    "unit/test_policy.py",
-    "unit/test_sigv4.py",
-)
-"""Tests that `make check` skips and `make test` runs: thousands of generated cases, and processes that are killed."""
+_SHARED = ("spark", "cassandra_ring", "chromium")
+"""Fixtures that are too costly to start in each process. A test that uses several belongs to the first."""
 
 
-_LAST = ("unit/test_layers.py", "unit/test_plural.py")
-"""Tests that run last because they fill the memory with syntax trees, which slow down the garbage collector."""
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--seed", type=int, help="seed of drills, crash tests and property-based tests (default: fixed)")
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
-    settings.register_profile("ci", derandomize=True, print_blob=True)
-    if os.environ.get("CI") == "true":
-        settings.load_profile("ci")
-    config.addinivalue_line("markers", "needs(*programs): skipped without these programs; a failure with CI=true")
-    config.addinivalue_line("markers", "slow: takes more than a few seconds; left out of `make check`")
-    config.addinivalue_line("markers", "extended: runs only in `make test-all`")
+    """Runs before Hypothesis reads its own option."""
+    seed = config.getoption("seed")
+    if seed is not None:
+        config.option.hypothesis_seed = seed
+    settings.register_profile("cqs", derandomize=seed is None, database=None, deadline=None, print_blob=True)
+    settings.load_profile("cqs")
     for name in list(os.environ):
         if name.startswith(("CQS_", "AWS_")) and name not in _OURS:
             del os.environ[name]
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Groups the tests, and starts the long groups first, so that the processes finish together."""
     for item in items:
-        if str(item.path).endswith(_SLOW):
-            item.add_marker("slow")
-    items.sort(key=lambda item: str(item.path).endswith(_LAST))
+        item.add_marker(pytest.mark.xdist_group(_find_shared(item) or item.nodeid.partition("::")[0]))
+    items.sort(key=lambda item: (not _find_shared(item), not item.get_closest_marker("extended")))
+
+
+def _find_shared(item: pytest.Item) -> str | None:
+    return next((name for name in _SHARED if name in getattr(item, "fixturenames", ())), None)
 
 
 def pytest_collection_finish() -> None:
@@ -68,13 +78,37 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _no_ballast_stays(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _remove_disk_reserves(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Each data folder has a placeholder of 33 MiB: together 6 GB a run, and pytest keeps the folders of three runs."""
     yield
     for folder, _, files in os.walk(tmp_path_factory.getbasetemp()):
         if disk_reserve.FILE_NAME in files:
             with suppress(OSError):
                 os.unlink(os.path.join(folder, disk_reserve.FILE_NAME))
+
+
+@pytest.fixture
+def seed(pytestconfig: pytest.Config) -> int:
+    """The seed of a test's random choices."""
+    given = pytestconfig.getoption("seed")
+    return 1 if given is None else given
+
+
+@pytest.fixture(scope="session")
+def cassandra_ring() -> Iterator[cassandra_server.Ring]:
+    """One real Cassandra node for all tests. A test may pause it, but not stop it. Its tombstone failure threshold is
+    low, so that tests reach it quickly."""
+    tuning = cassandra_server.Tuning(tombstones_max=2_000, is_brief=True, is_started_once=True)
+    with cassandra_server.Ring(tuning=tuning) as ring:
+        yield ring
+
+
+@pytest.fixture(scope="module")
+def keyspace(cassandra_ring: cassandra_server.Ring) -> Options:
+    """The module's own keyspace on the shared node, with the tables."""
+    options = cassandra_server.options_of(cassandra_ring, f"test_{secrets.token_hex(4)}")
+    asyncio.run(schema.apply(options, {}))
+    return options
 
 
 @pytest.fixture

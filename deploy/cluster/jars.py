@@ -1,12 +1,4 @@
-"""Cassandra's jars, and their classes as a JVM holds them in memory.
-
-    build/cassandra/lib-5.0.6/        100 jars, fetched once by `mvn dependency:copy-dependencies` (services/pom.xml)
-    build/cassandra/classes-5.0.6     what a JVM wrote that was asked to (`deploy.cluster.ring.keep_classes`); optional
-
-A JVM that maps this archive (class data sharing, JEP 350) need not read and verify 12,000 classes: a start takes
-two thirds of the CPU. It ignores one of another Java or of other jars. It refuses folders on the class path, so the
-configuration is passed by properties.
-"""
+"""Cassandra's jars, fetched once by Maven (services/pom.xml) into build/cassandra/lib-5.0.6."""
 
 from __future__ import annotations
 
@@ -22,9 +14,7 @@ CACHE = (ROOT / "build" / "cassandra").resolve()
 SERVICES = Path(__file__).parent / "services"
 
 VERSION = "5.0.6"
-CLASSES = CACHE / f"classes-{VERSION}"
 _GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
-_SILENT = "-Xlog:cds*=off"
 
 
 class CassandraFailed(Exception):
@@ -54,21 +44,3 @@ def fetch() -> Path:
 def class_path() -> str:
     """The jars, always in the same order. Raises CassandraFailed."""
     return ":".join(sorted(map(str, fetch().glob("*.jar"))))
-
-
-def mapped_classes() -> list[str]:
-    """Options of a JVM that maps the archive, if there is one."""
-    return [f"-XX:SharedArchiveFile={CLASSES}", _SILENT] if CLASSES.exists() else []
-
-
-def written_classes(path: Path) -> list[str]:
-    """Options of a JVM that writes such an archive when it ends."""
-    return [f"-XX:ArchiveClassesAtExit={path}", _SILENT]
-
-
-def place_classes(path: Path) -> None:
-    """Puts what a JVM wrote in its place. Atomic. Raises CassandraFailed."""
-    try:
-        path.rename(CLASSES)
-    except FileNotFoundError:
-        raise CassandraFailed("Java wrote no archive of Cassandra's classes: it has no class data sharing.") from None

@@ -76,15 +76,13 @@ class Node:
         assert self._process is not None
         return self._process.pid
 
-    def launch(self, tuning: Tuning, classes: Sequence[str] | None = None) -> None:
-        """Starts the process and returns at once. The process ends with the thread that called this. `classes`: the
-        JVM's options about an archive of its classes; None: it maps the one that is kept."""
+    def launch(self, tuning: Tuning) -> None:
+        """Starts the process and returns at once. The process ends with the thread that called this."""
         (self.folder / "tmp").mkdir(exist_ok=True)
         conf = self.folder / "conf"
         command = ["java", f"-Xms{tuning.heap_min}", f"-Xmx{tuning.heap_max}"]
         command += (SERVICES / "jvm.options").read_text().split()
         command += tuning.java_options
-        command += jars.mapped_classes() if classes is None else classes
         command += [
             f"-Djava.io.tmpdir={self.folder / 'tmp'}",
             f"-Dcassandra.storagedir={self.folder}",
@@ -226,19 +224,3 @@ class Ring(Started):
         )
         (conf / "cassandra.yaml").write_text(text)
         (conf / "cassandra-rackdc.properties").write_text(f"dc={datacenter}\nrack=rack1\n")
-
-
-def keep_classes() -> None:
-    """Starts a node and stops it, so that its JVM writes the archive of its classes; later nodes map it. Does nothing
-    if there is one. Raises CassandraFailed."""
-    if jars.CLASSES.exists():
-        return
-    ring = Ring(tuning=Tuning(is_brief=True, is_started_once=True))
-    try:
-        (node,), written = ring.nodes, ring.folder / "classes"
-        node.launch(ring.tuning, jars.written_classes(written))
-        node.wait()
-        node.stop(START_S)
-        jars.place_classes(written)
-    finally:
-        ring.stop()

@@ -6,9 +6,13 @@ import hashlib
 import re
 from pathlib import Path
 
+import pytest
+
 from admin.render.assets import STATIC, Assets
 from admin.render.templates import TEMPLATES
 from tests.console.desk import Desk
+
+pytestmark = pytest.mark.slow
 
 VENDOR = STATIC / "vendor"
 FIRST_LOAD_BYTES_MAX = 150_000

@@ -25,6 +25,8 @@ from tests.console.desk import Desk, Seen, make_desk
 from tests.console.talk import ORDERS, ids
 from tests.engine import FailingCache, make_bench
 
+pytestmark = pytest.mark.slow
+
 LONG = 1_200
 _NAME_OF = {load(name).text: name for name in NAMES}
 

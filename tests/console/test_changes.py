@@ -20,6 +20,8 @@ from tests.console.desk import Desk
 from tests.console.hostile import TEXTS
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 OTHER = "111122223333"
 
 

@@ -13,6 +13,8 @@ from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT
 from tests.protocol.measured import measured_bench
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def desk() -> AsyncIterator[Desk]:

@@ -15,6 +15,8 @@ from cqs.queue import Queue, Redrive
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 
 class Slow:
     """A query that takes a given time on the loop's clock, and counts how often it was made."""

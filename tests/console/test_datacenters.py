@@ -22,6 +22,8 @@ from tests.console.desk import Desk, make_desk
 from tests.datacenters import move_to, two, unserved
 from tests.engine import ACCOUNT, Bench, until
 
+pytestmark = pytest.mark.slow
+
 NOT_HERE = "This queue’s home is {}. It is served there"
 REFUSED = "sends and deletes are answered with 503"
 

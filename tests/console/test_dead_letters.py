@@ -19,6 +19,8 @@ from tests.console.desk import Desk, Seen
 from tests.console.talk import there
 from tests.engine import ACCOUNT, until
 
+pytestmark = pytest.mark.slow
+
 DEAD = f"/q/{ACCOUNT}/dead"
 
 

@@ -15,6 +15,8 @@ from cqs.identity import Role
 from cqs.util.net import Network
 from tests.console.desk import PASSWORD, Desk, make_desk
 
+pytestmark = pytest.mark.slow
+
 
 async def test_without_a_password_this_machine_gets_in_and_sees_a_banner(desk: Desk) -> None:
     page = await desk.get("/")

@@ -16,6 +16,8 @@ from cqs.service.peek import peek
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 POLICY = (
     '{"Version": "2012-10-17", "Statement": [{"Sid": "no", "Effect": "Deny", "Principal": "*", "Action": "sqs:*", '
     '"Resource": "*"}]}'

@@ -15,6 +15,8 @@ from tests.console.desk import Desk
 from tests.engine import ACCOUNT, until
 from tests.unit.dead_letters import bury, one_pair
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def orders(desk: Desk) -> Queue:

@@ -12,6 +12,8 @@ from cqs.errors import StoreUnavailable
 from tests.console.desk import Desk, make_desk
 from tests.engine import Bench, make_bench, until
 
+pytestmark = pytest.mark.slow
+
 
 class Hanging:
     """A store call that hangs until it is released."""

@@ -15,6 +15,8 @@ from tests.console.hostile import TEXTS, let_through
 from tests.console.test_every_page import concrete
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 ACTIONS = [route for route in ROUTES if isinstance(route, Action)]
 NAMES = (
     "account",

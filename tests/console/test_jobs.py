@@ -11,6 +11,8 @@ from admin.state.jobs import Job, Jobs, JobStatus, TooManyJobs
 from cqs.testing.clock import ManualClock
 from tests.engine import ACCOUNT, until
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_job_is_stopped_between_its_steps() -> None:
     jobs = Jobs(ManualClock())

@@ -19,6 +19,8 @@ from tests.console.desk import make_desk
 from tests.engine import ACCOUNT
 from tests.unit.journal_bench import QUEUE, JournalBench
 
+pytestmark = pytest.mark.slow
+
 MESSAGE = "6887e835-a400-8000-8000-417ff82c5523"
 OTHER = "6887e835-a480-8000-8000-417ff82c5523"
 

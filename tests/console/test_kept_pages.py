@@ -14,6 +14,8 @@ from jinja2 import Environment, FileSystemLoader
 from admin.render.formats import FILTERS
 from admin.render.templates import TEMPLATES, KeptPages, Templates
 
+pytestmark = pytest.mark.slow
+
 PAGE = "hello.html"
 
 

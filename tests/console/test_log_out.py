@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from admin.security.session import AGE_MS_MAX
 from cqs.auth.accounts import ENDED_SESSIONS_MAX
 from cqs.identity import Role
 from tests.console.desk import Desk
+
+pytestmark = pytest.mark.slow
 
 
 async def test_logging_out_kills_the_session_and_not_only_its_cookie(alice: Desk) -> None:

@@ -7,6 +7,8 @@ import pytest
 from cqs.identity import Role
 from tests.console.desk import PASSWORD, Desk
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     "goal",

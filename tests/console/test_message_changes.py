@@ -14,6 +14,8 @@ from tests.console.desk import Desk, Seen
 from tests.console.talk import ORDERS, there
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def orders(desk: Desk) -> Queue:

@@ -17,6 +17,8 @@ from cqs.queue import Redrive
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 ORDERS = f"/q/{ACCOUNT}/orders"
 
 

@@ -18,6 +18,8 @@ from tests.console.hostile import PLAIN_TEXTS, let_through
 from tests.console.talk import ORDERS, ids, there
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def orders(desk: Desk) -> Queue:

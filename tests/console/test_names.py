@@ -10,6 +10,8 @@ from cqs.service.send import send
 from tests.console.desk import Desk
 from tests.console.talk import ORDERS
 
+pytestmark = pytest.mark.slow
+
 OTHER = "111122223333"
 
 

@@ -20,6 +20,8 @@ from cqs.store.interface import StoreFile, StoreHost, StoreReport
 from tests.console.desk import Desk, make_desk
 from tests.engine import until
 
+pytestmark = pytest.mark.slow
+
 
 async def test_the_nodes_page_tells_of_calls_and_their_failures(desk: Desk) -> None:
     calls = desk.bench.engine.metrics.calls

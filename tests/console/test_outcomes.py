@@ -18,6 +18,8 @@ from tests.drills.report import DOCS, keep
 from tests.drills.test_report import ROW
 from tests.spark.test_report import found
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def reader(tmp_path: Path) -> AsyncIterator[Desk]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from admin.console import About
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.declarations import CACHE_TROUBLE
@@ -12,6 +14,8 @@ from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT
+
+pytestmark = pytest.mark.slow
 
 
 async def words(desk: Desk) -> str:

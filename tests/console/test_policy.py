@@ -10,6 +10,8 @@ from cqs.queue import Queue
 from tests.console.desk import Desk, Seen
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 POLICY_PAGE = f"/q/{ACCOUNT}/orders/policy"
 OTHER = "111122223333"
 

@@ -15,6 +15,8 @@ from cqs.service import queues
 from tests.console.desk import Desk, Seen, make_desk
 from tests.engine import ACCOUNT, make_bench, until
 
+pytestmark = pytest.mark.slow
+
 ORDERS = f"/q/{ACCOUNT}/orders"
 NAME = QueueName(ACCOUNT, "orders")
 

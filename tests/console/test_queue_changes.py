@@ -9,6 +9,8 @@ from cqs.service import tags
 from tests.console.desk import Desk, Seen
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 FORM = {
     "visibility_ms": "30 s",
     "retention_ms": "4 d",

@@ -22,6 +22,8 @@ from tests.console.hostile import PLAIN_TEXTS
 from tests.engine import ACCOUNT, Bench, make_bench
 from tests.protocol.measured import measured_bench
 
+pytestmark = pytest.mark.slow
+
 
 def names(page: Seen) -> list[str]:
     """Returns the names of the queues in a list, in order."""

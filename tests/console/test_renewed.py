@@ -15,6 +15,8 @@ from tests.console.desk import Desk
 from tests.console.talk import there
 from tests.engine import ACCOUNT, until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("role", [None, Role.READ_ONLY])
 async def test_a_job_stops_when_its_user_is_disabled_or_may_only_read(

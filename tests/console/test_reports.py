@@ -16,6 +16,8 @@ from tests.console.hostile import let_through
 from tests.engine import ACCOUNT
 from tests.spark.test_report import found
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def reader(tmp_path: Path) -> AsyncIterator[Desk]:

@@ -14,6 +14,8 @@ from tests.console.desk import Desk
 from tests.console.test_every_page import concrete
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 ACTIONS = [route for route in ROUTES if isinstance(route, Action) and route.needs not in (None, LOOK)]
 OTHER = "111122223333"
 

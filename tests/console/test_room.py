@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from admin.app import make_application
 from admin.forms.message import FORM_BYTES_MAX
 from cqs.api.http.limits import Bounds
@@ -12,6 +14,8 @@ from cqs.identity import Role
 from cqs.runtime.mounts import FormUpload
 from tests.console.desk import Desk
 from tests.protocol.world import Door, eventually, make_world, read_answer
+
+pytestmark = pytest.mark.slow
 
 HEAD = (
     b"POST /ADMIN%b HTTP/1.1\r\nHost: localhost:%d\r\nOrigin: http://localhost:%d\r\n"

@@ -12,6 +12,8 @@ from cqs.identity import Role, User
 from cqs.testing.clock import ManualClock
 from tests.console.desk import PASSWORD, Desk
 
+pytestmark = pytest.mark.slow
+
 
 async def test_the_right_password_gets_in(alice: Desk) -> None:
     page = await alice.get("/")

@@ -12,6 +12,8 @@ from admin.state.jobs import Job
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 async def pair(desk: Desk) -> AsyncIterator[tuple[Desk, Desk]]:

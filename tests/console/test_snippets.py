@@ -21,6 +21,8 @@ from cqs.queue import Redrive
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 _COPIED = re.compile(r'data-copy="([^"]*)"')
 _FIFO = f"/q/{ACCOUNT}/line.fifo"
 _ORDERS = f"/q/{ACCOUNT}/orders"

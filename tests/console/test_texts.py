@@ -21,6 +21,8 @@ from tests.console.desk import Desk
 from tests.console.hostile import TEXTS, let_through
 from tests.engine import ACCOUNT
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("value", "full", "short"),

@@ -6,7 +6,11 @@ import gc
 import weakref
 from collections.abc import Sequence
 
+import pytest
+
 from admin.state.result_cache import KEPT_BYTES_MAX, KEPT_MAX, Thrift
+
+pytestmark = pytest.mark.slow
 
 
 class Answer:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from admin.security.throttle import BOOK_MAX, LOCK_MS_MAX, Throttle
 from cqs.testing.clock import ManualClock
+
+pytestmark = pytest.mark.slow
 
 
 def test_locks_grow_up_to_a_quarter_of_an_hour() -> None:

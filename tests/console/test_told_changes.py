@@ -18,6 +18,8 @@ from tests.console.desk import Desk, make_desk
 from tests.console.talk import ORDERS, there
 from tests.engine import ACCOUNT, make_bench, until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def over() -> asyncio.Event:

@@ -15,6 +15,8 @@ from tests.console.desk import Desk, make_desk
 from tests.console.talk import there
 from tests.engine import ACCOUNT, make_bench, until
 
+pytestmark = pytest.mark.slow
+
 ORDERS = QueueName(ACCOUNT, "orders")
 
 

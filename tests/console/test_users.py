@@ -8,6 +8,8 @@ from admin.security.session import FLASH_MS_MAX
 from cqs.identity import Role, User
 from tests.console.desk import PASSWORD, Desk
 
+pytestmark = pytest.mark.slow
+
 
 async def user_of(desk: Desk, name: str) -> User:
     return next(user for user in (await desk.accounts.identities()).users if user.name == name)

@@ -6,11 +6,15 @@ import asyncio
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from admin.state.pending import Grace
 from cqs.api.siblings import Siblings
 from cqs.identity import Role
 from tests.console.desk import Desk, make_desk
 from tests.engine import make_bench
+
+pytestmark = pytest.mark.slow
 
 
 async def worker(folder: Path, number: int) -> tuple[Desk, Siblings]:

@@ -49,14 +49,8 @@ def address(tmp_path: Path, processes: list[redis_server.RedisProcess]) -> Path:
 
 
 @pytest.fixture(scope="session")
-def cassandra_ring() -> Iterator[cassandra_server.Ring]:
-    """One real Cassandra node for all tests."""
-    yield from cassandra_server.session()
-
-
-@pytest.fixture(scope="session")
 def keyspace(cassandra_ring: cassandra_server.Ring) -> Options:
-    """A keyspace on it, with the tables."""
+    """One keyspace for all modules of this directory, whose tests do not meet each other's rows."""
     options = cassandra_server.options_of(cassandra_ring, "contract")
     asyncio.run(make_keyspace(options))
     return options

@@ -15,7 +15,7 @@ from tests.cassandra_server import Ring, Tuning, options_of
 from tests.integration.doctor_case import Told, doctor
 from tests.needs import needs
 
-pytestmark = [needs("java", "mvn"), pytest.mark.slow]
+pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 SLOW_S = 1.0
 
 

@@ -23,6 +23,8 @@ from cqs.store.sqlite.store import SqliteStore
 from tests.contract import store_crash_child as child
 from tests.contract.store_home import scanned
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 ROUNDS = 4
 LINES_MIN, LINES_MAX, LATER_S_MAX = 100, 3_000, 0.02
@@ -99,16 +101,15 @@ async def account(folder: Path, ledger: Ledger) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("writer", ["thread", "process"])
-def test_a_killed_store_loses_and_resurrects_nothing(tmp_path: Path, writer: str) -> None:
-    first_seed = random.SystemRandom().getrandbits(32)
+def test_a_killed_store_loses_and_resurrects_nothing(tmp_path: Path, writer: str, seed: int) -> None:
     folder, ledger = tmp_path / "data", Ledger()
 
-    for seed in range(first_seed, first_seed + ROUNDS):
-        acknowledged = run_and_kill(folder, seed, ledger, writer)
+    for round_seed in range(seed, seed + ROUNDS):
+        acknowledged = run_and_kill(folder, round_seed, ledger, writer)
         wrong = asyncio.run(account(folder, ledger))
-        print(f"seed {seed}: {acknowledged} acknowledged, {wrong}")
+        print(f"seed {round_seed}: {acknowledged} acknowledged, {wrong}")
 
-        assert set(wrong.values()) == {0}, f"seed {seed}: {wrong}"
+        assert set(wrong.values()) == {0}, f"seed {round_seed}: {wrong}"
     assert len(ledger.answered["A"]) > 50
     with closing(sqlite3.connect(folder / FILE_NAME)) as connection:
         assert connection.execute("PRAGMA integrity_check").fetchone() == ("ok",)

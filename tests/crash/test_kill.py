@@ -1,11 +1,10 @@
 """The server is killed with SIGKILL at random times under load and restarted on the same data. Every message is
 accounted for: acknowledged messages are eventually received with the right checksum, deleted ones never reappear, and
-receive counts, FIFO order and deduplication windows hold. CRASH_SEED repeats a run's random choices."""
+receive counts, FIFO order and deduplication windows hold."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 import sqlite3
 import time
@@ -21,6 +20,8 @@ from tests.crash.load import Load
 from tests.crash.raw_client import RawClient
 from tests.integration.process import until
 from tests.sdk.server_process import ServerProcess
+
+pytestmark = pytest.mark.slow
 
 ROUNDS = 7
 ROUND_S_MIN, ROUND_S_MAX = 0.3, 4.0
@@ -60,8 +61,7 @@ async def load_until_killed(server: ServerProcess, loads: list[Load], after_s: f
 
 
 @pytest.mark.timeout(400)
-async def test_nothing_acknowledged_is_lost_and_nothing_deleted_returns(server: ServerProcess) -> None:
-    seed = int(os.environ.get("CRASH_SEED") or random.SystemRandom().randrange(10**9))
+async def test_nothing_acknowledged_is_lost_and_nothing_deleted_returns(server: ServerProcess, seed: int) -> None:
     print(f"seed {seed}")
     rng = random.Random(seed)
     standard = Load(Ledger("standard", False), await create(server.port, "standard"), rng)

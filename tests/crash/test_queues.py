@@ -10,6 +10,8 @@ import pytest
 from tests.crash.raw_client import RawClient, Refused
 from tests.sdk.server_process import ServerProcess
 
+pytestmark = pytest.mark.slow
+
 
 async def test_changes_of_queues_hold_over_a_kill(tmp_path: Path) -> None:
     server = ServerProcess(tmp_path / "data")

@@ -1,5 +1,5 @@
 """Runs drills as tests, in their short versions, except those that others cover (`Drill.is_apart`). `python -m
-tests.drills` runs all of them. DRILL_SEED repeats a run's random choices.
+tests.drills` runs all of them.
 
 On an otherwise idle machine a drill takes 10 to 30 s; the one with the rarest kills takes 50 s, and those with data
 centres 2 to 3 minutes, since a queue's home can't move again for 30 s. A drill that waits for messages that never come
@@ -8,10 +8,9 @@ takes 60 s more (`Load.drain_s_max`); TIMEOUT_S is large enough that its verdict
 
 from __future__ import annotations
 
-import os
-import random
 from contextlib import ExitStack
-from dataclasses import replace
+
+import pytest
 
 from tests.cassandra_server import Ring, Tuning
 from tests.drills.drills import DRILLS, Drill
@@ -24,8 +23,8 @@ TIMEOUT_S = 480
 
 
 class Rings:
-    """The Cassandra nodes for drills of one kind. They are replaced when a drill of another kind is next, and after a
-    failed drill, which may have left them dead."""
+    """Several Cassandra nodes for drills of one kind. They are replaced when a drill of another kind is next, and after
+    a failed drill, which may have left them dead."""
 
     def __init__(self) -> None:
         self._stack = ExitStack()
@@ -38,7 +37,7 @@ class Rings:
             self.stop()
             tuning = Tuning(is_brief=True)
             if len(set(datacenters)) == 1:
-                tuning = replace(tuning, tombstones_max=2_000, is_started_once=len(datacenters) == 1)
+                tuning = Tuning(is_brief=True, tombstones_max=2_000)
             self._ring = self._stack.enter_context(Ring(datacenters, tuning))
         return self._ring
 
@@ -48,29 +47,30 @@ class Rings:
         self._stack.close()
 
 
-def drills(*kinds: Kind) -> list[Drill]:
-    return [drill for drill in DRILLS if drill.kind in kinds and not drill.is_apart]
+def drills(kind: Kind) -> list[object]:
+    """Returns the drills of that kind as parameters of a test, marked with their tier."""
+    return [
+        pytest.param(drill, id=drill.name, marks=pytest.mark.slow if drill.is_essential else pytest.mark.extended)
+        for drill in DRILLS
+        if drill.kind is kind and not drill.is_apart
+    ]
 
 
-async def check(drill: Drill, ring: Ring | None = None) -> None:
+async def check(drill: Drill, seed: int, ring: Ring | None = None) -> None:
     """Performs the drill and fails with the seed and the broken guarantees."""
     if why_not(drill):
         absent(drill.name, why_not(drill))
-    result = await perform(drill, _seed(), ring=ring)
+    result = await perform(drill, seed, ring=ring)
     print(result)
     assert not result.wrong, f"seed {result.seed}: {'; '.join(result.wrong)}"
 
 
-async def check_on(drill: Drill, rings: Rings) -> None:
+async def check_on(drill: Drill, seed: int, rings: Rings) -> None:
     """Like `check`, on Cassandra nodes, which must all be alive afterwards."""
     ring = rings.of(drill.kind)
     try:
-        await check(drill, ring)
+        await check(drill, seed, ring)
         assert all(runs(node.pid) for node in ring.nodes), "the next drill stands on them, too"
     except BaseException:
         rings.stop()
         raise
-
-
-def _seed() -> int:
-    return int(os.environ.get("DRILL_SEED") or random.SystemRandom().randrange(10**9))

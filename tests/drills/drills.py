@@ -42,6 +42,8 @@ class Drill:
     """Further arguments of `cqs serve`."""
     needs: Path | None = None
     """A file the drill requires; without it the drill is skipped."""
+    is_essential: bool = False
+    """Runs in `make test`; the others run from `make test-all` on."""
     is_apart: bool = False
     """Runs only in `make drills`. "dc1 gone, then back" is part of "dc1 gone, its last writes not copied, then back".
     Each fault of "random mix" has a drill, and next to other tests the effects of several may outlast `settle_s`."""
@@ -73,7 +75,8 @@ DRILLS = (
     Drill("API node killed, embedded", Kind.EMBEDDED, node_faults.node_killed, Load(rate=600),
           duplicates_share=0, duplicates_each=_IN_FLIGHT),
     Drill("Redis killed, back empty, on sqlite", Kind.REDIS_SQLITE, redis_faults.redis_killed, Load(rate=600)),
-    Drill("Redis killed, back empty", Kind.REDIS_CASSANDRA, redis_faults.redis_killed, Load(rate=500)),
+    Drill("Redis killed, back empty", Kind.REDIS_CASSANDRA, redis_faults.redis_killed, Load(rate=500),
+          is_essential=True),
     Drill("FLUSHALL", Kind.REDIS_CASSANDRA, redis_faults.redis_flushed, Load(rate=500)),
     Drill("Redis stopped for a while", Kind.REDIS_CASSANDRA, redis_faults.redis_paused, Load(rate=400)),
     Drill("Redis cut off, not restarted", Kind.REDIS_CASSANDRA, redis_faults.redis_cut, Load(rate=400)),
@@ -81,7 +84,7 @@ DRILLS = (
     Drill("filler killed while filling", Kind.REDIS_CASSANDRA, node_faults.filler_killed,
           Load(messages=5_000, readers=4, processing_s=0.03)),
     Drill("Cassandra paused", Kind.REDIS_CASSANDRA, store_faults.cassandra_paused,
-          Load(rate=400, hidden_s=10)),
+          Load(rate=400, hidden_s=10), is_essential=True),
     Drill("more tombstones in a row than Cassandra reads", Kind.REDIS_CASSANDRA, store_faults.tombstones_met,
           Load(rate=400)),
     Drill("drops p = 0.0001", Kind.REDIS_CASSANDRA, faults.drops(0.0001), Load(rate=400), duplicates_share=_COPIES),
@@ -101,7 +104,7 @@ DRILLS = (
     Drill("no fault, 2 nodes", Kind.REDIS_CASSANDRA, faults.nothing, Load(messages=10_000), duplicates_share=0,
           messages=1_000_000, nodes=2),
     Drill("API node killed, 2 nodes", Kind.REDIS_CASSANDRA, node_faults.node_killed, Load(rate=400),
-          duplicates_share=0, duplicates_each=_IN_FLIGHT, nodes=2),
+          duplicates_share=0, duplicates_each=_IN_FLIGHT, nodes=2, is_essential=True),
     Drill("API node killed between store and Redis, 2 nodes", Kind.REDIS_CASSANDRA, node_faults.node_killed_halfway,
           Load(rate=400), duplicates_share=0, duplicates_each=_IN_FLIGHT, nodes=2),
     Drill("MTTF 10 s, MTTR 10 s, 2 nodes", Kind.REDIS_CASSANDRA, node_faults.killed_at_random(10),
@@ -115,7 +118,7 @@ DRILLS = (
     Drill("Redis killed, back empty, 2 nodes", Kind.REDIS_CASSANDRA, redis_faults.redis_killed, Load(rate=400),
           nodes=2),
     Drill("Redis cut off from one of 2 nodes", Kind.REDIS_CASSANDRA, redis_faults.redis_cut_from_one, Load(rate=400),
-          nodes=2),
+          nodes=2, is_essential=True),
     Drill("Cassandra cut off from one of 2 nodes", Kind.REDIS_CASSANDRA, store_faults.cassandra_cut_from_one,
           Load(rate=400, tries=16), duplicates_share=_COPIES, nodes=2),
     Drill("Redis server added, 2 nodes", Kind.REDIS_CASSANDRA, redis_faults.redis_added, Load(rate=400), nodes=2,

@@ -9,10 +9,10 @@ from tests.drills.drills import Drill
 from tests.drills.place import Kind
 from tests.needs import needs
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S)]
+pytestmark = pytest.mark.timeout(TIMEOUT_S)
 
 
 @needs("redis-server", "java", "mvn")
-@pytest.mark.parametrize("drill", drills(Kind.TWO_DATACENTERS), ids=lambda drill: drill.name)
-async def test_two_datacenters(drill: Drill, rings: Rings) -> None:
-    await check_on(drill, rings)
+@pytest.mark.parametrize("drill", drills(Kind.TWO_DATACENTERS))
+async def test_two_datacenters(drill: Drill, seed: int, rings: Rings) -> None:
+    await check_on(drill, seed, rings)

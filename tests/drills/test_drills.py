@@ -1,29 +1,35 @@
-"""Drills on SQLite or a single Cassandra node, with one or two API nodes (others: `test_rings`, `test_datacenters`)."""
+"""Drills on SQLite or the shared Cassandra node, with one or two API nodes."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.drills.checking import TIMEOUT_S, Rings, check, check_on, drills
+from tests.cassandra_server import Ring
+from tests.drills.checking import TIMEOUT_S, check, drills
 from tests.drills.drills import Drill
 from tests.drills.place import Kind
 from tests.needs import needs
+from tests.processes import runs
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S)]
+pytestmark = pytest.mark.timeout(TIMEOUT_S)
 
 
-@pytest.mark.parametrize("drill", drills(Kind.EMBEDDED), ids=lambda drill: drill.name)
-async def test_embedded(drill: Drill) -> None:
-    await check(drill)
+@pytest.mark.parametrize("drill", drills(Kind.EMBEDDED))
+async def test_embedded(drill: Drill, seed: int) -> None:
+    await check(drill, seed)
 
 
 @needs("redis-server")
-@pytest.mark.parametrize("drill", drills(Kind.REDIS_SQLITE), ids=lambda drill: drill.name)
-async def test_redis(drill: Drill) -> None:
-    await check(drill)
+@pytest.mark.parametrize("drill", drills(Kind.REDIS_SQLITE))
+async def test_redis(drill: Drill, seed: int) -> None:
+    await check(drill, seed)
 
 
 @needs("redis-server", "java", "mvn")
-@pytest.mark.parametrize("drill", drills(Kind.REDIS_CASSANDRA), ids=lambda drill: drill.name)
-async def test_redis_and_cassandra(drill: Drill, rings: Rings) -> None:
-    await check_on(drill, rings)
+@pytest.mark.parametrize("drill", drills(Kind.REDIS_CASSANDRA))
+async def test_redis_and_cassandra(drill: Drill, seed: int, cassandra_ring: Ring) -> None:
+    try:
+        await check(drill, seed, cassandra_ring)
+    finally:
+        cassandra_ring.nodes[0].resume()
+    assert runs(cassandra_ring.nodes[0].pid)

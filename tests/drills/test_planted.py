@@ -25,6 +25,8 @@ from tests.drills.planted import (
 )
 from tests.drills.verdict import Cause, Verdict, judge
 
+pytestmark = pytest.mark.slow
+
 LOAD = Load(messages=1_500, queues=3, body_bytes=200, hidden_s=2, processing_s=0.01, quit_share=0.02, drain_s_max=4.0)
 QUIET = replace(LOAD, messages=600, drain_s_max=90.0)
 
@@ -65,7 +67,7 @@ async def test_server_without_bugs_is_not_accused() -> None:
     assert verdict.acknowledged == verdict.attempted == QUIET.messages
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("parts", "words"),
     [

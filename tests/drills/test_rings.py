@@ -9,10 +9,10 @@ from tests.drills.drills import Drill
 from tests.drills.place import Kind
 from tests.needs import needs
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S)]
+pytestmark = pytest.mark.timeout(TIMEOUT_S)
 
 
 @needs("redis-server", "java", "mvn")
-@pytest.mark.parametrize("drill", drills(Kind.RING), ids=lambda drill: drill.name)
-async def test_ring_of_three(drill: Drill, rings: Rings) -> None:
-    await check_on(drill, rings)
+@pytest.mark.parametrize("drill", drills(Kind.RING))
+async def test_ring_of_three(drill: Drill, seed: int, rings: Rings) -> None:
+    await check_on(drill, seed, rings)

@@ -15,6 +15,8 @@ import pytest
 
 from tests.integration.process import Served, serving
 
+pytestmark = pytest.mark.slow
+
 PASSWORD = "correct horse battery"
 _TOKEN = re.compile(r'name="csrf" (?:value|content)="([0-9a-f]+)"')
 

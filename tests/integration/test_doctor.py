@@ -17,6 +17,8 @@ from tests.integration.doctor_case import doctor, pretended_redis
 from tests.integration.process import serving
 from tests.needs import needs
 
+pytestmark = pytest.mark.slow
+
 PASSWORD = "hush"
 
 

@@ -6,11 +6,15 @@ import random
 import time
 from pathlib import Path
 
+import pytest
+
 from cqs.events import EventName
 from cqs.journal.files import files_of
 from spark_jobs.client import Client, Content
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal_bench import lines_of
+
+pytestmark = pytest.mark.slow
 
 _WRITTEN_S_MAX = 240
 """The recorder runs in idle time, of which a busy machine has little."""

@@ -26,6 +26,8 @@ from tests.processes import children_of, command_of, runs
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal_bench import QUEUE, lines_of
 
+pytestmark = pytest.mark.slow
+
 _WITHIN_S = 240
 """The recorder runs in idle time, of which a busy machine has little."""
 

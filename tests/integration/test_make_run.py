@@ -13,6 +13,8 @@ import pytest
 from tests.integration.process import ROOT, STOP_S_MAX, Served, lines_until_serving
 from tests.needs import absent
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def is_set_up() -> None:

@@ -22,6 +22,8 @@ from botocore.exceptions import ClientError
 from tests.integration.process import Served, refused, serving, until
 from tests.integration.signed import KEYS, LANES, client, disable_by_another_means, headers_of, said, signed_server
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module", params=["signed", "enforced"])
 def server(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:

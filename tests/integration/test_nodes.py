@@ -7,6 +7,8 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
 from typing import Any
 from urllib.request import urlopen
 
@@ -15,9 +17,10 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
-from deploy.cluster.cluster import Cluster, Share
-from deploy.cluster.ring import Tuning
+from deploy.cluster.redis_process import RedisProcess
+from tests.cassandra_server import free_ports, to_flags
 from tests.integration.process import until
 from tests.needs import needs
 
@@ -30,11 +33,23 @@ def sqs_at(node: ApiNode) -> boto3.client:
                         aws_secret_access_key="any", config=Config(retries={"max_attempts": 0}))  # fmt: skip
 
 
+@dataclass(frozen=True)
+class Cluster:
+    apis: list[ApiNode]
+    redis: RedisProcess
+
+
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    tuning = Tuning(is_brief=True, is_started_once=True)
-    with Cluster({"dc1": Share(cassandra=1, redis=1, api=2)}, tuning) as running:
-        yield running
+def cluster(keyspace: Options, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with RedisProcess() as redis, ExitStack() as stack:
+        flags = ["--redis", redis.url, *to_flags(keyspace)]
+        apis = [
+            ApiNode(f"api-{port}", tmp_path_factory.mktemp("api"), port, flags) for port in free_ports(["127.0.0.1"], 2)
+        ]
+        for node in apis:
+            stack.callback(node.stop)
+            node.start()
+        yield Cluster(apis, redis)
 
 
 class Load:
@@ -219,13 +234,12 @@ def received_by_turns(cluster: Cluster, name: str, count: int) -> list[str]:
 def test_without_redis_the_hint_says_how_far_from_the_oldest_a_node_may_take(cluster: Cluster) -> None:
     """Return-From-Cassandra (BDQS): K = 1 keeps the order, K = 16 returns any of the 16 oldest; no message is lost."""
     strict, loose = waiting(cluster, "strict", "1", 40), waiting(cluster, "loose", "16", 40)
-    (redis,) = cluster.redises
-    redis.stop()
+    cluster.redis.stop()
     try:
         in_order = received_by_turns(cluster, "strict", len(strict))
         at_random = received_by_turns(cluster, "loose", len(loose))
     finally:
-        redis.start()
+        cluster.redis.start()
 
     assert in_order == strict
     assert at_random != loose and sorted(at_random) == loose

@@ -19,6 +19,8 @@ from deploy.cluster.ports import free_ports
 from tests.integration.process import ROOT, Served, serving
 from tests.needs import needs
 
+pytestmark = pytest.mark.slow
+
 WAIT_S_MAX = 120.0
 FOLDER = ROOT / "deploy" / "prometheus"
 
@@ -94,6 +96,7 @@ def fill(server: Served) -> None:
     server.call("ReceiveMessage", QueueUrl=dead, VisibilityTimeout=0)
 
 
+@pytest.mark.extended
 @needs("prometheus")
 def test_prometheus_scrapes_the_server_and_evaluates_the_alerts(tmp_path: Path) -> None:
     with serving("--data-dir", str(tmp_path / "cqs")) as server:

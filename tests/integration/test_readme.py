@@ -7,7 +7,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.integration.process import ROOT, serving
+
+pytestmark = pytest.mark.slow
 
 _ENDPOINT = "http://127.0.0.1:9324"
 

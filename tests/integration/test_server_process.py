@@ -18,6 +18,8 @@ import pytest
 from cqs import __version__
 from tests.integration.process import ROOT, START_S_MAX, Served, command, refused, serving, until_waiting
 
+pytestmark = pytest.mark.slow
+
 SECOND_SIGNAL_AFTER_S = 1.3
 """Longer than the time within which the server treats two signals as one."""
 POLL_S = 20

@@ -16,6 +16,8 @@ from tests.contract.sqlite_home import fill, small_disk
 from tests.integration.process import Served, command, lines_until_serving, refused, serving, until
 from tests.needs import needs
 
+pytestmark = pytest.mark.slow
+
 
 def ready(server: Served) -> tuple[int, dict[str, Any]]:
     status, body = server.get("/ready")

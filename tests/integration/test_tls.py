@@ -33,6 +33,8 @@ from tests.integration.process import (
 )
 from tests.integration.signed import KEYS, LANES, OURS, THEIRS, client, said, signed_server
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:

@@ -5,7 +5,11 @@ from __future__ import annotations
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
+import pytest
+
 from tests.integration.process import serving
+
+pytestmark = pytest.mark.slow
 
 
 def test_spans_of_calls_reach_the_collector_at_the_latest_when_the_server_stops() -> None:

@@ -15,6 +15,8 @@ from cqs.client.signer import Keys
 from tests.integration.process import Served
 from tests.integration.signed import KEYS, LANES, OURS, THEIRS, client, said, signed_server
 
+pytestmark = pytest.mark.slow
+
 DEAD_ARN = f"arn:aws:sqs:us-east-1:{OURS}:dead"
 CALLS: dict[str, dict[str, Any]] = {
     "AddPermission": {"QueueUrl": "URL", "Label": "l", "AWSAccountIds": [THEIRS], "Actions": ["SendMessage"]},

@@ -2,37 +2,31 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from click.testing import CliRunner
 
 from cqs.cli import cli
-from cqs.store.cassandra import schema
-from tests import cassandra_server
+from cqs.store.cassandra import Options
 from tests.integration.process import refused, serving, until
 from tests.integration.signed import client, said
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
-KEYSPACE, MASTER_KEY = "users", "A" * 43 + "="
+MASTER_KEY = "A" * 43 + "="
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
-    """Environment variables for servers and commands on their own Cassandra node."""
-    for ring in cassandra_server.session():
-        options = cassandra_server.options_of(ring, KEYSPACE)
-        asyncio.run(schema.apply(options, {}))
-        yield {
-            "CQS_CASSANDRA": ",".join(options.hosts),
-            "CQS_CASSANDRA_PORT": str(ring.port),
-            "CQS_CASSANDRA_KEYSPACE": KEYSPACE,
-            "CQS_DATA_DIR": str(tmp_path_factory.mktemp("node")),
-        }
+def cluster(keyspace: Options, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """Environment variables for servers and commands."""
+    return {
+        "CQS_CASSANDRA": ",".join(keyspace.hosts),
+        "CQS_CASSANDRA_PORT": str(keyspace.port),
+        "CQS_CASSANDRA_KEYSPACE": keyspace.keyspace,
+        "CQS_DATA_DIR": str(tmp_path_factory.mktemp("node")),
+    }
 
 
 def told(settings: dict[str, str], *words: str) -> Any:

@@ -17,6 +17,8 @@ import pytest
 
 from tests.processes import children_of, runs
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 WORKERS, S_MAX = 3, 60.0
 

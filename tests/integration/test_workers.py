@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import http.client
 import json
 import os
@@ -21,13 +20,15 @@ import pytest
 
 from cqs.events import EventName
 from cqs.journal.files import files_of
-from cqs.store.cassandra import schema
-from tests import cassandra_server
+from cqs.store.cassandra import Options
+from tests.cassandra_server import to_flags
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
 from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving, until
 from tests.needs import needs
 from tests.processes import children_of, name_of, runs
 from tests.unit.journal_bench import lines_of
+
+pytestmark = pytest.mark.slow
 
 WORKERS = 3
 SENDS_MAX = 6_000
@@ -46,12 +47,9 @@ def test_workers_must_share_their_data(flags: tuple[str, ...], tmp_path: Path) -
 
 
 @pytest.fixture(scope="module")
-def flags(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
-    for ring in cassandra_server.session():
-        options = cassandra_server.options_of(ring)
-        asyncio.run(schema.apply(options, {}))
-        yield ["--workers", str(WORKERS), "--redis", "spawn", "--data-dir", str(tmp_path_factory.mktemp("node")),
-               "--cassandra", options.hosts[0], "--cassandra-port", str(options.port)]  # fmt: skip
+def flags(keyspace: Options, tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    data_dir = str(tmp_path_factory.mktemp("node"))
+    return ["--workers", str(WORKERS), "--redis", "spawn", "--data-dir", data_dir, *to_flags(keyspace)]
 
 
 def named_children_of(server: Served) -> dict[int, str]:

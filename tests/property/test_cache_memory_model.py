@@ -7,6 +7,7 @@ import random
 from collections.abc import Coroutine
 from typing import TypeVar
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -16,6 +17,8 @@ from cqs.cache.memory.cache import MemoryCache
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.property.cache_model import ShardModel
+
+pytestmark = pytest.mark.slow
 
 T = TypeVar("T")
 RETENTION_MS = 60_000

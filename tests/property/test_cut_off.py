@@ -28,6 +28,8 @@ from tests.cluster import Town
 from tests.engine import Bench, Failing, FailingCache
 from tests.property.cutting import CutAt
 
+pytestmark = pytest.mark.slow
+
 VISIBILITY_MS = 20_000
 WAITS_MAX = 300
 EMPTY_RECEIVES = 3

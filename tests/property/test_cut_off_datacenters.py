@@ -32,6 +32,8 @@ from tests.property.test_cut_off import (
     sends,
 )
 
+pytestmark = pytest.mark.slow
+
 EMPTY_S = 3 * GRACE_MS // SECOND_MS
 """How long receives may be empty while a home changes."""
 

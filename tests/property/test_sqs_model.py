@@ -4,6 +4,7 @@ able to give every answer of the service, and after every step the counts must a
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -13,6 +14,8 @@ from cqs.service.draft_rules import Draft
 from cqs.service.send import Sent
 from tests.property.played_queue import RETENTION_MS, VISIBILITY_MS, PlayedQueue
 from tests.property.sqs_model import DEDUP_WINDOW_MS, ModelMessage, ModelQueue
+
+pytestmark = pytest.mark.slow
 
 GROUPS = st.sampled_from("abc")
 DEDUP_IDS = st.sampled_from([f"d{number}" for number in range(6)])

@@ -20,6 +20,8 @@ from cqs.testing.clock import ManualClock
 from tests.contract.store_home import Maker
 from tests.property.torn_ring import TornRing
 
+pytestmark = pytest.mark.slow
+
 RUNS = 1_500
 LOOKS, TRIES = 8, 40
 

@@ -25,6 +25,8 @@ from tests.protocol.test_fuzz import HOSTILE, good
 from tests.protocol.wire import heard, wire
 from tests.protocol.world import json_request, make_world
 
+pytestmark = pytest.mark.slow
+
 MUTATIONS = 1_500
 WIRE_MUTATIONS = 700
 

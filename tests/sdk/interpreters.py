@@ -32,7 +32,7 @@ def awscli() -> Path:
     command = os.environ.get("CQS_AWSCLI") or str(_ROOT / ".venv-cli/bin/aws")
     found = shutil.which(command)
     if found is None:
-        absent(f"needs the AWS CLI at {command}", "make test, or set CQS_AWSCLI")
+        absent(f"needs the AWS CLI at {command}", "make test-all, or set CQS_AWSCLI")
     return Path(found)
 
 

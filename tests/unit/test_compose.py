@@ -117,6 +117,7 @@ def test_balancer_keeps_a_browser_of_the_console_at_one_node() -> None:
     assert servers["console"] == servers["api"]
 
 
+@pytest.mark.extended
 @needs("promtool")
 def test_prometheus_reads_its_configuration(tmp_path: Path) -> None:
     (tmp_path / "prometheus.yml").write_text((COMPOSE / "prometheus.yml").read_text())

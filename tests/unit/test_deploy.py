@@ -168,6 +168,7 @@ tests:
 """
 
 
+@pytest.mark.extended
 @needs("promtool")
 def test_a_trouble_of_a_node_with_workers_raises_one_alert(tmp_path: Path) -> None:
     tests = tmp_path / "tests.yml"
@@ -178,6 +179,7 @@ def test_a_trouble_of_a_node_with_workers_raises_one_alert(tmp_path: Path) -> No
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.extended
 @needs("promtool")
 def test_prometheus_reads_rules_and_configuration() -> None:
     done = subprocess.run(

@@ -146,6 +146,7 @@ def test_systemd_never_gives_up_restarting() -> None:
     assert "StartLimitIntervalSec=0\n" in before
 
 
+@pytest.mark.extended
 @needs("systemd-analyze")
 def test_systemd_understands_the_unit(tmp_path: Path) -> None:
     unit = tmp_path / "cqs.service"

@@ -38,6 +38,6 @@ def test_no_other_way_to_skip_is_used() -> None:
 
 
 def test_what_tests_need_is_brought_to_ci() -> None:
-    brought = dict(re.findall(r"^need (\S+) (\S+)$", (ROOT / ".ci" / "provision").read_text(), re.MULTILINE))
+    brought = dict(re.findall(r"^ *need (\S+) (\S+)$", (ROOT / ".ci" / "provision").read_text(), re.MULTILINE))
 
     assert set(needs.PACKAGES) <= set(brought)

@@ -22,6 +22,8 @@ from cqs.errors import InvalidAttributeValue
 from cqs.identity import Caller
 from tests.unit.policy_callers import OWNER, QUEUE_ARN, caller_of
 
+pytestmark = pytest.mark.slow
+
 
 class Said(msgspec.Struct):
     """A policy and what it says in each case: caller, action, circumstances, verdict."""

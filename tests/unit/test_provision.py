@@ -1,4 +1,4 @@
-"""`.ci/provision` with pretended programs: what it installs as root, and what it says otherwise."""
+"""`.ci/provision --all` with pretended programs: what it installs as root, and what it says otherwise."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def provision(folder: Path, user: int, java: int = 17) -> tuple[str, list[str]]:
         (folder / name).write_text(text)
         (folder / name).chmod(0o755)
     done = subprocess.run(
-        ["/bin/sh", ROOT / ".ci" / "provision"],
+        ["/bin/sh", ROOT / ".ci" / "provision", "--all"],
         env={"PATH": str(folder)},
         capture_output=True,
         text=True,

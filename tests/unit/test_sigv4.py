@@ -27,6 +27,8 @@ from tests.unit.sigv4_requests import (
     verifier,
 )
 
+pytestmark = pytest.mark.slow
+
 
 class Vector(msgspec.Struct):
     """A request with the signature that AWS publishes for it."""

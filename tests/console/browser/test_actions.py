@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.browser.eye import Eye
@@ -15,7 +16,7 @@ from tests.console.browser.world import ACCOUNT, client, make_queue, own, send
 from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 
-pytestmark = needs("chromium")
+pytestmark = [needs("chromium"), pytest.mark.extended]
 
 
 def flash(page: Page) -> Any:

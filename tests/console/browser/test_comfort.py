@@ -14,7 +14,7 @@ from tests.console.browser.world import ACCOUNT, client, make_queue
 from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 
-pytestmark = needs("chromium", "npm")
+pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
 
 
 def test_the_keyboard_is_enough(eye: Eye) -> None:

@@ -13,7 +13,7 @@ from tests.console.browser.world import ACCOUNT, client
 from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 
-pytestmark = needs("chromium")
+pytestmark = [needs("chromium"), pytest.mark.extended]
 
 PASSWORD = "correct horse battery"
 

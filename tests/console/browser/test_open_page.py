@@ -13,7 +13,7 @@ from tests.console.browser.eye import PHONE, Eye
 from tests.console.browser.world import ACCOUNT, make_queue, own, send
 from tests.needs import needs
 
-pytestmark = needs("chromium")
+pytestmark = [needs("chromium"), pytest.mark.extended]
 
 LONG = "l" * 80
 FOREIGN = "<html><body><h1>Bad gateway</h1></body></html>"

@@ -63,7 +63,13 @@ def first_message(eye: Eye) -> str:
 
 @pytest.mark.parametrize(
     ("size", "theme"),
-    [(DESK, "light"), (DESK, "dark"), (PHONE, "light"), (PHONE, "dark"), (NARROW, "light")],
+    [
+        (DESK, "light"),
+        pytest.param(DESK, "dark", marks=pytest.mark.extended),
+        pytest.param(PHONE, "light", marks=pytest.mark.extended),
+        pytest.param(PHONE, "dark", marks=pytest.mark.extended),
+        pytest.param(NARROW, "light", marks=pytest.mark.extended),
+    ],
     ids=["desk-light", "desk-dark", "phone-light", "phone-dark", "narrow"],
 )
 def test_every_page(look: Callable[..., Eye], axe: str, size: tuple[int, int], theme: str) -> None:

@@ -9,6 +9,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import bodies, counts, receive, receive_all, refused, send
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 PREFIX = "AWS.SimpleQueueService."
 

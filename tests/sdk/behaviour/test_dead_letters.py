@@ -23,6 +23,8 @@ from tests.sdk.behaviour.talk import (
     set_attributes,
 )
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 ACCOUNT_ARN = "arn:aws:sqs:us-east-1:000000000000"
 

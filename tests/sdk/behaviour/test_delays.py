@@ -10,6 +10,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import bodies, counts, receive, receive_one, refused, send, set_attributes
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from tests.sdk.behaviour.talk import bodies, receive, receive_all
+
+pytestmark = pytest.mark.slow
 
 NewQueue = Callable[..., str]
 

@@ -19,6 +19,8 @@ from tests.sdk.behaviour.talk import (
     set_attributes,
 )
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 

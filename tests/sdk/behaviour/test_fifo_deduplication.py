@@ -10,6 +10,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import bodies, delete, receive, receive_one, refused
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 

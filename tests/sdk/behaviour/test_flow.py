@@ -12,6 +12,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import counts, receive
 
+pytestmark = pytest.mark.slow
+
 SENDERS, RECEIVERS, BATCHES = 4, 4, 12
 EVERY = Counter(
     f"{sender}-{batch}-{place}" for sender in range(SENDERS) for batch in range(BATCHES) for place in range(10)

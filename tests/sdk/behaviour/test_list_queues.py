@@ -10,6 +10,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import refused
 
+pytestmark = pytest.mark.slow
+
 _accounts = itertools.count(500_000_000_000)
 
 

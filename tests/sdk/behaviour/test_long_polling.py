@@ -22,6 +22,8 @@ from tests.sdk.behaviour.talk import (
     set_attributes,
 )
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 UntilPollsWait = Callable[..., None]
 SOON_S = 17.0

@@ -10,6 +10,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import receive, receive_one, refused, send
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 SAMPLE: dict[str, dict[str, Any]] = {

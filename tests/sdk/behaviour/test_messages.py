@@ -11,6 +11,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import counts, delete, receive, receive_all, receive_one, refused, send
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 BODIES = {

@@ -11,6 +11,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import arn, bodies, counts, receive, receive_all, receive_one, refused, send
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 DONE_S_MAX = 60.0
 

@@ -10,6 +10,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import arn, attributes, refused
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 FRIEND, OTHER = "111122223333", "444455556666"
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import pytest
+
 from tests.sdk.behaviour.talk import bodies, counts, receive, receive_one, refused, send
+
+pytestmark = pytest.mark.slow
 
 NewQueue = Callable[..., str]
 

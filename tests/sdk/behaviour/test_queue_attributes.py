@@ -11,6 +11,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import arn, attributes, refused, send, set_attributes
 
+pytestmark = pytest.mark.slow
+
 Names = Callable[[str], str]
 NewQueue = Callable[..., str]
 

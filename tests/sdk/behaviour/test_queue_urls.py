@@ -13,6 +13,8 @@ import pytest
 from tests.sdk.behaviour.talk import ACCOUNT, bodies, receive, refused, send
 from tests.sdk.server_process import ServerProcess
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 

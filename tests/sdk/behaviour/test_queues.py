@@ -9,6 +9,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import ACCOUNT, attributes, receive, refused, send
 
+pytestmark = pytest.mark.slow
+
 Names = Callable[[str], str]
 NewQueue = Callable[..., str]
 

@@ -9,6 +9,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import refused
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 

@@ -14,6 +14,8 @@ from botocore.config import Config
 from tests.integration.process import until_waiting
 from tests.sdk.server_process import ServerProcess
 
+pytestmark = pytest.mark.extended
+
 POLLS = 20
 
 

@@ -14,6 +14,8 @@ import pytest
 from tests.sdk.interpreters import awscli
 from tests.sdk.server_process import ServerProcess
 
+pytestmark = pytest.mark.extended
+
 Aws = Callable[..., "subprocess.CompletedProcess[str]"]
 
 

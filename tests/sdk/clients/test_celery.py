@@ -12,8 +12,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
+
+pytestmark = pytest.mark.extended
 
 TASKS, LATE = "celery-tasks", "celery-late"
 COUNT = 200

@@ -19,6 +19,8 @@ from tests.needs import needs
 from tests.sdk.behaviour.test_message_attributes import digest
 from tests.sdk.toolchains import JAVA_PROGRAM, go_program, java_classes, node_folder, pointed_at
 
+pytestmark = pytest.mark.extended
+
 HERE = Path(__file__).parent
 SPOKEN_S_MAX = 150
 BODY = 'h\u00e9llo <&> "\r\n\t\U0001d11e'

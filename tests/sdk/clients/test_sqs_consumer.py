@@ -6,11 +6,13 @@ import json
 import subprocess
 from collections import Counter
 
+import pytest
+
 from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import node_folder
 
-pytestmark = needs("node", "npm")
+pytestmark = [needs("node", "npm"), pytest.mark.extended]
 
 
 def test_consumer_handles_every_message_and_sees_failed_ones_again(server: ServerProcess) -> None:

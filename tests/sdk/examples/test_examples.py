@@ -20,6 +20,8 @@ from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import JAVA_PROGRAM, ROOT, go_program, java_class_path, node_folder, pointed_at
 
+pytestmark = pytest.mark.slow
+
 EXAMPLES = ROOT / "examples"
 RUN_S_MAX = 120
 LINES_MAX = 60
@@ -117,6 +119,7 @@ def test_pytest_fixture_starts_a_server_for_the_tests() -> None:
     assert (done.returncode, "2 passed" in done.stdout) == (0, True), done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_celery_runs_the_task_for_now_and_the_late_one(server: ServerProcess, tmp_path: Path) -> None:
     log = tmp_path / "log"
     command = [str(celery_python()), "-m", "celery", "--workdir", "examples", "-A", "celery_app", "worker"]
@@ -134,6 +137,7 @@ def test_celery_runs_the_task_for_now_and_the_late_one(server: ServerProcess, tm
 
 
 @needs("node", "npm")
+@pytest.mark.extended
 def test_javascript_serves_the_teas(server: ServerProcess) -> None:
     program = shutil.copy(EXAMPLES / "teas.mjs", node_folder())
 
@@ -141,11 +145,13 @@ def test_javascript_serves_the_teas(server: ServerProcess) -> None:
 
 
 @needs("go")
+@pytest.mark.extended
 def test_go_serves_the_teas(server: ServerProcess) -> None:
     assert ran(server, go_program(EXAMPLES / "go")) == TEAS
 
 
 @needs("javac", "mvn")
+@pytest.mark.extended
 def test_java_serves_the_teas(server: ServerProcess) -> None:
     assert ran(server, *JAVA_PROGRAM, java_class_path(), EXAMPLES / "java" / "Teas.java") == TEAS
 
