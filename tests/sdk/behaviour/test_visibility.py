@@ -10,6 +10,8 @@ import pytest
 
 from tests.sdk.behaviour.talk import bodies, counts, delete, hide, receive, receive_one, refused, send
 
+pytestmark = pytest.mark.slow
+
 NewQueue = Callable[..., str]
 
 
@@ -63,11 +65,13 @@ def test_extended_message_stays_hidden(sqs: Any, new_queue: NewQueue) -> None:
 
 
 def test_twelve_hours_is_the_most(sqs: Any, new_queue: NewQueue) -> None:
+    """Counted from the receive: a timeout that is valid by itself is refused a moment later."""
     url = new_queue()
     send(sqs, url)
     message = receive_one(sqs, url, VisibilityTimeout=43_200)
+    assert not receive(sqs, url, WaitTimeSeconds=1)
     with refused("InvalidParameterValue"):
-        hide(sqs, url, message, 43_201)
+        hide(sqs, url, message, 43_200)
     assert counts(sqs, url) == (0, 1, 0)
 
 
