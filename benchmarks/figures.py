@@ -1,4 +1,4 @@
-"""The figures of tables and plots, computed from raw samples: medians, ranges, and ratios within a round.
+"""The figures of the tables, computed from raw samples: medians, ranges, and ratios within a round.
 
 A ratio compares two windows of the same round and scenario. The median of these ratios is robust against a noisy round;
 the ratio of two medians is not.
@@ -6,12 +6,13 @@ the ratio of two medians is not.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+import math
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from statistics import median
+from statistics import geometric_mean, median, stdev
 
-from benchmarks.results import Run, Sample
+from benchmarks.results import Memory, Run, Sample
 
 DEFAULT_AGAINST = "elasticmq"
 
@@ -37,7 +38,6 @@ def _cpu_percent(sample: Sample) -> float:
 
 
 THROUGHPUT = Metric("throughput", "messages/s", lambda sample: sample.load.messages_per_s, more_is_better=True)
-CALLS = Metric("calls", "calls/s", lambda sample: sample.load.calls_per_s, more_is_better=True)
 P50 = Metric("p50", "ms", lambda sample: _latency(sample, "p50"))
 P95 = Metric("p95", "ms", lambda sample: _latency(sample, "p95"))
 P99 = Metric("p99", "ms", lambda sample: _latency(sample, "p99"))
@@ -69,8 +69,6 @@ class Cell:
     samples: Sequence[Sample]
     measure: Sequence[Sample]
     """The samples of the reference server in the same scenario."""
-    run: str
-    """The start time of its run."""
 
     def figure(self, metric: Metric) -> Figure:
         values = [metric.of(sample) for sample in self.samples]
@@ -100,42 +98,26 @@ def cells(runs: Iterable[Run], against: str | None = None) -> list[Cell]:
                 by_server[sample.server].append(sample)
         measure = by_server.get(against or DEFAULT_AGAINST, [])
         title = run.scenarios.get(scenario, scenario)
-        found += [Cell(scenario, title, server, samples, measure, run.started) for server, samples in by_server.items()]
+        found += [Cell(scenario, title, server, samples, measure) for server, samples in by_server.items()]
     return found
 
 
-def shown(runs: Iterable[Run], against: str | None = None) -> list[Cell]:
-    """Returns the cells of scenarios that have a title. The others have their own tables."""
-    known = list(runs)
-    titled = {name for run in known for name in run.scenarios}
-    return [cell for cell in cells(known, against) if cell.scenario in titled]
+def median_memory(measured: Sequence[Memory]) -> list[Memory]:
+    """Returns the median round, by settled memory, of each server and number of messages."""
+    groups: dict[tuple[int, str], list[Memory]] = {}
+    for one in measured:
+        groups.setdefault((one.messages, one.server), []).append(one)
+    return [sorted(group, key=lambda one: one.settled_mb)[len(group) // 2] for group in groups.values()]
 
 
-def comparable(all_cells: Sequence[Cell]) -> list[Cell]:
-    """Returns for each title the cells of one run, since runs may be of different machines: of that with the most
-    servers, and of these the newest."""
-    sizes = Counter((cell.title, cell.run) for cell in all_cells)
-    chosen = dict(sorted(sizes, key=lambda group: (sizes[group], group[1])))
-    return [cell for cell in all_cells if cell.run == chosen[cell.title]]
+def format_number(value: float) -> str:
+    """Formats whole numbers from 100 on, and three significant digits below."""
+    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
 
 
-def _amount(value: float) -> str:
-    return f"{value:,.0f}" if value >= 1_000 else f"{value:.4g}"
-
-
-def losses(all_cells: Sequence[Cell], ours: str = "cqs") -> list[str]:
-    """Returns a sentence for each scenario in which a peer beats us in the leading metric."""
-    sentences: list[str] = []
-    for cell in all_cells:
-        if cell.server != ours:
-            continue
-        metric = leading_metric(cell)
-        mine = cell.figure(metric).median
-        for other in all_cells:
-            is_beside = other.scenario == cell.scenario and other.run == cell.run
-            if not is_beside or other.server.startswith(ours):
-                continue
-            theirs = other.figure(metric).median
-            if (theirs > mine) if metric.more_is_better else (theirs < mine):
-                sentences.append(f"{cell.title}: {other.server} {_amount(theirs)} {metric.unit}, we {_amount(mine)}.")
-    return sentences
+def format_paired_ratio(values: Sequence[float], base: Sequence[float]) -> str:
+    """Formats the geometric mean of the rounds' ratios ± two standard errors. A round in which the machine stood still
+    for a whole window has no ratio."""
+    ratios = [a / b for a, b in zip(values, base, strict=True) if a and b]
+    error = stdev(map(math.log, ratios)) / math.sqrt(len(ratios)) if len(ratios) > 1 else math.inf
+    return f"{geometric_mean(ratios):.3f} ± {2 * error:.3f}"

@@ -2,8 +2,7 @@
 
 Combines K in {1, 4, 16, 64, 256, auto} with 1 to 64 receivers on four nodes without a cache, and measures duplicates,
 collisions, displacement (docs/audit.md) and throughput. Time is simulated (`benchmarks.hint_nodes`), so a seed gives
-the same figures on every machine. Writes benchmarks/results/hint.json, docs/images/hint.svg and the table in
-docs/audit.md.
+the same figures on every machine. Writes benchmarks/results/hint.json, which `benchmarks.report` reads.
 """
 
 from __future__ import annotations
@@ -15,8 +14,7 @@ from pathlib import Path
 import msgspec
 
 from benchmarks import results
-from benchmarks.hint_page import write_page
-from benchmarks.hint_points import Point, Sweep
+from benchmarks.hint_points import Point, Sweep, cells
 from benchmarks.hint_run import NODES, measure
 from benchmarks.simulated import simulated
 
@@ -50,7 +48,13 @@ def main() -> None:
     command += "" if given.first_seed == FRESH else f" --first-seed {given.first_seed}"
     measured = Sweep(command, results.now(), NODES, sweep(given.messages, seeds))
     given.output.write_bytes(msgspec.json.format(msgspec.json.encode(measured), indent=1) + b"\n")
-    print(write_page(measured) if given.output == _RESULTS else given.output)
+    for cell in cells(measured.points):
+        print(
+            f"{cell.receivers:2} receivers, K {cell.hint:>4} (mean {cell.k_mean:3.0f}): "
+            f"duplicates {cell.duplicates_percent:.2f} %, collisions {cell.collisions_percent:4.1f} %, "
+            f"displacement {cell.displacement:5.1f}, {cell.messages_per_s:3.0f} messages/s"
+        )
+    print(given.output)
 
 
 if __name__ == "__main__":

@@ -24,7 +24,6 @@ from __future__ import annotations
 import argparse
 import gzip
 import json
-import math
 import shlex
 import sys
 import tempfile
@@ -32,10 +31,10 @@ from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack, nullcontext
 from pathlib import Path
-from statistics import geometric_mean, mean, stdev
+from statistics import mean
 
 from benchmarks import cluster, downloads, results
-from benchmarks.figures import CPU, THROUGHPUT
+from benchmarks.figures import CPU, THROUGHPUT, format_paired_ratio
 from benchmarks.fleet import say
 from benchmarks.generator import drive
 from benchmarks.peers import Peer
@@ -106,15 +105,8 @@ def table(samples: Sequence[Sample]) -> list[str]:
     lines = [f"{'':22}{'off':>9}{'full':>9}  ratio"]
     for name, by_mode in figures_of(samples).items():
         off, full = by_mode["off"], by_mode["full"]
-        lines.append(f"{name:22}{mean(off):9,.0f}{mean(full):9,.0f}  {_ratio(full, off)}")
+        lines.append(f"{name:22}{mean(off):9,.0f}{mean(full):9,.0f}  {format_paired_ratio(full, off)}")
     return lines
-
-
-def _ratio(full: Sequence[float], off: Sequence[float]) -> str:
-    """A round in which the machine stood still for a whole window has no ratio."""
-    ratios = [a / b for a, b in zip(full, off, strict=True) if a and b]
-    error = stdev(map(math.log, ratios)) / math.sqrt(len(ratios)) if len(ratios) > 1 else math.inf
-    return f"{geometric_mean(ratios):.3f} ± {2 * error:.3f}"
 
 
 def told_of(folder: Path) -> Counter[EventName]:

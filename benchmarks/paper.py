@@ -19,19 +19,8 @@ _HEAD = (
     "p50 ms of send, receive, delete (paper: all)", "p95 ms (paper: all)", "cores busy of 2: API, others, load",
     "MB an API process", "duplicates", "lost",
 )  # fmt: skip
-PAPER_WORDS = """\
-Ours: two API processes, a Redis and a Cassandra node on two cores, including the clients; medians of the rounds. The
-paper's: two API servers and eight Cassandra nodes, each on its own virtual machine. A receiver that got nothing asks
-again after 7 ms, as often as the paper's did. The time of a send counts from when it was due, so where the goal is
-more than the machine can do, it includes the queueing in front of the server. "others" are Cassandra and whatever
-else ran, "load" is the load generator: together 1.8 to 1.9 of two cores where the machine is full, or all of them if
-nothing waits for the disk. Goals of 90 and 125 are not in the paper. A receiver takes one message at a time,
-so the twenty take 440 a second at most; as in the paper, they read the rest after the senders have stopped.
-"""
-PAPER_SYNCS = {
-    "batch": "With writes acknowledged by Cassandra once they are on disk (`commitlog_sync: batch`):",
-    "periodic": "With writes acknowledged before (`periodic`, the default; the paper does not say which it used):",
-}
+SYNCS = ("batch", "periodic")
+"""Values of Cassandra's commitlog_sync. The paper does not say which it used."""
 
 
 @dataclass(frozen=True, slots=True)

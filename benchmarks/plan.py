@@ -14,10 +14,10 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from pathlib import Path
 
-from benchmarks import results
+from benchmarks import page, results
 from benchmarks.fleet import say
-from benchmarks.report import main as write_page
 
 _WARM = ("--jvm-warm", "90")
 _LUKEWARM = ("--jvm-warm", "40")
@@ -61,6 +61,11 @@ PLAN: dict[str, tuple[str, ...]] = {
 """Module and arguments by file name."""
 
 
+def list_results() -> list[Path]:
+    """Returns the stored results of the plan's runs, in its order."""
+    return [path for name in PLAN if (path := results.FOLDER / f"{name}.json").exists()]
+
+
 def main(given: Sequence[str] | None = None) -> int:
     """Runs them one after the other and writes the page. Returns 1 if one failed; its results so far are kept."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.plan", description=__doc__.partition("\n")[0])
@@ -74,7 +79,7 @@ def main(given: Sequence[str] | None = None) -> int:
         if subprocess.run(command, check=False).returncode:
             failed.append(name)
         say(f"{name}: {time.monotonic() - start:.0f} s")
-    write_page([])
+    page.write(list_results())
     if failed:
         say(f"failed: {', '.join(failed)}")
     return 1 if failed else 0

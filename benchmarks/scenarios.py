@@ -58,10 +58,9 @@ class Scenario:
 
 
 def _mixed(clients: int, batch: int = 1) -> Scenario:
-    what = "send, receive, delete" if batch == 1 else "the same, ten a call"
     return Scenario(
         name=f"mixed-{clients}x{batch}",
-        title=f"{what}; {clients} client{'s' if clients > 1 else ''}",
+        title=f"{clients} client{'s' if clients > 1 else ''}" + (f", batches of {batch}" if batch > 1 else ""),
         clients=clients,
         batch=batch,
         is_heavy=clients > 64,
@@ -71,7 +70,7 @@ def _mixed(clients: int, batch: int = 1) -> Scenario:
 def _send(batch: int, backlog: int = 0) -> Scenario:
     return Scenario(
         name=f"send-x{batch}" + _after(backlog),
-        title=("send" if batch == 1 else "send, ten a call") + _with(backlog),
+        title=("send" if batch == 1 else "send, batches of 10") + _with(backlog),
         mode="send",
         clients=16,
         batch=batch,
@@ -83,7 +82,7 @@ def _send(batch: int, backlog: int = 0) -> Scenario:
 def _receive(batch: int, backlog: int) -> Scenario:
     return Scenario(
         name=f"receive-x{batch}" + _after(backlog),
-        title=("receive and delete" if batch == 1 else "receive and delete, ten a call")
+        title=("receive and delete" if batch == 1 else "receive and delete, batches of 10")
         + f", from {backlog:,} waiting",
         mode="receive",
         clients=16,
@@ -111,7 +110,7 @@ def _with(backlog: int) -> str:
 
 _RATE = Scenario(
     name="rate-2000",
-    title="2,000 messages a second, in single calls",
+    title="sends at 2,000 messages/s",
     mode="rate",
     clients=64,
     rate=2000,
@@ -132,12 +131,12 @@ _MATRIX = [
     *(_mixed(clients) for clients in (1, 16, 64, 256)),
     *(_mixed(clients, 10) for clients in (1, 16, 64, 256)),
     *(
-        replace(_mixed(16), name=f"body-{size}", title=f"send, receive, delete; bodies of {size:,} bytes", size=size)
+        replace(_mixed(16), name=f"body-{size}", title=f"16 clients, {size / _KB:,g} KiB", size=size)
         for size in (256, 4 * _KB, 64 * _KB, 1024 * _KB)
     ),
     *(_backlog(batch, backlog) for backlog in (100_000, 1_000_000) for batch in (1, 10)),
     *(
-        replace(_mixed(64), name=f"queues-{queues}", title=f"send, receive, delete; {queues:,} queues", queues=queues)
+        replace(_mixed(64), name=f"queues-{queues}", title=f"64 clients, {queues:,} queues", queues=queues)
         for queues in (10, 1_000, 100_000)
     ),
     *(
@@ -152,8 +151,8 @@ _MATRIX = [
 ]  # fmt: skip
 _ZDMQ = [
     replace(
-        _mixed(threads), name=f"zdmq-{threads}-{size}", title=f"{threads} threads, {size // _KB:,} kB", size=size,
-        duration_s=5.0,
+        _mixed(threads), name=f"zdmq-{threads}-{size}", title=f"{_mixed(threads).title}, {size // _KB:,} KiB",
+        size=size, duration_s=5.0,
     )
     for threads in (1, 8, 32, 96)
     for size in (_KB, 64 * _KB, 1024 * _KB)

@@ -63,7 +63,7 @@ def main(given: Sequence[str] | None = None) -> None:
     made = datetime.now(UTC).strftime("%Y%m%dT%H%M%S")
     command = shlex.join(["python", "-m", "benchmarks.spark_window", *(sys.argv[1:] if given is None else given)])
     text = json.dumps({"command": command, "made": made, "runs": runs}, indent=1)
-    (RESULTS / f"spark-window-{made}.json").write_text(text + "\n")
+    (RESULTS / "spark-window.json").write_text(text + "\n")
     shutil.rmtree(options.folder)
     for run, whole in ((run, runs[place - place % 3]) for place, run in enumerate(runs)):
         cost = f"{run['cpu_s']:6.1f} s of CPU ({run['cpu_s'] / whole['cpu_s']:.2f}), {run['seconds']:6.1f} s"

@@ -28,7 +28,7 @@ class Backends:
     redis: tuple[str, ...] = setting(
         (),
         _REDIS,
-        'Redis servers for the hot state; "spawn" starts a private one. Empty: this process keeps it in memory.',
+        'Redis servers for the cache; "spawn" starts a private one. Empty: the cache is in this process.',
     )
     redis_list_version: int = setting(
         1,
@@ -36,7 +36,7 @@ class Backends:
         "Version of the list of Redis servers. Raise it whenever the list changes; nodes with a lower version then "
         "stop using the servers.",
     )
-    redis_ca: str = setting("", values.path("file", "the path of a file"), "CA certificates for TLS to Redis.")
+    redis_ca: str = setting("", values.path("file", "the path of a file"), "CA file for TLS to Redis.")
     redis_memory: int = setting(
         512_000_000,
         values.size(0, 1_000_000_000_000),
@@ -60,7 +60,7 @@ class Backends:
     sqlite_writer: str = setting(
         "process",
         values.choice("process", "thread"),
-        "What writes SQLite: a separate process, or (better on a single core) a thread of the server.",
+        "Where SQLite is written; thread is better on a single core.",
     )
 
 
@@ -161,7 +161,7 @@ class Listening:
     host: str = setting(
         "127.0.0.1",
         values.text("host", pattern=r"\S+", expects="a host name or an address"),
-        "Address to listen on, or a name for all of its addresses. 0.0.0.0 means all of IPv4, :: all of IPv6.",
+        "Where to listen. 0.0.0.0 means all IPv4 addresses, :: all IPv6 addresses.",
     )
     port: int = setting(9324, values.integer(0, 65_535), "Port to listen on; 0 picks a free one and prints it.")
     is_open_to_network: bool = setting(
@@ -187,11 +187,9 @@ class Listening:
     tls_cert: str = setting(
         "",
         values.path("file", "the path of a PEM file"),
-        "Certificate chain. With it the port speaks HTTPS only. Reloaded on SIGHUP.",
+        "Certificate chain (PEM file); enables HTTPS only. Reloaded on SIGHUP.",
     )
-    tls_key: str = setting(
-        "", values.path("file", "the path of a PEM file"), "Private key of the certificate, unencrypted."
-    )
+    tls_key: str = setting("", values.path("file", "the path of a PEM file"), "Unencrypted private key (PEM file).")
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,8 +258,7 @@ class Security:
     users_file: str = setting(
         "",
         values.path("file", "the path of a TOML file"),
-        "[[user]] declarations with access keys; missing users are created at startup. Must be readable by "
-        "its owner only.",
+        "TOML file of users and access keys; missing users are created at startup. Must be readable by its owner only.",
     )
     trusted_proxies: tuple[Network, ...] = setting(
         (),

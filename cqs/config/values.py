@@ -33,7 +33,8 @@ _ORIGIN = re.compile(r"https?://(\[[0-9a-f:]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5}|:\*)
 @dataclass(frozen=True, slots=True)
 class Kind:
     """A kind of value. `read` returns the value or raises ValueError; `show` formats it as a user would type it;
-    `mask` formats a secret for everybody."""
+    `mask` formats a secret for everybody. `brief` replaces `expects` in the reference, whose introduction
+    explains the formats."""
 
     name: str
     expects: str
@@ -43,6 +44,7 @@ class Kind:
     is_list: bool = False
     is_secret: bool = False
     mask: Callable[[object], str] = lambda value: MASK if value else ""
+    brief: str | None = None
 
     def told(self, value: object) -> str:
         """As a user would type it, without what is secret."""
@@ -58,7 +60,7 @@ def text(name: str = "text", *, pattern: str = ".*", expects: str = "a string", 
             raise ValueError
         return given
 
-    return Kind(name, expects, read, is_secret=is_secret)
+    return Kind(name, expects, read, is_secret=is_secret, brief="" if pattern == ".*" else None)
 
 
 def path(name: str, expects: str, *, is_needed: bool = False) -> Kind:
@@ -71,7 +73,7 @@ def path(name: str, expects: str, *, is_needed: bool = False) -> Kind:
         with_home(given)
         return given
 
-    return Kind(name, expects, read)
+    return Kind(name, expects, read, brief="")
 
 
 def with_home(given: str) -> Path:
@@ -91,7 +93,7 @@ def integer(low: int, high: int) -> Kind:
             raise ValueError
         return number
 
-    return Kind("number", f"a whole number from {low} to {high}", read)
+    return Kind("number", f"a whole number from {low} to {high}", read, brief=f"{low}..{high}")
 
 
 def switch() -> Kind:
@@ -103,7 +105,7 @@ def switch() -> Kind:
             raise ValueError
         return value
 
-    return Kind("switch", "true or false", read, lambda value: "true" if value else "false", is_switch=True)
+    return Kind("switch", "true or false", read, lambda value: "true" if value else "false", is_switch=True, brief="")
 
 
 def choice(*words: str) -> Kind:
@@ -114,7 +116,7 @@ def choice(*words: str) -> Kind:
             raise ValueError
         return given.lower()
 
-    return Kind("|".join(words), "one of " + ", ".join(words), read)
+    return Kind("|".join(words), "one of " + ", ".join(words), read, brief=", ".join(words))
 
 
 def size(low: int, high: int) -> Kind:
@@ -132,7 +134,7 @@ def size(low: int, high: int) -> Kind:
         return count
 
     expects = f'a size from {show_size(low)} to {show_size(high)}, such as "256MB" or "256MiB"'
-    return Kind("size", expects, read, show_size)
+    return Kind("size", expects, read, show_size, brief=f"{show_size(low)}..{show_size(high)}")
 
 
 def duration(low_ms: int, high_ms: int) -> Kind:
@@ -148,7 +150,7 @@ def duration(low_ms: int, high_ms: int) -> Kind:
         return time_ms
 
     expects = f'a time from {show_duration(low_ms)} to {show_duration(high_ms)}, such as "10s" (s, ms, m, h)'
-    return Kind("time", expects, read, show_duration)
+    return Kind("time", expects, read, show_duration, brief=f"{show_duration(low_ms)}..{show_duration(high_ms)}")
 
 
 def origins() -> Kind:
@@ -206,9 +208,8 @@ def _list(pattern: re.Pattern[str], expects: str) -> Kind:
             raise ValueError
         return chosen
 
-    return Kind(
-        "list", f"{expects}; several are separated by commas, or an array in TOML", read, _show_list, is_list=True
-    )
+    several = f"{expects}; several are separated by commas, or an array in TOML"
+    return Kind("list", several, read, _show_list, is_list=True, brief=f"list of {expects}")
 
 
 def base_url() -> Kind:

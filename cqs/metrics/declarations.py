@@ -183,7 +183,7 @@ FILL_SECONDS = _seconds(
     bounds=(0.001, 0.01, 0.1, 0.5, 1.0, 5.0, 20.0, 60.0),
 )
 DUE_LAG = _seconds(
-    "due_lag", "How late messages whose delay or visibility timeout had ended were looked for.",
+    "due_lag", "Lag in making messages visible after their delay or visibility timeout.",
     bounds=(0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0),
 )  # fmt: skip
 SWEEP_FOUND = _declare(
@@ -233,15 +233,11 @@ LOOP_LAG = _seconds(
     "event_loop_lag", "Event loop lag: how late the event loop runs a timer.",
     bounds=(0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0),
 )  # fmt: skip
-WORKERS = _declare(
-    "cqs_workers", Kind.GAUGE, "Processes of this server. A scrape of fewer lacks those that did not answer within 3 s."
-)
+WORKERS = _declare("cqs_workers", Kind.GAUGE, "Worker processes. A scrape omits those that do not respond within 3 s.")
 QUEUE_SERIES = _declare(
     "cqs_queue_series", Kind.GAUGE, "Queues with series of their own; the others are counted under _other."
 )
-LEADER = _declare(
-    "cqs_leader", Kind.GAUGE, "1 if this node is the leader, which exports the metrics of what all nodes share."
-)
+LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader, which exports the cluster-wide metrics.")
 BUILD_INFO = _declare(
     "cqs_build_info",
     Kind.GAUGE,

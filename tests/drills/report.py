@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
@@ -12,52 +13,30 @@ from tests.drills.result import Result
 
 DOCS = Path(__file__).parents[2] / "docs"
 _DRILLED = ("cqs", "deploy", "tests/drills")
-_HEADINGS = (
-    "drill", "verdict", "N", "seed", "acknowledged", "lost", "duplicated (allowed)", "of these", "recovered",
-    "resurrected", "stuck", "out of order", "p50 / p99 ms", "slowest s", "recovery s", "failed calls",
-)  # fmt: skip
+_HEADINGS = ("drill", "verdict", "acknowledged", "lost", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
 _INTRODUCTION = """\
 # Drills
 
-Fault-injection tests: real processes, a load of numbered messages with checksums, a deliberate fault, and a check of
-what became of every message. `make drills` runs the long versions and writes this page; `python -m tests.drills` runs
-the short ones. `make test` runs all short versions next to its other tests, except for 'dc1 gone, then back', which
-another drill includes (`is_apart` in `tests/drills/drills.py`).
+A drill runs real processes under load, injects a fault, and checks what became of every message. The load is numbered,
+checksummed messages of 1,000 bytes in ten queues, one of them FIFO.
 
-The terms are defined in `tests/drills/verdict.py`. Lost, resurrected, stuck and out of order must be 0 everywhere,
-and no duplicate may be unexplained. The only exception: if a data centre dies with deletes that no other has, these
-messages are delivered again; they are counted, and limited like duplicates or, if these are more, to the number of such
-deletes. The command of a row repeats it with the same random choices, though not with the same timing.
+```sh
+make drills                                    # all long versions: six hours; writes this page
+make drills DRILLS="FLUSHALL --messages 20000 --seed 7"
+python -m tests.drills                         # the short versions, which the tests use
+```
 
-All long versions together take about six hours on two cores: each is limited by the rate of its load and by ten
-minutes of drain. The three with 1,000,000 messages alone take about a quarter of an hour each:
+A drill fails if an acknowledged message is lost, stuck, out of FIFO order or resurrected (delivered after its delete),
+or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone.
 
-    make drills DRILLS="'no fault, embedded' 'no fault, 2 nodes' 'rolling restart, 2 nodes'"
+Duplicates come from retried sends, deletes of unknown outcome, and lost or expired leases. Where leases can be lost,
+0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls time out,
+each unanswered attempt may add one.
 
-`--messages N` makes them shorter. Where leases may be lost, duplicates are allowed for a share of the messages (0.1
-%; 1 % with a data centre), but below 10,000 messages for at least one response per fault (10); a killed API node may
-cost what its clients held (80). Where writes time out for seconds, and in all short versions, whose calls also time
-out because other tests run next to them, the limit is per message: the number of its unanswered attempts. Duplicates of
-messages whose lease had expired (late) are not limited in short versions, as their readers are slowed down, too. Older
-rows show the limit that applied to them.
-
-The tables show the last completed run of each drill, passed or not. A drill without a row was never completed on this
-machine.
-
-- **verdict**: passed, or which guarantees were broken, and how often.
-- **of these**: why a message was duplicated. copy: its send was retried because its outcome was unknown; delete: the
-  outcome of its delete was unknown; late: its lease had expired; fault: the fault destroyed its lease.
-- **recovered**: never acknowledged, but received. **recovery**: for how long after the fault calls still failed.
-- **s more until the sweep had found the rest**: for sends that got no response and that only the store had. They are
-  waited for after all acknowledged messages were received, up to 180 s, the limit of the sweep
-  ([operations](operations.md#kill-a-node)).
-- **p50 / p99** cover sends and deletes that got a response, including during the fault, on a machine of two cores
-  that also runs the clients, Redis and Cassandra. **slowest**: the longest attempt of a send or delete, refused ones
-  included; clients give up after 10 s. It is empty in older rows.
-- **calls throttled**, **sends refused with 503**: the drill fails if there are none. No send may be acknowledged while
-  none can be stored (no quorum), in a long version none may take longer than 3 s then, and sends must succeed
-  afterwards. Rows of commits before December 25, 2026 had a limit of 8 s.
-- **MB more memory in an API process**: from the start of the fault to its maximum until 3 s after it; at most 50.
+The tables show each drill's last run, on two cores that carry all servers and clients. **p99** covers successful sends
+and deletes, during the fault too. **Recovery** is how long calls still failed after it. **p** is the fault's
+probability, **MTTF** and **MTTR** are the mean times to failure and to repair. The runs are of different commits:
+[drills.json](drills.json) has each one's command, seed, commit and other figures.
 """
 
 
@@ -94,11 +73,6 @@ class Row:
     """Other counts of the drill, by name."""
     slowest_s: float = 0.0
     """The longest attempt of a send or delete; 0 = not recorded yet then."""
-
-    @property
-    def verdict(self) -> str:
-        verdict = f"FAILED: {'; '.join(self.broken)}" if self.broken else "passed"
-        return verdict + "".join(f"; {count:,} {what}" for what, count in self.told.items())
 
 
 def commit_here() -> str:
@@ -160,44 +134,34 @@ def keep(row: Row, folder: Path = DOCS) -> None:
 
 
 def page(rows: list[Row]) -> str:
-    """Returns docs/drills.md."""
+    """Returns drills.md: a table for each set-up. A drill's short version is shown only if it failed, or if the long
+    one has no figures."""
+    long = {row.name for row in rows if row.is_long}
+    shown = [row for row in rows if row.is_long or row.broken or row.name not in long]
     lines = [_INTRODUCTION]
-    for is_long, title in ((True, "Long"), (False, "Short")):
-        some = [row for row in rows if row.is_long == is_long]
-        if some:
-            lines += [f"## {title}", "", _line(_HEADINGS), _line(["---"] * len(_HEADINGS)), *map(_cells, some), ""]
-    lines += [
-        "## Not run here",
-        "",
-        _missing(rows, is_long=True),
-        _missing(rows, is_long=False),
-        "",
-        "## Loads and commands",
-        "",
-    ]
-    lines += [f"- **{row.name}** ({row.place}): {row.load}; {row.faults} faults; "
-              f"commit {row.commit or 'not told'}; `{row.command}`" for row in rows]  # fmt: skip
-    return "\n".join(lines) + "\n"
-
-
-def _missing(rows: list[Row], *, is_long: bool) -> str:
-    """Lists the drills without figures for that version, long or short."""
-    run = {row.name for row in rows if row.is_long == is_long}
-    names = [drill.name for drill in DRILLS if drill.name not in run]
-    return f"- {'long' if is_long else 'short'}: {'; '.join(names) or 'none'}"
+    for place in dict.fromkeys(row.place for row in shown):
+        lines += [f"## Set-up: {place}", "", _line(_HEADINGS), _line(["---"] * 2 + ["--:"] * (len(_HEADINGS) - 2))]
+        lines += [*(_cells(row) for row in shown if row.place == place), ""]
+    missing = [drill.name for drill in DRILLS if all(row.name != drill.name for row in rows)]
+    if missing:
+        lines += [f"Not run: {'; '.join(missing)}.", ""]
+    return "\n".join(lines)
 
 
 def _cells(row: Row) -> str:
-    causes = ", ".join(f"{cause} {count}" for cause, count in row.causes.items())
     return _line(
         [
-            f"{row.name}; {row.place}", row.verdict, f"{row.messages:,}", row.seed, f"{row.acknowledged:,}",
-            row.lost, f"{row.duplicated} ({row.allowed})", causes, row.recovered, row.resurrected, row.stuck,
-            row.out_of_order, f"{row.p50_ms} / {row.p99_ms}", str(row.slowest_s or ""), row.recovery_s,
-            row.failed_calls,
+            row.name if row.is_long else f"{row.name} (short)",
+            f"FAILED: {'; '.join(row.broken)}" if row.broken else "passed",
+            f"{row.acknowledged:,}",
+            f"{row.lost:,}",
+            f"{row.duplicated:,}/{row.allowed:,}",
+            f"{row.resurrected:,}",
+            f"{row.p99_ms:,.0f}",
+            f"{row.recovery_s:.1f}",
         ]
-    )  # fmt: skip
+    )
 
 
-def _line(cells: list[object] | list[str] | tuple[str, ...]) -> str:
-    return "| " + " | ".join(map(str, cells)) + " |"
+def _line(cells: Sequence[str]) -> str:
+    return f"|{'|'.join(cells)}|"

@@ -1,5 +1,4 @@
-"""The table of figures has the last run of each drill, in the order of the drills, long and short versions
-separately."""
+"""The page of drills has the last run of each, in the order of the drills."""
 
 from __future__ import annotations
 
@@ -15,7 +14,7 @@ from tests.drills.drills import DRILLS, Drill
 from tests.drills.faults import nothing
 from tests.drills.load import Run
 from tests.drills.place import Kind
-from tests.drills.report import Row, keep
+from tests.drills.report import DOCS, Row, keep, page
 from tests.drills.result import Result
 from tests.drills.verdict import Cause, Verdict
 
@@ -35,8 +34,10 @@ def test_last_figures_of_each_drill_are_kept_in_order(tmp_path: Path) -> None:
 
     text = (tmp_path / "drills.md").read_text()
     assert [row["seed"] for row in json.loads((tmp_path / "drills.json").read_text()).values()] == [8, 7, 7]
-    assert text.index("## Long") < text.index("100,000") < text.index("## Short")
-    assert f"| {ROW.name}; here | passed | 2,000 | 7 | 1,999 | 0 | 3 (4) | copy 2, delete 1 | 1 |" in text
+    assert text.splitlines()[-4:-2] == [
+        f"|{other.name} (short)|passed|1,999|0|3/4|0|20|0.2|",
+        f"|{ROW.name}|passed|1,999|0|3/4|0|20|0.2|",
+    ]
 
 
 def test_drill_that_failed_takes_the_place_of_its_last_success(tmp_path: Path) -> None:
@@ -44,8 +45,8 @@ def test_drill_that_failed_takes_the_place_of_its_last_success(tmp_path: Path) -
     keep(dataclasses.replace(ROW, lost=2, broken=["2 lost, at most 0"]), tmp_path)
 
     text = (tmp_path / "drills.md").read_text()
-    assert "passed |" not in text
-    assert f"| {ROW.name}; here | FAILED: 2 lost, at most 0 | 2,000 |" in text
+    assert "|passed|" not in text
+    assert f"|{ROW.name} (short)|FAILED: 2 lost, at most 0|1,999|2|" in text
 
 
 def test_figures_of_a_drill_that_is_no_more_are_dropped(tmp_path: Path) -> None:
@@ -54,22 +55,23 @@ def test_figures_of_a_drill_that_is_no_more_are_dropped(tmp_path: Path) -> None:
     assert json.loads((tmp_path / "drills.json").read_text()) == {}
 
 
-def test_what_else_was_counted_stands_beside_the_verdict(tmp_path: Path) -> None:
-    keep(dataclasses.replace(ROW, commit="0123abc", told={"in dc1 alone meanwhile": 1_234}), tmp_path)
+def test_long_version_does_not_hide_a_failed_short_one() -> None:
+    text = page([dataclasses.replace(ROW, broken=["1 stuck, at most 0"]), dataclasses.replace(ROW, is_long=True)])
 
-    text = (tmp_path / "drills.md").read_text()
-    assert "| passed; 1,234 in dc1 alone meanwhile |" in text
-    assert "; commit 0123abc; `python -m tests.drills`" in text
+    assert f"|{ROW.name} (short)|FAILED: 1 stuck, at most 0|" in text
+    assert f"|{ROW.name}|passed|" in text
 
 
-def test_page_says_which_drills_have_no_figures(tmp_path: Path) -> None:
-    keep(ROW, tmp_path)
+def test_page_says_which_drills_have_no_figures() -> None:
+    missing = page([ROW]).partition("Not run: ")[2].removesuffix(".\n").split("; ")
 
-    lines = (tmp_path / "drills.md").read_text().splitlines()
-    long, short = (line.split(": ")[1].split("; ") for line in lines if line.startswith(("- long: ", "- short: ")))
-    assert ROW.name in long
-    assert ROW.name not in short
-    assert DRILLS[2].name in short
+    assert missing == [drill.name for drill in DRILLS if drill.name != ROW.name]
+
+
+def test_page_is_current() -> None:
+    rows = [Row(**figures) for figures in json.loads((DOCS / "drills.json").read_text()).values()]
+
+    assert (DOCS / "drills.md").read_text().startswith(page(rows).partition("Not run: ")[0].rstrip())
 
 
 def test_bound_on_duplicates_is_a_share_but_in_a_short_version_one_answer_a_fault() -> None:

@@ -1,11 +1,10 @@
-"""The first example of README.md runs, exactly as printed there, against a real server."""
+"""The README's example runs as printed against a real server, and the manual's links and make targets exist."""
 
 from __future__ import annotations
 
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -14,6 +13,7 @@ from tests.integration.process import ROOT, serving
 pytestmark = pytest.mark.slow
 
 _ENDPOINT = "http://127.0.0.1:9324"
+_PAGES = [page for pattern in ("*.md", "docs/*.md", "examples/*.md", "deploy/*/*.md") for page in ROOT.glob(pattern)]
 
 
 def example() -> str:
@@ -35,15 +35,20 @@ def test_example_has_about_ten_lines() -> None:
     assert _ENDPOINT in example()
 
 
-def test_commands_of_the_readme_are_targets_of_make() -> None:
-    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    named = set(re.findall(r"^make ([a-z-]+)", (ROOT / "README.md").read_text(), re.MULTILINE))
+def test_make_targets_of_the_pages_exist() -> None:
+    targets = set(re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+    named = {page: set(re.findall(r"(?:^|`)make ([a-z0-9-]+)", page.read_text(), re.MULTILINE)) for page in _PAGES}
 
-    assert {"run", "test"} <= named <= targets
+    assert {"run", "test", "test-all"} <= named[ROOT / "README.md"]
+    assert {page.name: names - targets for page, names in named.items() if names - targets} == {}
 
 
-def test_links_of_the_pages_lead_somewhere() -> None:
-    pages = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "examples/README.md")]
-    for page in (*pages, *sorted((ROOT / "docs").glob("*.md"))):
-        for link in re.findall(r"\]\(([^)#]+)[^)]*\)", page.read_text()):
-            assert "://" in link or Path(page.parent, link).exists(), f"{page.name}: {link}"
+def test_links_of_the_pages_lead_to_files_and_headings() -> None:
+    for page in _PAGES:
+        for link, anchor in re.findall(r"\]\((?!\w+://)([^)#]*)#?([^)]*)\)", page.read_text()):
+            target = page.parent / link if link else page
+            assert target.exists(), f"{page.name}: {link}"
+            if anchor:
+                headings = re.findall(r"^#+ (.+)", target.read_text().lower(), re.MULTILINE)
+                anchors = [re.sub(r"[^\w -]", "", heading).replace(" ", "-") for heading in headings]
+                assert anchor in anchors, f"{page.name}: {link}#{anchor}"

@@ -7,11 +7,10 @@ import os
 import msgspec
 import pytest
 
-from benchmarks import bars, figures, proc, run
-from benchmarks.figures import CPU, CPU_PERCENT, P99, THROUGHPUT
-from benchmarks.paper import PAPER, PAPER_SYNCS, paper_table, scenario_of
+from benchmarks import figures, page, plan, proc, run
+from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
+from benchmarks.paper import PAPER, SYNCS, paper_table, scenario_of
 from benchmarks.plan import PLAN
-from benchmarks.report import markdown
 from benchmarks.results import Calls, Latency, Load, Run, Sample
 from benchmarks.scenarios import SCENARIOS, SETS
 
@@ -85,15 +84,6 @@ def test_the_last_run_of_a_scenario_with_the_same_servers_counts_alone() -> None
     ]
 
 
-def test_bars_that_stand_side_by_side_are_of_one_run() -> None:
-    wide = run_of(sample("cqs", 0, 100), sample("goaws", 0, 150))
-    later = msgspec.structs.replace(run_of(sample("cqs", 0, 900), sample("cqs", 0, 7, scenario="new")), started="2027")
-
-    drawn = figures.comparable(figures.cells([wide, later]))
-
-    assert [cell.figure(THROUGHPUT).median for cell in drawn] == [100, 150, 7]
-
-
 def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> None:
     cell = figures.cells([run_of(sample("cqs", 0, 100))])[0]
 
@@ -101,22 +91,28 @@ def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> No
     assert cell.figure(CPU_PERCENT).median == 5
 
 
-def test_a_faster_peer_is_a_loss_and_so_is_one_with_shorter_times() -> None:
-    slow = figures.cells([run_of(sample("cqs", 0, 100), sample("elasticmq", 0, 200), sample("cqs-memory", 0, 900))])
-    late = figures.cells([run_of(sample("cqs", 0, 100, mode="rate"), sample("elasticmq", 0, 200, mode="rate"))])
-
-    assert figures.losses(slow) == ["title of mixed: elasticmq 200 messages/s, we 100."]
-    assert figures.leading_metric(late[0]) is P99
-    assert len(figures.losses(late)) == 1
-    assert figures.losses(figures.cells([run_of(sample("cqs", 0, 300), sample("elasticmq", 0, 200))])) == []
+def row_against_peers(scenario: str, mode: str) -> list[str]:
+    rates = {"cqs": 100, "elasticmq": 200, "goaws": 50}
+    measured = run_of(*(sample(server, 0, rate, scenario=scenario, mode=mode) for server, rate in rates.items()))
+    return page.comparison({"core": measured}).splitlines()[2].split("|")[2:-1]
 
 
-def test_page_has_every_server_and_the_commands_that_made_it() -> None:
-    page = markdown([run_of(sample("cqs", 0, 100), sample("elasticmq", 0, 200))], [("Throughput", "benchmarks/t.svg")])
+def test_page_marks_a_faster_peer_and_one_with_shorter_times() -> None:
+    assert row_against_peers("mixed-64x1", "mixed") == ["100", "**0.50**", "", "2.00", "1.00", "core"]
+    assert row_against_peers("rate-2000", "rate") == ["10 ms (p99)", "**2.00**", "", "0.50", "1.00", "core"]
 
-    assert "| title of mixed | cqs | 100 messages/s |" in page
-    assert "| title of mixed | elasticmq | 200 messages/s |" in page
-    assert "python -m benchmarks" in page and "load -mode=mixed" in page and "(benchmarks/t.svg)" in page
+
+def test_page_has_each_scenario_once_per_machine() -> None:
+    first, second, third = (run_of(sample("cqs", 0, rate, scenario="mixed-64x1")) for rate in (100, 200, 300))
+    third.machine = {"processor": "another"}
+
+    rows = page.comparison({"first": first, "second": second, "third": third}).splitlines()[2:]
+
+    assert rows == ["|64 clients|100|||||first|", "|64 clients|300|||||third|"]
+
+
+def test_page_is_current() -> None:
+    assert page.PAGE.read_text() == page.render(plan.list_results()), "run `python -m benchmarks.report`"
 
 
 def test_scenarios_have_one_meaning_each() -> None:
@@ -133,36 +129,6 @@ def test_usage_sees_this_process() -> None:
     assert usage.processes >= 1
     assert usage.resident_mb > 5
     assert proc.usage([]).processes == 0
-
-
-def test_a_bar_compares_within_rounds_of_the_newest_run_that_has_both() -> None:
-    title = "singles, 64 clients, to goaws"
-    old = run_of(sample("cqs", 0, 900, scenario="mixed-64x1"), sample("goaws", 0, 100, scenario="mixed-64x1"))
-    rounds = [(300, 100), (30, 20), (330, 100)]
-    new = run_of(
-        *(sample("cqs", number, ours, scenario="mixed-64x1") for number, (ours, _) in enumerate(rounds)),
-        *(sample("goaws", number, theirs, scenario="mixed-64x1") for number, (_, theirs) in enumerate(rounds)),
-    )
-    alone = run_of(sample("cqs", 0, 1, scenario="mixed-64x1"))
-
-    rows = {row[0]: row for row in bars.rows([old, new, alone])}
-
-    assert rows[title] == (title, "1.1x", "1.5x", "3.00x", "met", "3")
-    assert rows["100,000 queues to 10"][3:] == ("not measured", "", "")
-
-
-def test_a_bar_without_another_side_is_the_figure_itself() -> None:
-    idle = run_of(sample("cqs", 0, 100, scenario="pollers-1000", mode="idle"))
-
-    assert ("1,000 idle long pollers, of a core", "2 %", "0.5 %", "5 %", "missed", "1") in bars.rows([idle])
-
-
-def test_a_bar_is_missed_however_narrowly() -> None:
-    runs = [run_of(sample("cqs", 0, rate, scenario="queues-100000"), sample("cqs", 0, 1000, scenario="queues-10"))
-            for rate in (899.9, 900)]  # fmt: skip
-    told = [{row[0]: row[3:5] for row in bars.rows([run])}["100,000 queues to 10"] for run in runs]
-
-    assert told == [("0.900x", "missed"), ("0.900x", "met")]
 
 
 def test_the_papers_table_has_a_row_for_each_goal_that_was_measured() -> None:
@@ -182,7 +148,7 @@ def test_the_papers_table_tells_the_syncs_of_the_commit_log_apart() -> None:
         for sync, rate in (("batch", 480), ("periodic", 490))
     ]
 
-    told = {sync: paper_table(runs, sync)[2:] for sync in PAPER_SYNCS}
+    told = {sync: paper_table(runs, sync)[2:] for sync in SYNCS}
 
     assert [row.split("|")[2] for (row,) in told.values()] == [" 480 (420) ", " 490 (420) "]
     assert paper_table([]) == []
@@ -195,16 +161,3 @@ def test_the_plans_runs_are_valid_and_have_the_server_that_ratios_are_to_or_us_a
     assert "elasticmq" in options.servers or options.servers == ["cqs"]
     assert options.repetitions >= 5
     assert all(run.chosen(options))
-
-
-def test_the_plan_measures_both_sides_of_every_bar() -> None:
-    planned = {
-        (scenario, server)
-        for command in PLAN.values()
-        if command[0] == "benchmarks"
-        for scenario in run.arguments(command[1:]).only
-        for server in run.arguments(command[1:]).servers
-    }
-    sides = {side for bar in bars.BARS for side in (bar.ours, bar.theirs) if side is not None}
-
-    assert {(side.scenario, side.server) for side in sides if "node" not in side.server} <= planned

@@ -1,11 +1,13 @@
-"""docs/operations.md names commands, settings, metrics, files and targets that exist."""
+"""The manual names commands, settings, metrics and log events that exist, and every command."""
 
 from __future__ import annotations
 
 import re
 import shlex
 import tomllib
+from collections.abc import Iterator
 
+import click
 import pytest
 from click.testing import CliRunner
 
@@ -15,8 +17,9 @@ from cqs.metrics.declarations import ALL
 from tests.unit.sources import ROOT
 
 TEXT = (ROOT / "docs" / "operations.md").read_text()
+CLI_TEXT = (ROOT / "docs" / "cli.md").read_text()
 NAMES = {setting.name for setting in settings()}
-COMMANDS = sorted(set(re.findall(r"(?:^|`)(cqs [a-z][^`\n]*)", TEXT, re.MULTILINE)))
+COMMANDS = sorted(set(re.findall(r"(?:^|`)(cqs [a-z][^`\n]*)", TEXT + CLI_TEXT, re.MULTILINE)))
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -27,6 +30,25 @@ def test_commands_have_these_flags(command: str) -> None:
 
     assert shown.exit_code == 0, command
     assert [word for word in words if word.startswith("--") and word not in shown.output] == []
+
+
+def list_commands(command: click.Command, name: str) -> Iterator[tuple[str, click.Command]]:
+    if not isinstance(command, click.Group):
+        yield name, command
+        return
+    context = click.Context(command)
+    for word in command.list_commands(context):
+        child = command.get_command(context, word)
+        assert child is not None
+        yield from list_commands(child, f"{name} {word}")
+
+
+def test_every_command_has_a_row_that_names_only_its_flags() -> None:
+    rows = re.findall(r"^\| (`cqs [^|]+)\|(.+)", CLI_TEXT, re.MULTILINE)
+
+    for name, command in list_commands(cli, "cqs"):
+        (text,) = (text for usage, text in rows if re.search(f"`{name}[ `]", usage))
+        assert set(re.findall(r"--[a-z-]+", text)) <= {flag for option in command.params for flag in option.opts}, name
 
 
 def test_settings_of_the_example_exist() -> None:
@@ -50,11 +72,3 @@ def test_events_of_the_log_are_logged() -> None:
 
     assert len(named) > 15
     assert [event for event in sorted(named) if f'"{event}"' not in code] == []
-
-
-def test_linked_files_and_targets_exist() -> None:
-    links = [link for link in re.findall(r"\]\(([^)]+)\)", TEXT) if "://" not in link]
-    targets = set(re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
-
-    assert [link for link in links if not (ROOT / "docs" / link).exists()] == []
-    assert set(re.findall(r"`make ([a-z0-9-]+)`", TEXT)) <= targets

@@ -4,7 +4,7 @@
                 ◄─ one frame back ───────  (cqs.store.sqlite.writing)
 
 As a thread, the writer takes the GIL from the event loop a dozen times a commit, and the loop waits for it each time:
-measured, 40 µs of a small call (docs/speed.md). As a process it has the second core to itself; the loop only packs a
+measured, 40 µs of a small call. As a process it has the second core to itself; the loop only packs a
 batch and unpacks a reply.
 
     the server dies         the writer reads the end of its socket, finishes its commit, and ends; it holds the data

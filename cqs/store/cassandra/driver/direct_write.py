@@ -1,7 +1,7 @@
 """The first attempt of a write of messages or leases: packed here, and sent over one of the driver's connections.
 
 Nearly all requests are such writes, and nearly all succeed at once. For each, the driver would build a bound statement,
-a query plan and a future with locks, a third of the process's time (docs/speed.md). So only success is handled here:
+a query plan and a future with locks, a third of the process's time. So only success is handled here:
 
     write ──► a live replica ──► written                                      DONE
                 │    ├─────────► refused before it wrote (no quorum …)        UNSENT ─┐
