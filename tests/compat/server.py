@@ -1,0 +1,121 @@
+"""`cqs serve` from the working tree or from a released commit, driven only by the command line and HTTP."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from contextlib import closing
+from datetime import UTC, datetime
+from http.client import HTTPConnection, HTTPMessage
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from botocore.auth import SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+
+from deploy.cluster.api_node import ApiNode
+from deploy.cluster.ports import free_ports
+from deploy.cluster.started import Started
+from tests.needs import absent
+
+HERE = Path(__file__).parent
+ROOT = HERE.parents[1]
+ACCOUNT = "000000000000"
+KEY = ("AKIAALICE", "the-secret-of-alice-in-tests")
+
+
+def export(commit: str, directory: Path) -> Path:
+    """Extracts the commit into the directory and returns it. Skips the test, or fails it in CI, without the commit."""
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True)
+    if archive.returncode:
+        absent(f"needs commit {commit} in the git history", "git fetch --unshallow, in a git clone")
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    return directory
+
+
+class Rejected(Exception):
+    """An error response of the API; the text begins with its code."""
+
+
+class Response(NamedTuple):
+    status: int
+    headers: HTTPMessage
+    text: str
+
+
+class Server(Started):
+    """A server with `directory`/data as its data directory and `settings` as CQS_ variables. It runs the code in
+    `source`. With `now_ms`, its clock stands still at that time, and requests are signed for it."""
+
+    def __init__(self, directory: Path, settings: Mapping[str, object], source: Path = ROOT, now_ms: int = 0) -> None:
+        directory.mkdir(parents=True, exist_ok=True)
+        self._source, self._now_ms, self._sources = source, now_ms, directory / "sources"
+        self._node = ApiNode(directory.name, directory / "data", free_ports(["127.0.0.1"], 1)[0], [])
+        self._node.environment = {f"CQS_{name.upper()}": str(value) for name, value in settings.items()} | {
+            "CQS_DATA_DIR": str(directory / "data"),
+            "PYTHONSAFEPATH": "1",  # or the working directory would come before `source`
+            "PYTHONPATH": os.pathsep.join([str(source), str(HERE / "startup")]),
+            "COMPAT_SOURCES": str(self._sources),
+            "COMPAT_NOW_MS": str(now_ms),
+        }
+        self.endpoint = self._node.endpoint
+
+    def start(self) -> None:
+        """Returns when the server is ready, and has shown that its processes run the code in `source`."""
+        self._sources.write_text("")
+        self._node.start()
+        assert set(self._sources.read_text().splitlines()) == {str(self._source / "cqs")}
+
+    def stop(self) -> None:
+        assert self._node.stop() == 0, self._node.end_of_log()
+
+    def run(self, *arguments: str, stdin: str = "") -> str:
+        """Runs a `cqs` command with this server's code and settings, and returns its output."""
+        command, environment = [sys.executable, "-m", "cqs", *arguments], os.environ | self._node.environment
+        done = subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def request(self, method: str, path: str, body: str = "", headers: Mapping[str, str] = {}) -> Response:
+        """Sends one HTTP request; follows no redirect."""
+        with closing(HTTPConnection("127.0.0.1", self._node.port, timeout=120)) as connection:
+            connection.request(method, path, body.encode(), headers)
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read().decode())
+
+    def call(self, action: str, queue: str = "", key: tuple[str, str] = KEY, **members: object) -> Any:
+        """Calls an action in the JSON protocol, signed with `key`, and returns its result. Raises Rejected."""
+        body = json.dumps(members | ({"QueueUrl": f"{self.endpoint}/{ACCOUNT}/{queue}"} if queue else {}))
+        response = self.request("POST", "/", body, self._sign(action, body, key))
+        result = json.loads(response.text or "{}")
+        if response.status != 200:
+            raise Rejected(f"{result['__type'].rpartition('#')[2]}: {result.get('message')}")
+        return result
+
+    def receive(self, queue: str, count: int = 10, **members: object) -> list[Any]:
+        """Receives up to `count` messages, with all their attributes."""
+        members |= {"MessageSystemAttributeNames": ["All"], "MessageAttributeNames": ["All"]}
+        return list(self.call("ReceiveMessage", queue, KEY, MaxNumberOfMessages=count, **members).get("Messages", []))
+
+    def peek(self, queue: str, state: str) -> list[Any]:
+        return list(self.call("PeekMessages", queue, State=state, MaxResults=100).get("Messages", []))
+
+    def _sign(self, action: str, body: str, key: tuple[str, str]) -> dict[str, str]:
+        now = datetime.fromtimestamp(self._now_ms / 1_000, UTC) if self._now_ms else datetime.now(UTC)
+        timestamp = f"{now:%Y%m%dT%H%M%SZ}"
+        headers = {
+            "Content-Type": "application/x-amz-json-1.0",
+            "X-Amz-Date": timestamp,
+            "X-Amz-Target": f"AmazonSQS.{action}",
+        }
+        request = AWSRequest("POST", self.endpoint, headers, body.encode())
+        request.context["timestamp"] = timestamp
+        signer = SigV4Auth(Credentials(*key), "sqs", "us-east-1")
+        signature = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)
+        names = signer.signed_headers(signer.headers_to_sign(request))
+        fields = f"Credential={signer.scope(request)}, SignedHeaders={names}, Signature={signature}"
+        return headers | {"Authorization": f"AWS4-HMAC-SHA256 {fields}"}

@@ -1,0 +1,176 @@
+"""A program written against a released version keeps working: everything listed in interface/ still exists.
+
+The lists may only grow: a release appends what it adds. If a test fails here, keep the old name working, as an alias if
+need be; do not edit the list.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import sys
+import tomllib
+from collections.abc import Iterator
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+import click
+import pytest
+from click.testing import CliRunner
+
+from cqs.cli import cli
+from tests.compat.server import ACCOUNT, HERE, ROOT, Server
+
+
+def read_list(name: str) -> list[str]:
+    lines = (HERE / "interface" / f"{name}.txt").read_text().splitlines()
+    return [line for line in lines if not line.startswith("#")]
+
+
+def read_table(name: str) -> list[tuple[str, list[str]]]:
+    """Reads a list whose lines are `KEY: WORD WORD ...`."""
+    return [(key, words.split()) for key, _, words in (line.partition(":") for line in read_list(name))]
+
+
+def run_cqs(*arguments: str, **environment: str) -> str:
+    result = CliRunner().invoke(cli, arguments, env=environment)
+    assert result.exit_code == 0, (result.output, result.exception)
+    return result.stdout
+
+
+def run_python(*arguments: str) -> str:
+    done = subprocess.run([sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    reports = tmp_path_factory.mktemp("reports")
+    (reports / "report.md").write_text("A report.")
+    with Server(tmp_path_factory.mktemp("interface"), {"in_memory": "true", "reports_dir": reports}) as server:
+        server.call("CreateQueue", QueueName="orders")
+        yield server
+
+
+def test_commands_and_their_flags() -> None:
+    for line, flags in read_table("commands"):
+        context = cli.make_context("cqs", [], resilient_parsing=True)
+        for name in line.split()[1:]:
+            assert isinstance(context.command, click.Group), line
+            command = context.command.get_command(context, name)
+            assert command is not None, line
+            context = click.Context(command, context)
+        known = {flag for option in context.command.get_params(context) for flag in option.opts + option.secondary_opts}
+        assert set(flags) - known == set(), line
+
+
+def test_settings_in_the_environment_and_in_the_file_and_their_defaults(tmp_path: Path) -> None:
+    def show(**environment: str) -> Any:
+        return json.loads(run_cqs("config", "--format", "json", **environment))
+
+    samples = {"master_key": "A" * 43 + "=", "redis": "redis://127.0.0.1:6379", "cassandra_password": "secret"}
+    rows = [(*line.split(), "")[:3] for line in read_list("settings")]
+    values = {name: samples.get(name, default) for name, _, default in rows}
+    config = tmp_path / "cqs.toml"
+    config.write_text("".join(f'{name} = "{value}"\n' for name, value in values.items()))
+
+    defaults, from_file = show(), show(CQS_CONFIG=str(config))
+    from_environment = show(**{variable: values[name] for name, variable, _ in rows})
+
+    for name, variable, default in rows:
+        assert defaults[name]["value"] == default, name
+        assert from_file[name]["origin"] == f"file {config}", name
+        assert from_environment[name]["origin"] == f"environment {variable}"
+    for name, secret in samples.items():
+        (tmp_path / name).write_text(secret)
+        variable = f"CQS_{name.upper()}_FILE"
+        assert variable in show(**{variable: str(tmp_path / name)})[name]["origin"]
+
+
+def test_routes(server: Server) -> None:
+    """A route of the console may reject its empty request, but not as one for a page that does not exist."""
+
+    def exists(route: str) -> bool:
+        parts = {"account": ACCOUNT, "queue": "orders", "name": "console.css", "report": "report.md"}
+        method, path = route.format(**parts, number=1, message="none", job="none", user="none").split()
+        if path.startswith("/ADMIN"):
+            response = server.request(method, path)
+            return response.status < 500 and response.status != 405 and "There is no such page." not in response.text
+        if path in ("/", f"/{ACCOUNT}/orders"):
+            query, form = "Action=GetQueueUrl&QueueName=orders", {"Content-Type": "application/x-www-form-urlencoded"}
+            target, body = (path, query) if method == "POST" else (f"{path}?{query}", "")
+            return server.request(method, target, body, form).status == 200
+        return server.request(method, path).status == 200
+
+    assert not any(map(exists, ["GET /unknown", "GET /ADMIN/unknown", "POST /ADMIN/unknown", "POST /ADMIN/queues"]))
+    assert [route for route in read_list("routes") if not exists(route)] == []
+
+
+def test_actions(server: Server) -> None:
+    """Each action is called without its members, and must not be rejected as an unknown one."""
+
+    def exists(action: str, protocol: str) -> bool:
+        if protocol == "json":
+            headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": f"AmazonSQS.{action}"}
+            response = server.request("POST", "/", '{"Draining": false}', headers)
+        else:
+            response = server.request("GET", f"/?Action={action}")
+        is_unknown = re.search("InvalidAction|UnknownOperation", response.text) is not None
+        return response.status == 200 or (response.status < 500 and not is_unknown)
+
+    assert not exists("Unknown", "json") and not exists("Unknown", "query")
+    actions = [(action, protocol) for action, protocols in read_table("actions") for protocol in protocols]
+    assert [each for each in actions if not exists(*each)] == []
+
+
+def test_metrics_and_their_types(server: Server) -> None:
+    """A server exports only the metrics of its own backends; `cqs metrics` lists those of all."""
+    exported = re.findall(r"^# TYPE (.*)", server.request("GET", "/metrics").text, re.MULTILINE)
+    declared = [" ".join(line.split()[:2]) for line in run_cqs("metrics").splitlines()]
+
+    assert set(read_list("metrics")) - {*exported, *declared} == set()
+
+
+def test_log_events() -> None:
+    """Most of these events need a fault to occur, so this looks for their names in the source."""
+    source = "".join(path.read_text() for package in ("cqs", "admin") for path in (ROOT / package).rglob("*.py"))
+
+    assert [event for event in read_list("log_events") if f'"{event}"' not in source] == []
+
+
+def test_make_targets() -> None:
+    targets = re.findall(r"^([\w-]+):(?!=)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+
+    assert set(read_list("make_targets")) - set(targets) == set()
+
+
+@pytest.mark.parametrize("package", ["cqs", pytest.param("spark_jobs", marks=pytest.mark.slow)])
+def test_imports(package: str) -> None:
+    """In a new interpreter, where no earlier import hides a missing one."""
+    modules = [(module, names) for module, names in read_table("imports") if module.split(".")[0] == package]
+
+    assert modules
+    run_python("-c", "\n".join(f"from {module} import {', '.join(names)}" for module, names in modules))
+
+
+def test_entry_points() -> None:
+    """Some start a JVM or a benchmark whatever their arguments, so this looks for the code that `python -m` runs."""
+
+    def is_runnable(module: str) -> bool:
+        spec = find_spec(module)
+        if spec is not None and spec.submodule_search_locations is not None:
+            spec = find_spec(f"{module}.__main__")
+        return spec is not None and 'if __name__ == "__main__":' in Path(str(spec.origin)).read_text()
+
+    assert [module for module in read_list("entry_points") if not is_runnable(module)] == []
+    assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]["cqs"] == "cqs.__main__:main"
+    assert {"__main__.py", "streaming.py"} <= {path.name for path in (ROOT / "spark_jobs").iterdir()}, "spark-submit"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("module", "flags"), read_table("spark_flags"))
+def test_flags_of_the_spark_jobs(module: str, flags: list[str]) -> None:
+    assert set(flags) - set(re.findall(r"--[\w-]+", run_python("-m", module, "--help"))) == set()
