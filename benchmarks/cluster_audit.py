@@ -15,8 +15,8 @@ from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.redis_process import RedisProcess
 from deploy.cluster.ring import Ring
 from spark_jobs import proof
-from spark_jobs.errors import JobError
-from spark_jobs.failures import refused
+from spark_jobs.common.errors import JobError
+from spark_jobs.common.failures import report_failure
 
 NODES = 2
 
@@ -30,7 +30,7 @@ def main(given: Sequence[str] | None = None) -> int:
         with Ring() as ring, RedisProcess() as redis:
             return proof.main([*_on(f"{ring.contact_points[0]}:{ring.port}", redis.url), *arguments])
     except (CassandraFailed, JobError) as error:
-        return refused(str(error))
+        return report_failure(str(error))
 
 
 def _on(cassandra: str, redis: str) -> list[str]:

@@ -66,7 +66,7 @@ def main(given: Sequence[str] | None = None) -> None:
 
 def _audited(events: int, folder: Path) -> dict[str, float]:
     from spark_jobs.audit import Rules, audit
-    from spark_jobs.session import session, settings_for
+    from spark_jobs.common.session import settings_for, start_session
 
     journal = folder / "journal"
     shutil.rmtree(folder, ignore_errors=True)
@@ -75,7 +75,7 @@ def _audited(events: int, folder: Path) -> dict[str, float]:
     began_s = time.monotonic()
     write_journal(journal, messages, random.Random(1))
     written_s = time.monotonic() - began_s
-    spark = session("bench", "local[2]", settings=settings_for([str(journal)]) | SETTINGS)
+    spark = start_session("bench", "local[2]", settings=settings_for([str(journal)]) | SETTINGS)
     try:
         with peaks(spark) as peak:
             began_s = time.monotonic()
@@ -93,18 +93,18 @@ def _audited(events: int, folder: Path) -> dict[str, float]:
 def _ordered(messages: int, folder: Path) -> dict[str, float]:
     from pyspark.sql import functions as F
 
-    from spark_jobs.order import order_of, places_of
-    from spark_jobs.session import session
+    from spark_jobs.checks.order import measure_order, rank_messages
+    from spark_jobs.common.session import start_session
 
     shutil.rmtree(folder, ignore_errors=True)
-    spark = session("bench", "local[2]", settings=SETTINGS)
+    spark = start_session("bench", "local[2]", settings=SETTINGS)
     try:
         last = F.when(F.col("id") == 0, messages).otherwise(F.col("id"))
         queue = spark.range(messages).select(F.lit(7).alias("uid"), "id", last.alias("received_at"))
         with peaks(spark) as peak:
             began_s = time.monotonic()
-            places = places_of(queue, ["uid"], ["id"], ["received_at"], str(folder))
-            [found] = order_of(places, ["uid"], str(folder)).collect()
+            places = rank_messages(queue, ["uid"], ["id"], ["received_at"], str(folder))
+            [found] = measure_order(places, ["uid"], str(folder)).collect()
             took_s = time.monotonic() - began_s
     finally:
         spark.stop()

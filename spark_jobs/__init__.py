@@ -1,12 +1,17 @@
-"""Audits with Spark: determines what became of every message, from the event journals of any number of nodes.
+"""Spark jobs that determine what became of every message, from the event journals of any number of nodes.
 
     workload ──► replay ──► server ──► journal ──► audit ──► report
                     │                     │          ▲
                     └── observations ─────┘          └── reconcile (the store itself)
 
-The same jobs run on a laptop (`local[*]`) and, with `spark-submit`, on a cluster. Each file answers one question. The
-jobs use three tables: events (lines of the journal), steps (events of messages, each with its predecessor) and lives
-(one row per message); see `spark_jobs.tables`.
+    __main__, audit     the batch audit               journal/    reads and validates journals
+    streaming, stream/  the streaming audit           checks/     loss, duplicates, order, FIFO, latency, verdict
+    proof, replay/      load, then audit it           stores/     reads SQLite and Cassandra
+    workload            what load to generate         report/     the HTML report
+    common/             Spark set-up, arguments, errors
+
+The jobs use three tables: events (one row per event of the journal), transitions (the events of each message in order
+of time) and lifecycles (one row per message). They run on one machine or, with `spark-submit`, on a cluster.
 """
 
 import importlib.util

@@ -12,16 +12,16 @@ from functools import partial
 
 from pyspark.sql import SparkSession
 
-from spark_jobs.arguments import duration_ms, heap, make_output, master, refuse_missing, span_ms
 from spark_jobs.audit import Audit, Rules, audit
-from spark_jobs.comparison import read_figures
-from spark_jobs.errors import JobError
-from spark_jobs.failures import SPARK_FAILURES, refused, why
-from spark_jobs.report import forget_report, write_report
-from spark_jobs.running import Asked, add_window_arguments, now_ms, read_in_order, refuse_ahead
-from spark_jobs.session import DRIVER_MEMORY, ended, interruptible, session, settings_for
-from spark_jobs.store_options import add_store_arguments, dropped_ms, refuse_unreadable, store_settings, stored_of
-from spark_jobs.verdict import EXIT_CODES, last_line
+from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
+from spark_jobs.common.arguments import check_journal_dirs, duration_ms, heap, lock_output, master, span_ms
+from spark_jobs.common.errors import JobError
+from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
+from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
+from spark_jobs.report.comparison import read_figures
+from spark_jobs.report.page import remove_report, write_report
+from spark_jobs.stores.live import WindowOptions, add_window_arguments, check_clock_not_ahead, now_ms, snapshot_store
+from spark_jobs.stores.options import add_store_arguments, check_store, dropped_ms, read_store, store_settings
 
 
 def main(given: Sequence[str] | None = None) -> int:
@@ -29,45 +29,45 @@ def main(given: Sequence[str] | None = None) -> int:
     options = _arguments(given)
     command = shlex.join(["python", "-m", "spark_jobs", *(given or sys.argv[1:])])
     try:
-        found, page = _audited(options, command)
+        found, page = _audit_and_report(options, command)
     except JobError as error:
-        return refused(str(error))
+        return report_failure(str(error))
     except SPARK_FAILURES as error:
-        return refused(why(error, options.memory))
+        return report_failure(describe_failure(error, options.memory))
     for reason in found.verdict.reasons:
         sys.stderr.write(f"audit: {reason}\n")
-    sys.stdout.write(last_line(found.totals, found.verdict, page) + "\n")
+    sys.stdout.write(format_verdict_line(found.totals, found.verdict, page) + "\n")
     return EXIT_CODES[found.verdict.state]
 
 
-def _audited(options: argparse.Namespace, command: str) -> tuple[Audit, str]:
+def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit, str]:
     """The audit, and the path of its report."""
-    refuse_missing(options.folders)
+    check_journal_dirs(options.folders)
     before = read_figures(options.compare) if options.compare else None
-    make_output(options.output)
-    forget_report(options.output)
-    asked = Asked.of(options)
-    refuse_unreadable(options, is_running=asked is not None)
+    lock_output(options.output)
+    remove_report(options.output)
+    asked = WindowOptions.of(options)
+    check_store(options, is_running=asked is not None)
     read_from_s = asked.window(now_ms(), None).reach.files_from_ms / 1_000 if asked else 0.0
     settings = settings_for(options.folders, read_from_s) | store_settings(options)
-    spark = session("audit", options.master, memory=options.memory, settings=settings)
+    spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
         with interruptible(spark):
-            found = audited(spark, options)
+            found = run_audit(spark, options)
             return found, write_report(found, options.output, title=options.title, command=command, before=before)
     finally:
-        ended(spark)
+        stop_session(spark)
 
 
-def audited(spark: SparkSession, options: argparse.Namespace) -> Audit:
+def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
     """Runs the audit that the options describe. With servers still running, what is stored is read before the journals.
     Raises JobError."""
-    asked, window = Asked.of(options), None
+    asked, window = WindowOptions.of(options), None
     if asked is None:
-        stored = stored_of(spark, options, options.data_dir)
+        stored = read_store(spark, options, options.data_dir)
     else:
-        ask = partial(stored_of, spark, options, options.data_dir, is_running=True)
-        stored, window = read_in_order(ask, asked, options.folders, f"{options.output}/stage/store", options.fetch)
+        ask = partial(read_store, spark, options, options.data_dir, is_running=True)
+        stored, window = snapshot_store(ask, asked, options.folders, f"{options.output}/stage/store", options.fetch)
     rules = Rules(
         is_drained=options.drained,
         has_all_nodes=options.all_nodes or bool(options.data_dir),
@@ -78,7 +78,7 @@ def audited(spark: SparkSession, options: argparse.Namespace) -> Audit:
     )
     found = audit(spark, options.folders, options.output, rules, stored)
     if window is not None:
-        refuse_ahead(found.until_ms, options.clock_skew_ms)
+        check_clock_not_ahead(found.until_ms, options.clock_skew_ms)
     return found
 
 

@@ -1,9 +1,9 @@
 """Audits a journal: computes all figures, per queue, tenant and run, and the verdict.
 
-    journal ─► events ─► sums ─► (steps) ─► lives ─┬─► findings   one row per message with something wrong
-                                                   └─► figures    one row per queue, tenant, run
+    journal ─► events ─► sums ─► (transitions) ─► lifecycles ─┬─► findings   one row per message with something wrong
+                                                              └─► figures    one row per queue, tenant, run
 
-Figures and findings are written to the output folder as Parquet. Nothing about single messages is collected to the
+Figures and findings are written to the output directory as Parquet. Nothing about single messages is collected to the
 driver, except for the few that a report shows. `python -m spark_jobs FOLDER` is the command.
 """
 
@@ -19,31 +19,46 @@ from pyspark import StorageLevel
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from spark_jobs.absence import signs_of, skew_of
-from spark_jobs.duplicates import duplicates, sent_again
-from spark_jobs.empties import empties
-from spark_jobs.events import Journal, read_journal
-from spark_jobs.fifo import fifo_violations
-from spark_jobs.findings import Kind
-from spark_jobs.groups import COUNTS, GROUPS, gone_of, group_figures, group_latencies, without_loss
-from spark_jobs.hiding import hidden_too_short
-from spark_jobs.integrity import Integrity
-from spark_jobs.latency import HOUR_MS, distribution
-from spark_jobs.lives import eventful, gone_in, lives_of, plain_lives_of, sums_of, with_fate
-from spark_jobs.loss import asked_of, corrupted, not_received, unexpected
-from spark_jobs.order import ORDER_RECEIVED, ORDER_SENT, order_by, order_of, places_of
-from spark_jobs.reconcile import Reconciled, counts_of, reconcile
-from spark_jobs.redelivery import redeliveries
-from spark_jobs.resurrected import resurrected
-from spark_jobs.spans import over_time, span_for
-from spark_jobs.staged import kept, staged, united
-from spark_jobs.tables import QUEUE, moments_of, plain_steps_of, steps_of
-from spark_jobs.totals import Totals
-from spark_jobs.unrecorded import KEPT_MS, perhaps_ended, still_there, with_doubt
-from spark_jobs.unsent import explained, never_stored
-from spark_jobs.verdict import Verdict, judge
-from spark_jobs.window import Window
-from spark_jobs.within import findings_in, happened_in, messages_in, too_old_for
+from spark_jobs.checks.deliveries import (
+    count_redeliveries,
+    find_duplicates,
+    find_hidden_too_short,
+    find_resends,
+    find_resurrected,
+)
+from spark_jobs.checks.fifo import find_fifo_violations
+from spark_jobs.checks.findings import Kind, Totals
+from spark_jobs.checks.groups import COUNTS, GROUPS, group_figures, group_latencies, select_lost, without_loss
+from spark_jobs.checks.latency import HOUR_MS, choose_span, count_receives, distribution, figures_over_time
+from spark_jobs.checks.lifecycles import (
+    build_lifecycles,
+    build_simple_lifecycles,
+    find_purges,
+    select_eventful,
+    summarize_messages,
+    with_fate,
+)
+from spark_jobs.checks.loss import (
+    ALWAYS_STORED_MS,
+    drop_explained,
+    exclude_perhaps_ended,
+    find_corrupted,
+    find_last_receives,
+    find_never_stored,
+    find_not_received,
+    find_perhaps_ended,
+    find_unexpected,
+    with_doubt,
+)
+from spark_jobs.checks.missing_nodes import count_missing_node_signs, measure_skew
+from spark_jobs.checks.order import ORDER_RECEIVED, ORDER_SENT, measure_order, measure_order_by, rank_messages
+from spark_jobs.checks.reconcile import Reconciled, count_reconciled, reconcile
+from spark_jobs.checks.verdict import Verdict, decide_verdict
+from spark_jobs.checks.window import Window, count_too_old, filter_by_time, filter_findings, filter_messages
+from spark_jobs.common.staging import materialize, union_all, write_parquet
+from spark_jobs.journal.integrity import Integrity
+from spark_jobs.journal.reader import Journal, read_journal
+from spark_jobs.journal.tables import QUEUE, build_simple_transitions, build_transitions, select_message_events
 
 ROWS_SHOWN = 1_000
 """Maximum number of groups and findings in the JSON; the Parquet beside it has all of them."""
@@ -98,52 +113,62 @@ def audit(
     try:
         reach = rules.window.reach if rules.window else None
         journal = read_journal(spark, folders, f"{output}/stage", reach)
-        bucket_ms = rules.bucket_ms or span_for(journal.began_ms, journal.ended_ms, rules.window)
-        return _audited(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
+        bucket_ms = rules.bucket_ms or choose_span(journal.began_ms, journal.ended_ms, rules.window)
+        return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
     finally:
         shutil.rmtree(Path(output) / "stage", ignore_errors=True)
 
 
-def _audited(journal: Journal, output: str, rules: Rules, stored: DataFrame | None) -> Audit:
-    stage, moments, window = f"{output}/stage", moments_of(journal.events), rules.window
-    sums = staged(sums_of(moments), f"{stage}/sums")
-    steps = steps_of(eventful(moments, sums), rules.skew_ms).persist(StorageLevel.DISK_ONLY)
+def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFrame | None) -> Audit:
+    stage, message_events, window = f"{output}/stage", select_message_events(journal.events), rules.window
+    sums = materialize(summarize_messages(message_events), f"{stage}/sums")
+    transitions = build_transitions(select_eventful(message_events, sums), rules.skew_ms).persist(
+        StorageLevel.DISK_ONLY
+    )
     try:
-        lived = united(lives_of(steps), plain_lives_of(sums, moments, stage))
-        dropped_ms = journal.ended_ms - KEPT_MS if rules.dropped_ms is None else rules.dropped_ms
-        fates = with_fate(lived, gone_in(journal.events))
-        lives = kept(with_doubt(fates, journal.events, dropped_ms), f"{output}/lives")
-        fifo = united(plain_steps_of(eventful(moments.where("is_fifo"), sums, "left_anti")), steps)
-        there = staged(stored, f"{output}/stage/stored") if stored is not None else None
-        parts = _findings(journal, steps, fifo, lives, there, rules)
-        found = kept(findings_in(parts, moments, lives, window, has_store=there is not None), f"{output}/findings")
-        lives, events = messages_in(lives, window), happened_in(journal.events, window)
-        told = happened_in(steps, window, "time_ms")
-        places = places_of(
-            lives.where("is_known AND deliveries > 0"), ["uid"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/order"
+        every = union_all(build_lifecycles(transitions), build_simple_lifecycles(sums, message_events, stage))
+        dropped_ms = journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms
+        fates = with_fate(every, find_purges(journal.events))
+        lifecycles = write_parquet(with_doubt(fates, journal.events, dropped_ms), f"{output}/lives")
+        fifo = union_all(
+            build_simple_transitions(select_eventful(message_events.where("is_fifo"), sums, "left_anti")), transitions
+        )
+        there = materialize(stored, f"{output}/stage/stored") if stored is not None else None
+        parts = _findings(journal, transitions, fifo, lifecycles, there, rules)
+        found = write_parquet(
+            filter_findings(parts, message_events, lifecycles, window, has_store=there is not None),
+            f"{output}/findings",
+        )
+        lifecycles, events = filter_messages(lifecycles, window), filter_by_time(journal.events, window)
+        told = filter_by_time(transitions, window, "time_ms")
+        places = rank_messages(
+            lifecycles.where("is_known AND deliveries > 0"), ["uid"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/order"
         )
         lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
-        groups = _groups(events, lives, found, places, stage, lost_kinds)
-        tables = _tables(told, lives, found, places, output, rules)
-        skew_ms = skew_of(journal.events, steps)
+        groups = _groups(events, lifecycles, found, places, stage, lost_kinds)
+        tables = _tables(told, lifecycles, found, places, output, rules)
+        skew_ms = measure_skew(journal.events, transitions)
     finally:
-        steps.unpersist()
-    kept(journal.bad, f"{output}/bad_lines")
+        transitions.unpersist()
+    write_parquet(journal.bad, f"{output}/bad_lines")
     totals = _totals(found, lost_kinds, groups["queues"])
     if totals.found and not rules.has_all_nodes:
-        totals = replace(totals, signs=signs_of(events, happened_in(journal.events, window, "received_ms"), lives))
+        totals = replace(
+            totals,
+            signs=count_missing_node_signs(events, filter_by_time(journal.events, window, "received_ms"), lifecycles),
+        )
     if skew_ms > rules.skew_ms:
         totals = replace(totals, skew_ms=skew_ms)
     if window is not None and totals.of(Kind.LOST):
         is_older = (F.col("kind") == Kind.LOST.value) & ((F.col("at_ms") < window.since_ms) | (F.col("detail") != ""))
         totals = replace(totals, lost_older=found.where(is_older).count())
     if window is not None and journal.unread:
-        totals = replace(totals, too_old=too_old_for(window, journal.events, there))
-    store = counts_of(found, there) if there is not None else None
-    return _with_groups(_judged(journal, totals, rules, tables, store), groups, output)
+        totals = replace(totals, too_old=count_too_old(window, journal.events, there))
+    store = count_reconciled(found, there) if there is not None else None
+    return _with_groups(_conclude(journal, totals, rules, tables, store), groups, output)
 
 
-def _judged(
+def _conclude(
     journal: Journal,
     totals: Totals,
     rules: Rules,
@@ -151,35 +176,40 @@ def _judged(
     store: Reconciled | None,
 ) -> Audit:
     window = rules.window.begun_with(journal.began_ms) if rules.window else None
-    integrity = window.judged(journal.integrity) if window else journal.integrity
-    verdict = judge(totals, integrity, is_drained=rules.is_drained, store=store)
+    integrity = window.classify_gaps(journal.integrity) if window else journal.integrity
+    verdict = decide_verdict(totals, integrity, is_drained=rules.is_drained, store=store)
     if window:
-        unread = [window.told_unread(journal.unread)] if journal.unread else []
-        verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.told(totals)))
+        unread = [window.describe_unread(journal.unread)] if journal.unread else []
+        verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
     period = journal.began_ms, journal.ended_ms
     return Audit(totals, verdict, integrity, tables, store, journal.nodes, *period, window, journal.unread)
 
 
 def _findings(
-    journal: Journal, steps: DataFrame, fifo: DataFrame, lives: DataFrame, stored: DataFrame | None, rules: Rules
+    journal: Journal,
+    transitions: DataFrame,
+    fifo: DataFrame,
+    lifecycles: DataFrame,
+    stored: DataFrame | None,
+    rules: Rules,
 ) -> DataFrame:
     events = journal.events
     parts = [
-        duplicates(lives),
-        sent_again(lives),
-        not_received(still_there(lives, stored), asked_of(events), rules.skew_ms),
-        perhaps_ended(lives, stored),
-        corrupted(lives),
-        unexpected(lives),
-        resurrected(steps, rules.skew_ms),
-        hidden_too_short(steps, rules.skew_ms),
-        fifo_violations(fifo, lives, rules.skew_ms),
+        find_duplicates(lifecycles),
+        find_resends(lifecycles),
+        find_not_received(exclude_perhaps_ended(lifecycles, stored), find_last_receives(events), rules.skew_ms),
+        find_perhaps_ended(lifecycles, stored),
+        find_corrupted(lifecycles),
+        find_unexpected(lifecycles),
+        find_resurrected(transitions, rules.skew_ms),
+        find_hidden_too_short(transitions, rules.skew_ms),
+        find_fifo_violations(fifo, lifecycles, rules.skew_ms),
     ]
     if stored is not None:
-        parts.append(reconcile(lives, stored))
-    parts.append(never_stored(events, lives, stored))
-    return explained(
-        united(*parts),
+        parts.append(reconcile(lifecycles, stored))
+    parts.append(find_never_stored(events, lifecycles, stored))
+    return drop_explained(
+        union_all(*parts),
         events,
         journal.began_ms,
         skew_ms=rules.skew_ms,
@@ -189,16 +219,23 @@ def _findings(
 
 
 def _groups(
-    events: DataFrame, lives: DataFrame, found: DataFrame, places: DataFrame, stage: str, lost_kinds: Sequence[Kind]
+    events: DataFrame,
+    lifecycles: DataFrame,
+    found: DataFrame,
+    places: DataFrame,
+    stage: str,
+    lost_kinds: Sequence[Kind],
 ) -> dict[str, DataFrame]:
-    first = lives.where("is_known AND deliveries > 0")
-    order = staged(order_of(places, ["uid"], f"{stage}/order"), f"{stage}/by_queue")
+    first = lifecycles.where("is_known AND deliveries > 0")
+    order = materialize(measure_order(places, ["uid"], f"{stage}/order"), f"{stage}/by_queue")
     groups = {}
     for name, by in GROUPS.items():
-        ranked = order if by == QUEUE else order_by(order, first, by, f"{stage}/order_{name}")
-        called = empties(events, ["uid"]) if by == QUEUE else None
-        figures = group_figures(lives, found, by, order=ranked.drop("messages"), called=called, lost_kinds=lost_kinds)
-        groups[name] = staged(figures, f"{stage}/{name}")
+        ranked = order if by == QUEUE else measure_order_by(order, first, by, f"{stage}/order_{name}")
+        called = count_receives(events, ["uid"]) if by == QUEUE else None
+        figures = group_figures(
+            lifecycles, found, by, order=ranked.drop("messages"), called=called, lost_kinds=lost_kinds
+        )
+        groups[name] = materialize(figures, f"{stage}/{name}")
     return groups
 
 
@@ -206,22 +243,24 @@ def _with_groups(judged: Audit, groups: dict[str, DataFrame], output: str) -> Au
     """Writes the groups' figures, once it is known whether they may tell a loss rate."""
     tables = {}
     for name, figures in groups.items():
-        told = kept(without_loss(figures) if judged.verdict.lost is None else figures, f"{output}/{name}")
+        told = write_parquet(without_loss(figures) if judged.verdict.lost is None else figures, f"{output}/{name}")
         tables[name] = _rows(told.orderBy(F.desc("acknowledged"), *GROUPS[name]).limit(ROWS_SHOWN))
     return replace(judged, tables=tables | judged.tables)
 
 
 def _tables(
-    steps: DataFrame, lives: DataFrame, found: DataFrame, places: DataFrame, output: str, rules: Rules
+    transitions: DataFrame, lifecycles: DataFrame, found: DataFrame, places: DataFrame, output: str, rules: Rules
 ) -> dict[str, list[dict[str, Any]]]:
-    again = kept(redeliveries(steps, [*QUEUE, "tenant", "run"], rules.skew_ms), f"{output}/redeliveries")
-    spans = kept(over_time(lives, steps, places, rules.bucket_ms), f"{output}/spans")
-    kept(group_latencies(lives, rules.bucket_ms), f"{output}/latencies")
+    again = write_parquet(
+        count_redeliveries(transitions, [*QUEUE, "tenant", "run"], rules.skew_ms), f"{output}/redeliveries"
+    )
+    spans = write_parquet(figures_over_time(lifecycles, transitions, places, rules.bucket_ms), f"{output}/spans")
+    write_parquet(group_latencies(lifecycles, rules.bucket_ms), f"{output}/latencies")
     return {
         "redeliveries": _rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason")),
         "findings": _rows(found.orderBy("kind", "at_ms", "address").limit(_FINDINGS_SHOWN)),
         "spans": _rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
-        "waits": _rows(distribution(lives).orderBy("below_ms")),
+        "waits": _rows(distribution(lifecycles).orderBy("below_ms")),
     }
 
 
@@ -241,7 +280,7 @@ def _totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> 
 
 def twice_in(found: DataFrame, lost_kinds: Sequence[Kind]) -> int:
     """How many findings of lost messages concern a message that already has such a finding."""
-    counted = gone_of(found, lost_kinds).agg(F.count("*") - F.count_distinct("address"))
+    counted = select_lost(found, lost_kinds).agg(F.count("*") - F.count_distinct("address"))
     return int(counted.collect()[0][0])
 
 

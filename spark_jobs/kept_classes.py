@@ -1,10 +1,10 @@
-"""The classes of Spark's JVM on disk, as it holds them in memory (class data sharing, JEP 350).
+"""Writes a class data sharing archive (JEP 350) for Spark's JVM.
 
     python -m spark_jobs.kept_classes
 
-runs a small audit, at whose end the JVM writes them beside Spark's jars: one file of 150 MB. A JVM that maps it need
-not read and verify 20,000 classes, so that each later command starts with half of the CPU. A file of another Java or of
-other jars is ignored; the same command replaces it.
+runs a small audit, at whose end the JVM writes its loaded classes beside Spark's jars: one file of 150 MB. A JVM that
+maps it need not read and verify 20,000 classes, so that each later command starts with less CPU. A file of another Java
+or of other jars is ignored; the same command replaces it.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from pyspark import SparkContext
 from pyspark.sql import SparkSession
 
 from spark_jobs.audit import Rules, audit
-from spark_jobs.errors import JobError
-from spark_jobs.failures import SPARK_FAILURES, refused, why
-from spark_jobs.replay import replay
-from spark_jobs.report import write_report
-from spark_jobs.servers import own_server
-from spark_jobs.session import ARCHIVE, DRIVER_MEMORY, SMALL, ended, session, written
-from spark_jobs.stored import in_sqlite
+from spark_jobs.common.errors import JobError
+from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
+from spark_jobs.common.session import ARCHIVE, DRIVER_MEMORY, SMALL, start_session, stop_session, write_archive_option
+from spark_jobs.replay.driver import replay
+from spark_jobs.replay.servers import run_server
+from spark_jobs.report.page import write_report
+from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.streaming import start
 from spark_jobs.workload import named
 
@@ -37,9 +37,9 @@ def main() -> int:
     try:
         keep()
     except (JobError, OSError) as error:
-        return refused(str(error))
+        return report_failure(str(error))
     except SPARK_FAILURES as error:
-        return refused(why(error, DRIVER_MEMORY))
+        return report_failure(describe_failure(error, DRIVER_MEMORY))
     sys.stdout.write(f"kept the classes of Spark's JVM: {ARCHIVE}\n")
     return 0
 
@@ -48,11 +48,11 @@ def keep() -> None:
     """Writes the archive, in place of an earlier one. Atomic. Raises JobError, OSError, and what Spark raises."""
     with tempfile.TemporaryDirectory(prefix="cqs-classes-", dir=ARCHIVE.parent) as folder:
         output = Path(folder)
-        spark = session("classes", settings=SMALL, classes=written(output / "archive"))
+        spark = start_session("classes", settings=SMALL, classes=write_archive_option(output / "archive"))
         try:
             _use(spark, output)
         finally:
-            ended(spark)
+            stop_session(spark)
             _wait_for_jvm()
         place(output / "archive")
 
@@ -67,7 +67,7 @@ def place(written_to: Path) -> None:
 
 def _use(spark: SparkSession, output: Path) -> None:
     """Loads the classes that the commands use."""
-    with own_server(output) as target:
+    with run_server(output) as target:
         replay(
             spark,
             named("cqs-50").scaled(MESSAGES),
@@ -76,7 +76,7 @@ def _use(spark: SparkSession, output: Path) -> None:
             str(output / "observations"),
             tell=lambda *_: None,
         )
-    stored = in_sqlite(spark, target.data_dir)
+    stored = read_sqlite(spark, target.data_dir)
     found = audit(spark, target.journals, str(output), Rules(has_all_nodes=True), stored)
     write_report(found, str(output), title="classes", command="")
     start(spark, target.journals, str(output / "stream"), is_once=True).awaitTermination()

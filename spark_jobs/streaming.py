@@ -1,8 +1,8 @@
-"""Audits continuously: a Structured Streaming job over finished journal files (`spark_jobs.stream_batch`).
+"""Audits continuously: a Structured Streaming job over finished journal files (`spark_jobs.stream.batch`).
 
 Lines that come later than the delay allows are counted as late, never silently dropped; a message whose receive arrives
 before the file with its send waits for that file as long. Figures are written to `figures.json`, for the console, and
-to `cqs_audit.prom`, for node_exporter's textfile collector (`spark_jobs.stream_figures`).
+to `cqs_audit.prom`, for node_exporter's textfile collector (`spark_jobs.stream.figures`).
 
     python -m spark_jobs.streaming FOLDER … [--output FOLDER] [--once] [--delay-ms N] [--clock-skew-ms N]
 """
@@ -19,23 +19,22 @@ from pathlib import Path
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
-from spark_jobs.arguments import duration_ms, make_output, master, pattern_of, refuse_missing
-from spark_jobs.errors import JobError
-from spark_jobs.events import parsed
-from spark_jobs.failures import SPARK_FAILURES, refused, why
-from spark_jobs.open_files import FINISHED, left
-from spark_jobs.session import DRIVER_MEMORY, ended, interruptible, session, settings_for
-from spark_jobs.staged import gathered
-from spark_jobs.stream_batch import Delays, settle
-from spark_jobs.stream_figures import FIGURES, publish
-from spark_jobs.unread_files import UnreadFiles
-from spark_jobs.verdict import EXIT_CODES, State
+from spark_jobs.checks.verdict import EXIT_CODES, State
+from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, lock_output, master
+from spark_jobs.common.errors import JobError
+from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
+from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
+from spark_jobs.common.staging import coalesce_if_small
+from spark_jobs.journal.files import FINISHED, UnreadableFiles, find_abandoned_files
+from spark_jobs.journal.reader import parse_lines
+from spark_jobs.stream.batch import Delays, process_batch
+from spark_jobs.stream.figures import FIGURES, publish
 
 DELAY_MS = 1_200_000
 """Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
 
 FILE_AGE_MAX = "36500d"
-"""Old files in the given folders are read too: by default Spark skips files a week older than the latest."""
+"""Old files in the given directories are read too: by default Spark skips files a week older than the latest."""
 _GOING_ON = {"spark.sql.shuffle.partitions": "2"}
 """A continuous stream will eventually read more than what exists at its start."""
 
@@ -50,9 +49,9 @@ def start(
     skew_ms: int = 0,
     every_s: int = 10,
 ) -> StreamingQuery:
-    """The running query over the folders of all nodes; `is_once`: it ends when it has processed what exists now. With
-    the same output it continues where it stopped, even if folders were added. On a journal of another version, the
-    query fails with UnknownVersion's text."""
+    """The running query over the directories of all nodes; `is_once`: it ends when it has processed what exists now.
+    With the same output it continues where it stopped, even if directories were added. On a journal of another version,
+    the query fails with UnknownVersion's text."""
     raw = (
         spark.readStream.option("pathGlobFilter", FINISHED)
         .option("lineSep", "\n")
@@ -60,22 +59,24 @@ def start(
         .option("ignoreMissingFiles", "true")
         .option("maxFileAge", FILE_AGE_MAX)
         .format("text")
-        .load(pattern_of(folders))
+        .load(build_glob(folders))
     )
 
-    unread = UnreadFiles(folders)
+    unread = UnreadableFiles(folders)
 
     def step(lines: DataFrame, number: int) -> None:
         try:
-            state, integrity = settle(gathered(lines).persist(), number, Path(output), Delays(delay_ms, skew_ms))
+            state, integrity = process_batch(
+                coalesce_if_small(lines).persist(), number, Path(output), Delays(delay_ms, skew_ms)
+            )
         except JobError:
             spark.sparkContext.setLogLevel("OFF")
             raise
         lines.unpersist()
-        unended = left(folders, state.memory().mark_ms)
+        unended = find_abandoned_files(folders, state.read_metadata().mark_ms)
         publish(state, Path(output), replace(integrity, gaps=[*integrity.gaps, *unended, *unread.gaps()]))
 
-    writer = parsed(raw).writeStream.foreachBatch(step).option("checkpointLocation", f"{output}/checkpoint")
+    writer = parse_lines(raw).writeStream.foreachBatch(step).option("checkpointLocation", f"{output}/checkpoint")
     if is_once:
         return writer.trigger(availableNow=True).start()
     return writer.trigger(processingTime=f"{every_s} seconds").start()
@@ -102,9 +103,9 @@ def main(given: Sequence[str] | None = None) -> int:
         _run(options)
         return say_verdict(Path(options.output) / FIGURES)
     except JobError as error:
-        return refused(str(error))
+        return report_failure(str(error))
     except SPARK_FAILURES as error:
-        return refused(why(error, DRIVER_MEMORY))
+        return report_failure(describe_failure(error, DRIVER_MEMORY))
 
 
 def say_verdict(path: Path) -> int:
@@ -118,12 +119,12 @@ def say_verdict(path: Path) -> int:
 
 
 def _run(options: argparse.Namespace) -> None:
-    refuse_missing(options.folders)
-    figures = make_output(options.output) / FIGURES
+    check_journal_dirs(options.folders)
+    figures = lock_output(options.output) / FIGURES
     unread = settings_for(options.folders, figures.stat().st_mtime if figures.exists() else 0.0)
     if unread and not options.once:
         unread |= _GOING_ON
-    spark = session("audit-stream", options.master, settings=unread)
+    spark = start_session("audit-stream", options.master, settings=unread)
     try:
         with interruptible(spark, "interrupted; the same command continues from here"):
             start(
@@ -135,7 +136,7 @@ def _run(options: argparse.Namespace) -> None:
                 skew_ms=options.clock_skew_ms,
             ).awaitTermination()
     finally:
-        ended(spark)
+        stop_session(spark)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Workloads to play against a server: from a TOML file, from a published table, or (`spark_jobs.recorded`) from a
+"""Workloads to run against a server: from a TOML file, from a published table, or (`spark_jobs.replay.recorded`) from a
 journal.
 
     name = "nightly"
@@ -24,7 +24,7 @@ from functools import cache
 from itertools import accumulate
 from pathlib import Path
 
-from spark_jobs.errors import BadWorkload
+from spark_jobs.common.errors import BadWorkload
 
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,40}")
 CQS_GOALS = (10, 50, 75, 100, 250, 500, 1_000)

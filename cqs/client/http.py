@@ -8,7 +8,8 @@ import json
 import select
 import socket
 import ssl
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
@@ -26,11 +27,13 @@ _NOT_FOUND = ("NonExistentQueue", "QueueDoesNotExist", "ResourceNotFoundExceptio
 
 
 class CallFailed(CqsError):
-    """The server refused the call or could not be reached. `code` is SQS's error code, "" without a response."""
+    """The server refused the call or could not be reached. `code` is SQS's error code and `status` the HTTP status;
+    "" and 0 without a response."""
 
-    def __init__(self, text: str, code: str = "") -> None:
+    def __init__(self, text: str, code: str = "", status: int = 0) -> None:
         super().__init__(text)
         self.code = code
+        self.status = status
 
     @property
     def is_not_found(self) -> bool:
@@ -38,7 +41,7 @@ class CallFailed(CqsError):
 
     def hinted(self, hint: str) -> CallFailed:
         """The same failure, with what to do."""
-        return CallFailed(f"{str(self).removesuffix('.')}: {hint}", self.code)
+        return CallFailed(f"{str(self).removesuffix('.')}: {hint}", self.code, self.status)
 
 
 class Client:
@@ -69,24 +72,23 @@ class Client:
 
     def call(self, action: str, *, wait_s: float = 0, **members: object) -> dict[str, Any]:
         """Returns the response; members that are None are not sent. Raises CallFailed."""
-        body = json.dumps({name: value for name, value in members.items() if value is not None}).encode()
-        headers = {
-            "Host": self._host,
-            "Content-Type": "application/x-amz-json-1.0",
-            "X-Amz-Target": f"AmazonSQS.{action}",
-            "x-amzn-query-mode": "true",
-        }
-        if self._keys is not None:
-            headers = signed(self._keys, self._region, self._path, headers, body, datetime.now(UTC))
-        status, code, text = self._exchange(headers, body, TIMEOUT_S + wait_s)
+        status, code, text = self._exchange(action, members, TIMEOUT_S + wait_s)
         try:
             answer = json.loads(text) if text else {}
-        except ValueError as error:
-            raise CallFailed(f"{self.endpoint} does not speak SQS's JSON protocol (status {status})") from error
+        except ValueError:
+            answer = None
+        if not isinstance(answer, dict):
+            raise CallFailed(f"{self.endpoint} does not speak SQS's JSON protocol (status {status})", status=status)
         if status != 200:
-            told, hint = str(answer.get("message", f"status {status}")), self._hint(code)
-            raise CallFailed(told.removesuffix(".") + hint if hint else told, code)
-        return dict(answer)
+            message, hint = str(answer.get("message", f"status {status}")), self._hint(code)
+            raise CallFailed(message.removesuffix(".") + hint if hint else message, code, status)
+        return answer
+
+    def call_and_disconnect(self, action: str, **members: object) -> None:
+        """Sends the request and closes the connection without reading the response. Raises CallFailed."""
+        with self._connected(TIMEOUT_S):
+            self._write(action, members)
+        self.close()
 
     def queue_url(self, name: str) -> str:
         """The URL of the queue with this name; a URL is returned unchanged. Raises CallFailed, which names the queue
@@ -111,8 +113,29 @@ class Client:
             return _HINTS.get(code, "").format(self._keys and self._keys.key_id)
         return ""
 
-    def _exchange(self, headers: Mapping[str, str], body: bytes, timeout_s: float) -> tuple[int, str, bytes]:
+    def _exchange(self, action: str, members: Mapping[str, object], timeout_s: float) -> tuple[int, str, bytes]:
         """Status, error code and body."""
+        with self._connected(timeout_s):
+            self._write(action, members)
+            response = self._connection.getresponse()
+            code = response.headers.get("x-amzn-query-error", "").partition(";")[0]
+            return response.status, code, response.read()
+
+    def _write(self, action: str, members: Mapping[str, object]) -> None:
+        body = json.dumps({name: value for name, value in members.items() if value is not None}).encode()
+        headers = {
+            "Host": self._host,
+            "Content-Type": "application/x-amz-json-1.0",
+            "X-Amz-Target": f"AmazonSQS.{action}",
+            "x-amzn-query-mode": "true",
+        }
+        if self._keys is not None:
+            headers = signed(self._keys, self._region, self._path, headers, body, datetime.now(UTC))
+        self._connection.request("POST", self._path, body, headers)
+
+    @contextmanager
+    def _connected(self, timeout_s: float) -> Iterator[None]:
+        """Prepares the connection for one call. A network error in the block closes it and raises CallFailed."""
         connection = self._connection
         connection.timeout = timeout_s
         if connection.sock is not None and _is_over(connection.sock):
@@ -120,10 +143,7 @@ class Client:
         try:
             if connection.sock is not None:
                 connection.sock.settimeout(timeout_s)
-            connection.request("POST", self._path, body, dict(headers))
-            answer = connection.getresponse()
-            code = answer.headers.get("x-amzn-query-error", "").partition(";")[0]
-            return answer.status, code, answer.read()
+            yield
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             raise CallFailed(f"no answer from {self.endpoint}: {_reason(error)}") from error

@@ -23,7 +23,7 @@ from cqs.receipt import Receipt
 NOTHING_MS = 1_000
 """Empty receives of a queue are summed up for about this long."""
 BEAT_MS = 10_000
-"""At least this often, a line says that everything reported before is written (`spark_jobs.window`)."""
+"""At least this often, a line says that everything reported before is written (`spark_jobs.checks.window`)."""
 _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_ms=0)
 
 

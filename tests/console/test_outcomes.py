@@ -11,7 +11,7 @@ import pytest
 
 from admin.console import About
 from admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, drills_of
-from spark_jobs.report import write_report
+from spark_jobs.report.page import write_report
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through
 from tests.drills.report import DOCS, keep

@@ -10,7 +10,7 @@ import pytest
 
 from admin.console import About
 from cqs.identity import Role
-from spark_jobs.report import write_report
+from spark_jobs.report.page import write_report
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through
 from tests.engine import ACCOUNT

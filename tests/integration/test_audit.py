@@ -1,24 +1,27 @@
-"""`make audit` and `make audit-cluster` end to end: start, play, audit, reconcile, report."""
+"""The audit's commands as processes, each with a JVM of its own. tests/spark/test_proof.py runs one in a shared
+session."""
 
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import signal
 import subprocess
 import sys
-from collections import Counter
 from pathlib import Path
 
+import pyspark
 import pytest
 
+from spark_jobs.common.session import SMALL
 from tests.cassandra_server import brief_java
 from tests.integration.process import until
 from tests.needs import needs
 from tests.spark.golden import Golden
 
-pytestmark = [needs("java"), pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(600)]
 ROOT = Path(__file__).parents[2]
 NOTHING_STORED = {"stored": 0, "lost": 0, "orphans": 0, "still_stored": 0, "corrupted": 0}
 LAST_LINE = re.compile(
@@ -35,53 +38,6 @@ def run(*arguments: str) -> tuple[int, str]:
     told = LAST_LINE.fullmatch(done.stdout.strip().splitlines()[-1])
     assert told is not None, done.stdout
     return int(told.group(1)), told.group(2)
-
-
-def test_recorded_journal_is_played_on_a_server_of_its_own_and_proven(tmp_path: Path) -> None:
-    golden = Golden(tmp_path / "journal", seed=4)
-    golden.send(golden.queue("orders"), 30)
-    golden.send(golden.queue("payments.fifo"), 10, group="g")
-    golden.close()
-
-    journal, output = str(tmp_path / "journal"), str(tmp_path / "audit")
-    acknowledged, report = run("spark_jobs.proof", "--recorded", journal, "--speed", "0", "--output", output)
-
-    assert acknowledged == 40
-    assert report == f"{output}/report.html"
-    figures = json.loads((tmp_path / "audit" / "report.json").read_text())
-    assert figures["jepsen"]["ok"] == 40
-    assert {row["queue"].rpartition("-")[2] for row in figures["tables"]["queues"]} == {"0", "0.fifo"}
-
-
-def test_faults_of_a_workload_file_are_accounted_for_one_by_one(tmp_path: Path) -> None:
-    from pyarrow import parquet
-
-    output = tmp_path / "audit"
-
-    acknowledged, report = run("spark_jobs.proof", "--workload", "examples/workload.toml", "--output", str(output))
-
-    figures = json.loads((output / "report.json").read_text())
-    rows = parquet.read_table(output / "observations", columns=["event", "outcome"]).to_pylist()
-    seen = Counter((row["event"], row["outcome"]) for row in rows)
-    duplicates, quits = figures["totals"]["duplicates"], seen["delete", "quit"]
-    sent_again = figures["totals"]["found"]["sent again"]
-    again = seen["receive", "ok"] - acknowledged
-    assert again >= quits > 0, "each that quit, and on a slow machine each that deleted too late"
-    assert again <= duplicates <= again + seen["receive", "dropped"]
-    assert figures["tables"]["redeliveries"] == [{"reason": "timeout ran out", "count": duplicates}]
-    assert figures["totals"]["found"] == {"sent again": sent_again}
-    assert acknowledged == 240 + sent_again == figures["totals"]["deleted"]
-    assert sent_again <= seen["send", "dropped"]
-    clients = figures["jepsen"]
-    assert (clients["attempts"], clients["ok"], clients["duplicated"]) == (240, 240, again + sent_again)
-    assert (clients["lost"], clients["unexpected"], clients["corrupted"]) == (0, 0, 0)
-    assert [row["acknowledged"] for row in figures["tables"]["runs"]] == [acknowledged]
-    assert figures["store"] == NOTHING_STORED
-    dropped = sum(count for (_, outcome), count in seen.items() if outcome == "dropped")
-    assert "unknown" not in {outcome for _, outcome in seen}
-    page = Path(report).read_text()
-    assert f"receivers quit before they delete, with probability 0.08: {quits} did" in page
-    assert f"calls lose their request or their answer, with probability 0.08: {dropped} did" in page
 
 
 def test_interrupted_run_ends_its_server_and_says_that_nothing_is_proven(tmp_path: Path) -> None:
@@ -128,3 +84,27 @@ def test_example_that_kills_redis_with_messages_in_flight_ends_with_a_proof() ->
     assert lines[0] == "240 sent, 200 in flight, Redis killed"
     assert told and told[1] == "240" and "duplicates 0 " in lines[-1]
     shutil.rmtree(Path(told[2]).parents[1])
+
+
+@pytest.mark.parametrize(("entry", "options"), [("__main__.py", ["--drained"]), ("streaming.py", ["--once"])])
+def test_entry_file_runs_under_spark_submit(tmp_path: Path, entry: str, options: list[str]) -> None:
+    """As docs/audit.md shows it. The FIFO queue makes the executors import the checks."""
+    golden = Golden(tmp_path / "journal", seed=4)
+    queue = golden.queue("payments.fifo")
+    golden.consume(queue, *golden.send(queue, 3, group="g"))
+    golden.close()
+    archive, home = str(tmp_path / "spark_jobs.zip"), Path(pyspark.__file__).parent
+    subprocess.run([sys.executable, "-m", "zipfile", "-c", archive, "spark_jobs", "cqs"], cwd=ROOT, check=True)
+    settings = SMALL | {"spark.ui.enabled": "false"}
+    command = [f"{home}/bin/spark-submit", *(f"--conf={name}={value}" for name, value in settings.items())]
+    command += ["--py-files", archive, f"{ROOT}/spark_jobs/{entry}", "journal", "--output", "audit", *options]
+    environment = os.environ | {
+        "SPARK_HOME": str(home),
+        "PYSPARK_PYTHON": sys.executable,
+        "SPARK_LOCAL_IP": "127.0.0.1",
+    }
+
+    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path, env=environment)
+
+    assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
+    assert re.search(r"^verdict: (.* )?proven ", done.stdout, re.MULTILINE)

@@ -10,7 +10,7 @@ import pytest
 
 from cqs.events import EventName
 from cqs.journal.files import files_of
-from spark_jobs.client import Client, Content
+from spark_jobs.replay.lossy_client import Content, LossyClient
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal_bench import lines_of
 
@@ -21,7 +21,7 @@ _WRITTEN_S_MAX = 240
 
 
 def play(server: ServerProcess, count: int) -> None:
-    client = Client(server.url, "c", random.Random(1))
+    client = LossyClient(server.url, "c", random.Random(1))
     url = client.create_queue("orders", 30)
     for index in range(count):
         client.send(url, f"body {index}", Content("run", "s", index, True))

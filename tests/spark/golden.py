@@ -3,21 +3,25 @@ plants a known number of each fault. Each message gets at most one fault."""
 
 from __future__ import annotations
 
+import hashlib
 import random
 from collections import Counter
+from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
+from pyspark.sql import DataFrame, SparkSession
 
 from cqs.cache.interface import Received
-from cqs.ids import Addresses
+from cqs.ids import Addresses, text_of
 from cqs.journal.options import JournalRules
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, Settings
 from cqs.receipt import Receipt
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from spark_jobs.findings import Kind
+from spark_jobs.checks.findings import Kind
+from spark_jobs.common.staging import local_frame
 
 VISIBILITY_MS = 30_000
 FALLBACK_NUMBER = 1 << 44
@@ -131,6 +135,13 @@ class Golden:
     def delete(self, queue: Queue, *messages: Message) -> None:
         self.tick()
         self.node.deleted(queue, [message.address for message in messages])
+
+    def purge(self, queue: Queue) -> Queue:
+        """Returns the queue as it is from then on."""
+        self.tick()
+        after = msgspec.structs.replace(queue, generation=queue.generation + 1)
+        self.node.purged(after)
+        return after
 
     def consume(self, queue: Queue, *messages: Message) -> None:
         """Receives all messages in one call and deletes them."""
@@ -247,3 +258,9 @@ class Golden:
 
     def _plant(self, *kinds: Kind) -> None:
         self.planted.update(kind.value for kind in kinds)
+
+
+def store_rows(spark: SparkSession, stored: Iterable[tuple[Queue, Message]]) -> DataFrame:
+    """The rows of a store that has these messages of these queues."""
+    rows = [(text_of(one.address), queue.uid, 0, hashlib.md5(one.body.encode()).hexdigest()) for queue, one in stored]
+    return local_frame(spark, rows, "address string, uid long, generation long, md5 string")

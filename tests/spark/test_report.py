@@ -1,4 +1,4 @@
-"""The report page: verdict first, self-contained, and external data escaped."""
+"""The report page: verdict first, self-contained, external data escaped, and no claim beyond what is known."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ from typing import Any
 import pytest
 
 from spark_jobs.audit import ROWS_SHOWN, Audit
-from spark_jobs.comparison import NoFigures, read_figures
-from spark_jobs.gaps import Gap, GapKind
-from spark_jobs.integrity import Integrity
-from spark_jobs.reconcile import Reconciled
-from spark_jobs.report import moment_text, without_holes, write_report
-from spark_jobs.svg import Series, bars, lines, number
-from spark_jobs.totals import Totals
-from spark_jobs.verdict import judge
+from spark_jobs.checks.findings import Totals
+from spark_jobs.checks.reconcile import Reconciled
+from spark_jobs.checks.verdict import decide_verdict
+from spark_jobs.journal.integrity import Gap, GapKind, Integrity
+from spark_jobs.report.comparison import NoFigures, read_figures
+from spark_jobs.report.html import Series, bars, lines, number
+from spark_jobs.report.page import fill_empty_spans, format_time, render_groups, write_report
 
 HOSTILE = "<script>alert(1)</script>\"'&"
 
@@ -63,7 +62,7 @@ def found(*, has_gap: bool = False) -> Audit:
         "redeliveries": [{"reason": "timeout ran out", "count": 1}],
         "findings": [finding],
     }
-    return Audit(totals, judge(totals, integrity, is_drained=True), integrity, tables)
+    return Audit(totals, decide_verdict(totals, integrity, is_drained=True), integrity, tables)
 
 
 @pytest.mark.parametrize("has_gap", [False, True])
@@ -192,13 +191,13 @@ def test_largest_groups_are_drawn_and_the_rest_is_told(tmp_path: Path, kind: str
 def test_spans_without_a_delivery_are_drawn_as_such() -> None:
     spans = [{"from_ms": at_ms, "messages": 3} for at_ms in (1_000, 2_000, 5_000)]
 
-    drawn = without_holes(spans)
+    drawn = fill_empty_spans(spans)
 
     assert [span["from_ms"] for span in drawn] == [1_000, 2_000, 3_000, 4_000, 5_000]
     assert [span["messages"] for span in drawn] == [3, 3, 0, 0, 3]
-    assert without_holes([]) == []
+    assert fill_empty_spans([]) == []
     years = [{"from_ms": at_ms} for at_ms in (0, 1, 1 << 40)]
-    assert without_holes(years) == years
+    assert fill_empty_spans(years) == years
 
 
 @pytest.mark.parametrize(("days", "label"), [(0.5, "22:40:00"), (3, "2026-09-21 22:40:00")])
@@ -219,7 +218,7 @@ def test_run_of_days_is_drawn_with_its_dates(tmp_path: Path, days: float, label:
 
 
 def test_time_that_is_no_date_is_told_as_it_is() -> None:
-    assert moment_text(1 << 62).strip() == f"{1 << 62} ms"
+    assert format_time(1 << 62).strip() == f"{1 << 62} ms"
 
 
 def test_plots_of_nothing_one_and_zeros_are_drawn() -> None:
@@ -247,3 +246,35 @@ def test_bars_of_queues_whose_long_names_begin_or_end_alike_are_told_apart() -> 
 )
 def test_numbers_are_short(value: float, text: str) -> None:
     assert number(value) == text
+
+
+@pytest.mark.parametrize("has_gap", [False, True])
+def test_findings_over_a_gap_are_only_apparent(tmp_path: Path, has_gap: bool) -> None:
+    audit = found(has_gap=has_gap)
+    audit = replace(audit, totals=replace(audit.totals, found={"lost": 6}))
+
+    page = Path(write_report(audit, str(tmp_path), title="t", command="c")).read_text()
+
+    assert ("As it appears in the lines that were read" in page) is has_gap
+
+
+def test_gap_that_left_no_trace_touched_an_unknown_number() -> None:
+    assert found(has_gap=True).verdict.reasons[0].startswith("an unknown number of messages touched by gaps")
+
+
+def test_queues_of_one_name_are_told_apart_by_their_accounts() -> None:
+    (row,) = found().tables["queues"]
+    accounts = ["111111111111", "222222222222"]
+
+    page = render_groups({"queues": [row | {"account": one} for one in accounts], "tenants": [], "runs": []})
+
+    assert all(one in page for one in accounts)
+
+
+@pytest.mark.parametrize(("has_gap", "loss_rate"), [(False, 0.0), (True, None)])
+def test_rates_and_checks_without_findings_are_told(tmp_path: Path, has_gap: bool, loss_rate: float | None) -> None:
+    page = Path(write_report(found(has_gap=has_gap), str(tmp_path), title="t", command="c")).read_text()
+
+    totals = json.loads((tmp_path / "report.json").read_text())["totals"]
+    assert (totals["duplicate_rate"], totals["loss_rate"]) == (0.001, loss_rate)
+    assert "resurrected</span></td><td>0</td>" in page

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from spark_jobs.client import body_of, content_of
-from spark_jobs.errors import BadWorkload
+from spark_jobs.common.errors import BadWorkload
+from spark_jobs.replay.lossy_client import build_body, parse_body
 from spark_jobs.workload import Workload, cqs_table, named, published
 
 
@@ -81,16 +81,16 @@ def test_unknown_name_lists_the_known_ones() -> None:
 
 
 def test_body_checks_itself() -> None:
-    body = body_of("run", "s-1", 7, 1_000, random.Random(1))
-    content = content_of(body)
+    body = build_body("run", "s-1", 7, 1_000, random.Random(1))
+    content = parse_body(body)
 
     assert len(body) == 1_000
     assert content is not None
     assert (content.run, content.sender, content.index, content.is_intact) == ("run", "s-1", 7, True)
-    changed = content_of(body[:-1] + ("0" if body[-1] != "0" else "1"))
+    changed = parse_body(body[:-1] + ("0" if body[-1] != "0" else "1"))
     assert changed is not None
     assert not changed.is_intact
-    assert content_of("somebody else's") is None
+    assert parse_body("somebody else's") is None
 
 
 def test_published_producers_send_for_as_long_as_the_paper_says() -> None:

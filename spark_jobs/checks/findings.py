@@ -1,0 +1,102 @@
+"""Findings and totals. A finding is one row about one message, in the same form for every check, so that counts,
+verdict and drill-down all use one table."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as F
+
+
+class Kind(StrEnum):
+    """What was found."""
+
+    DUPLICATE = "duplicate"
+    NOT_RECEIVED = "not received"
+    NOT_DUE = "not due yet"
+    """Not received, but sent or becoming visible only after the last receive from the queue."""
+    CORRUPTED = "corrupted"
+    UNEXPECTED = "unexpected"
+    RESURRECTED = "resurrected"
+    HIDDEN_TOO_SHORT = "hidden too short"
+    FIFO_ORDER = "fifo order"
+    FIFO_TWO_CONSUMERS = "fifo two consumers"
+    SENT_AGAIN = "sent again"
+    NEVER_STORED = "never stored"
+    """A send was answered as a duplicate of a message about which nothing else is known."""
+    OLDER = "older than the journal"
+    """Unexpected, an orphan or never stored; but its address says that it was sent before the journal began."""
+    LOST = "lost"
+    """Acknowledged, not ended, and not in the store."""
+    PERHAPS_ENDED = "perhaps ended"
+    """Lost or not received, unless it ended without a record (`spark_jobs.checks.loss`)."""
+    EARLIER = "open before the window"
+    """Sent before the audited window, without an event in it, and not ended: if lost, then in the window or before."""
+    ORPHAN = "orphan"
+    """In the store, and unknown to the journal."""
+    STILL_STORED = "ended but still stored"
+    STORED_CORRUPTED = "stored with another checksum"
+
+
+COLUMNS = ["kind", "account", "queue", "uid", "tenant", "run", "address", "at_ms", "amount", "detail"]
+
+
+def is_kind(*kinds: Kind) -> Column:
+    """Whether a finding is of one of these kinds."""
+    return F.col("kind").isin([kind.value for kind in kinds])
+
+
+def to_findings(
+    rows: DataFrame, kind: Kind, *, at_ms: Column, amount: Column | None = None, detail: Column
+) -> DataFrame:
+    """The rows, which have queue, tenant, run and address, as findings. `amount`: how often; default 1."""
+    return rows.select(
+        F.lit(kind.value).alias("kind"),
+        *("account", "queue", "uid", "tenant", "run", "address"),
+        at_ms.cast("long").alias("at_ms"),
+        (F.lit(1) if amount is None else amount).cast("long").alias("amount"),
+        detail.cast("string").alias("detail"),
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Totals:
+    """Sums over all queues."""
+
+    acknowledged: int = 0
+    """Messages sent or moved in; M in the formulas."""
+    received: int = 0
+    deleted: int = 0
+    ended_otherwise: int = 0
+    """Moved on, expired, purged, or deleted with their queue."""
+    duplicates: int = 0
+    held: int = 0
+    """Received, and not ended."""
+    holes: int = 0
+    """Messages whose beginning or end is not in the journal."""
+    out_of_order: float = 0.0
+    displacement: float = 0.0
+    found: Mapping[str, int] | None = None
+    """Findings by kind."""
+    lost_twice: int = 0
+    """How often a lost message is counted again for another reason: not received, missing from the store, corrupted."""
+    lost_older: int = 0
+    """How many of the lost messages were not acknowledged in the window: sent before it, or by an unrecorded send."""
+    too_old: int = 0
+    """Messages in the window or in the store that were sent before what was read of the journal."""
+    skew_ms: int = 0
+    """A lower bound of the clock difference, if it exceeds what was allowed for."""
+    signs: Mapping[str, int] | None = None
+    """Signs that a journal is missing (`spark_jobs.checks.missing_nodes`); None = all journals were given, or there is
+    nothing to explain."""
+
+    def of(self, kind: Kind) -> int:
+        return (self.found or {}).get(kind.value, 0)
+
+    @property
+    def duplicate_rate(self) -> float:
+        """λ."""
+        return self.duplicates / self.acknowledged if self.acknowledged else 0.0

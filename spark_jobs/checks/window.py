@@ -1,0 +1,173 @@
+"""Audits of a time window, also of running servers: which gaps, figures and findings belong to the window.
+
+                 since                      until                the store is read            needed
+    ───────────────┼──────────────────────────┼──────────────────────┼──────────┼───────────────┼────►
+    may explain    │ judged                   │ explains; not judged            └── margin ─────┘
+
+A running server has not closed its file. That is no gap if its lines extend to `needed`: everything that it logged
+before its latest line is written, and an idle server logs signs of lifecycle. A server that was killed proves nothing
+between its last line and the start of the next incarnation.
+
+Events missing within the window are a gap: nothing is proven. Events missing before or after it may explain an apparent
+violation in it, and otherwise do not matter.
+
+The store is read first, then the journals, up to a margin later: by then, deletes made before the store was read are
+logged.
+
+What belongs to the window:
+
+    figures      messages sent in the window, whenever they were received or ended
+    findings     about a message    sent in the window; or sent before it, with an event in the window
+                 about a delivery   made in the window
+                 about the store    of messages sent, or ended, before the end of the window: the current state
+
+A message that was sent before the window and is gone, without an event in it, was lost in the window or before.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from enum import Enum
+
+from pyspark.sql import Column, DataFrame
+from pyspark.sql import functions as F
+
+from cqs.events import EventName
+from cqs.util.plural import counted
+from spark_jobs.checks.findings import COLUMNS, Kind, Totals, is_kind, to_findings
+from spark_jobs.checks.loss import sent_at_ms
+from spark_jobs.common.staging import broadcast_if_small, union_all
+from spark_jobs.journal.integrity import Gap, Integrity
+from spark_jobs.journal.pruning import EVERYTHING, TimeRange
+from spark_jobs.journal.tables import is_event
+
+
+class _Position(Enum):
+    WITHIN = "within"
+    BEFORE = "before"
+    AFTER = "after"
+
+
+@dataclass(frozen=True, slots=True)
+class Window:
+    """Times in ms, both ends inclusive. `since_ms` 0: from the beginning of the journal."""
+
+    since_ms: int
+    until_ms: int
+    needed_ms: int
+    """The time up to which the journals must be complete, so that nothing missing from them can explain a finding."""
+    skew_ms: int = 0
+    """How far clocks may differ."""
+    reach: TimeRange = EVERYTHING
+    """When something may have happened that matters to it."""
+
+    def classify_gaps(self, integrity: Integrity) -> Integrity:
+        """Keeps the gaps that touch the window; separates those before and after it that may explain a finding."""
+        gaps, before, after = (
+            [gap for gap in integrity.gaps if self._position_of(gap) is place] for place in _Position
+        )
+        return replace(integrity, gaps=gaps, before=before, after=after)
+
+    def _position_of(self, gap: Gap) -> _Position | None:
+        """None: so early or so late that it does not matter."""
+        if gap.until_ms is not None and gap.until_ms + self.skew_ms < self.since_ms:
+            return _Position.BEFORE if gap.until_ms + self.skew_ms >= self.reach.from_ms else None
+        if gap.from_ms is None or gap.from_ms - self.skew_ms <= self.until_ms:
+            return _Position.WITHIN
+        return _Position.AFTER if gap.from_ms - self.skew_ms <= self.needed_ms else None
+
+    def begun_with(self, began_ms: int) -> Window:
+        """Limited to the time since the journal began: nothing before that is logged, or missing."""
+        return replace(self, since_ms=max(self.since_ms, min(began_ms, self.until_ms)))
+
+    def __str__(self) -> str:
+        return f"from {format_utc(self.since_ms)} until {format_utc(self.until_ms)}"
+
+    def describe(self, totals: Totals) -> str:
+        """What became of its messages, in a sentence."""
+        ended = totals.deleted + totals.ended_otherwise
+        waiting = totals.acknowledged - ended - (totals.of(Kind.LOST) - totals.lost_older)
+        return f"{self}: {counted(totals.acknowledged, 'message')} sent, {ended} ended, {waiting} not settled yet"
+
+    def describe_unread(self, files: int) -> str:
+        """That so many files were not read, in a sentence."""
+        parts = [f"before {format_utc(self.reach.from_ms)}"] * (self.reach.from_ms > 0)
+        parts += [] if self.reach.until_ms is None else [f"after {format_utc(self.reach.until_ms)}"]
+        return f"{counted(files, 'file was', 'files were')} not read: what happened {' or '.join(parts)} can't matter"
+
+
+def format_utc(ms: int) -> str:
+    """To the second; the number itself if there is no such date, as a million days ago."""
+    try:
+        return f"{datetime.fromtimestamp(ms // 1_000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    except (ValueError, OverflowError, OSError):
+        return f"{ms} ms"
+
+
+_TELL_THE_SEND = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN)
+"""Their time is that of the send; for others, the address contains it."""
+_OF_A_MESSAGE = (Kind.DUPLICATE, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN, Kind.ORPHAN, Kind.OLDER)
+_OF_ONE_HEARD_OF = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.CORRUPTED)
+_OF_A_STRANGER = (Kind.UNEXPECTED, Kind.NEVER_STORED)
+_OF_A_DELIVERY = (Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
+
+
+def filter_messages(lifecycles: DataFrame, window: Window | None) -> DataFrame:
+    """Lifecycles of messages that were sent, or arrived from another queue, in the window."""
+    if window is None:
+        return lifecycles
+    return lifecycles.where(
+        F.coalesce("sent_ms", sent_at_ms(F.col("address"))).between(window.since_ms, window.until_ms)
+    )
+
+
+def filter_by_time(rows: DataFrame, window: Window | None, time: str = "at_ms") -> DataFrame:
+    """The rows whose time is in the window."""
+    return rows if window is None else rows.where(F.col(time).between(window.since_ms, window.until_ms))
+
+
+def filter_findings(
+    found: DataFrame, message_events: DataFrame, lifecycles: DataFrame, window: Window | None, *, has_store: bool
+) -> DataFrame:
+    """The findings that count. EARLIER are messages sent before the window that have no end and, if a store is given,
+    are not in it either."""
+    if window is None:
+        return found
+    sent_ms = F.when(is_kind(*_TELL_THE_SEND), F.col("at_ms")).otherwise(sent_at_ms(F.col("address")))
+    dated = found.withColumn("begun_ms", sent_ms)
+    is_older, is_in_time = F.col("begun_ms") < window.since_ms, F.col("begun_ms") <= window.until_ms
+    old = broadcast_if_small(dated.where(is_kind(*_OF_ONE_HEARD_OF) & is_older).select("address").distinct())
+    heard = filter_by_time(message_events, window).join(old, "address", "left_semi").select("address").distinct()
+    told = dated.join(broadcast_if_small(heard.withColumn("is_heard", F.lit(True))), "address", "left")
+    counts = (
+        (is_kind(*_OF_A_MESSAGE) & ~is_older & is_in_time)
+        | (is_kind(*_OF_ONE_HEARD_OF) & is_in_time & (~is_older | F.coalesce("is_heard", F.lit(False))))
+        | (is_kind(*_OF_A_STRANGER) & ~is_older & _in(window))
+        | (is_kind(*_OF_A_DELIVERY) & _in(window))
+        | (is_kind(Kind.STORED_CORRUPTED) & is_in_time)
+        | (is_kind(Kind.STILL_STORED) & (F.col("at_ms") <= window.until_ms))
+    )
+    is_earlier = is_kind(Kind.LOST, Kind.PERHAPS_ENDED) & is_older & ~counts
+    kind = F.when(is_earlier, Kind.EARLIER.value).otherwise(F.col("kind"))
+    kept = told.where(counts | is_earlier).withColumn("kind", kind).select(*COLUMNS)
+    return kept if has_store else union_all(kept, _unended_before(lifecycles, window))
+
+
+def count_too_old(window: Window, events: DataFrame, stored: DataFrame | None) -> int:
+    """How many messages are in the store or were received in the window, although they were sent so long before it that
+    what happened to them may not have been read."""
+    received = (
+        filter_by_time(events, window).where(is_event(EventName.RECEIVED, EventName.FROM_STORE)).select("address")
+    )
+    rows = received if stored is None else union_all(received, stored.select("address"))
+    return rows.where(sent_at_ms(F.col("address")) < window.reach.from_ms).distinct().count()
+
+
+def _unended_before(lifecycles: DataFrame, window: Window) -> DataFrame:
+    before = lifecycles.where(F.col("is_known") & (F.col("fate") == "") & (F.col("sent_ms") < window.since_ms))
+    return to_findings(before, Kind.EARLIER, at_ms=F.col("sent_ms"), detail=F.lit(""))
+
+
+def _in(window: Window) -> Column:
+    return F.col("at_ms").between(window.since_ms, window.until_ms)

@@ -1,0 +1,1 @@
+"""What all jobs share: the Spark session, intermediate results, arguments and errors."""

@@ -1,0 +1,1 @@
+"""Reads event journals into Spark, and determines whether they are complete."""

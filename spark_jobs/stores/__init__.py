@@ -1,0 +1,1 @@
+"""Reads the messages in a store, to reconcile them with the journal."""

@@ -1,0 +1,1 @@
+"""The streaming audit: its batches, its state and the figures that it publishes."""
