@@ -14,14 +14,6 @@ given back) goes to the front again or, once received RECEIVES_BEFORE_BACK times
 join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
 each group in sequence number order and hands out only a group's ready messages that precede its first one in flight: as
 many of one group as it can, then of the next; a group that has had its turn goes to the end.
-
-A message as the cache stores it.
-
-How many messages of a shard are in each state.
-
-A page of a shard's messages, and where the next page begins.
-
-What a cache server reports about itself, for people.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from cqs.runtime.identities import MASTER_KEY_FILE, key_problem
 from cqs.runtime.process_tuning import BESIDE, is_too_low
 from cqs.runtime.tls import certificate_of, days_left
 from cqs.runtime.wiring import journal_folder
-from cqs.store.sqlite import data_dir
+from cqs.store.sqlite import probe
 from cqs.store.sqlite.data_dir import LOCK_NAME, wal_fault
 from cqs.store.sqlite.identity import copied
 from cqs.store.sqlite.schema import FILE_NAME
@@ -83,7 +83,7 @@ def _database(folder: Path) -> Iterator[Finding]:
     if fault := wal_fault(folder / FILE_NAME):
         yield error(f"database {folder / FILE_NAME}", *fault)
         return
-    found = data_dir.look(folder)
+    found = probe.look(folder)
     if found is None:
         return
     part = f"database {found.path}"

@@ -2,7 +2,7 @@
 
     event loop                                  recorder process, in idle time
     ──────────                                  ───────────────────────
-    Journal (a Witness) ──► Buffer ── frames ──► Recorder: text, number, checksum
+    Journal (listener) ───► Buffer ── frames ──► Recorder: text, number, checksum
                             bounded                         │
                                                             ▼
                                     NODE.START.INCARNATION.FILE.jsonl.open
@@ -15,8 +15,8 @@ that died, or are lost to a full disk are counted, and the count becomes a line.
 server are lost, and detectably so: that file has no closing line. Numbers are assigned when a line is written, so any
 gap in them means lost events.
 
-journal.py, buffer.py, told.py and recorder_process.py are the server's part; recording.py, recorder.py,
-lines.py, columns.py, writer.py and files.py the recorder's. calls.py is the protocol between the two, members.py
-writes columns for both, and blocks.py parses lines of text. This module imports nothing: the recorder's process
+journal.py, buffer.py and recorder_process.py are the server's part; recording.py, recorder.py, lines.py, writer.py and
+files.py the recorder's. calls.py is the protocol between the two, and reader.py parses the files.
+This module imports nothing: the recorder's process
 needs only its own part.
 """

@@ -7,8 +7,6 @@ of a kind, as plain values        has the count
 Between two frames, requests drive the code that makes them out of the CPU caches, and each frame wakes the recorder: so
 a frame has a cost of its own, and frames are large.
 
-What the event loop has told since the last frame: one list of all calls, and for each kind of event its values.
-
 Values are copied out of messages at once, into flat lists. Then the messages are still in the CPU's cache, which makes
 it cheaper than later, and the journal keeps no body alive. Each `add` notes its call itself, to spare every request
 one more function call.
@@ -62,7 +60,7 @@ _NAMES = {
 }
 
 
-class Told:
+class EventBatch:
     """The events of one kind, each told as nothing, a plain value, or a tuple of them (_NAMES)."""
 
     def __init__(self, event: EventName, calls: list[Any], now_ms: Callable[[], int], full: Callable[[], None]) -> None:
@@ -104,7 +102,7 @@ class Told:
         return columns_of(usual, rows)
 
 
-class _Sends(Told):
+class _Sends(EventBatch):
     """Told as messages. Without sender and time: a call's messages share them."""
 
     def add(self, queue: Queue, things: Sequence[Message], common: Any) -> None:
@@ -141,7 +139,7 @@ class _Moves(_Sends):
         return super().fields() | {"to_address": self.things} | origins
 
 
-class _Receives(Told):
+class _Receives(EventBatch):
     """Told as `Received`. Those that were given back reached nobody, and are written without a digest."""
 
     def add(self, queue: Queue, things: Sequence[Received], common: Any) -> None:
@@ -168,7 +166,7 @@ def _digest_of(body: str) -> bytes:
     return raw_of_body(body if body.isascii() else body.encode(errors="replace").decode())
 
 
-KINDS: dict[EventName, type[Told]] = dict.fromkeys(EventName, Told) | {
+KINDS: dict[EventName, type[EventBatch]] = dict.fromkeys(EventName, EventBatch) | {
     EventName.SENT: _Sends,
     EventName.MOVED: _Moves,
     EventName.RECEIVED: _Receives,

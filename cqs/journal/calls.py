@@ -1,6 +1,6 @@
-"""The witness's calls as bytes, between the server and its recorder: flat lists for `marshal`. Version 2 of its format
-does not search for repetitions, which would take longer than writing them; values that many calls share are stored once
-per frame.
+"""The event listener's calls as bytes, between the server and its recorder: flat lists for `marshal`. Version 2 of its
+format does not search for repetitions, which would take longer than writing them; values that many calls share are
+stored once per frame.
 
     to the recorder    (events missing before, pack)    or None: end of the stream
               pack     ([queue, …], [event, events, time in ms, index of the queue, shared value, … per call, in order],
@@ -11,8 +11,8 @@ per frame.
 The event loop writes numbers as JSON in half the time that `marshal` takes, and the recorder need not look at them.
 Calls of a kind that has no group are not written: their events are among the missing ones.
 
-Columns as members of a JSON object. A line of text is joined of such pieces, some written by the event loop and some
-by the recorder.
+Columns travel as members of a JSON object. A line of text is joined of such pieces, some written by the event loop and
+some by the recorder.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""The witness that writes the journal. It puts each call into a buffer, which makes bytes of many calls at once; the
-rest is done by the recorder, a process of its own, because a thread would take the GIL from the event loop.
+"""The event listener that writes the journal. It puts each call into a buffer, which makes bytes of many calls at once;
+the rest is done by the recorder, a process of its own, because a thread would take the GIL from the event loop.
 
 Sampling selects messages by a hash of their address: of each message either every event is written, or none. Events of
 a whole queue are always written.

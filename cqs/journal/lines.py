@@ -2,12 +2,12 @@
 never before, so that a gap in the numbers is a real one.
 
     {"v":2,"node":"api-1","incarnation":"…","event":"received","number":[17,18],"at_ms":[…],"queue":["orders"],…
-    └──────────── head ───────────────────────────────────────┘└───── columns (`cqs.journal.lines`) ──────────
+    └──────────── head ───────────────────────────────────────┘└───── columns ──────────
 
 Numbers follow the order in which calls were reported, whichever line an event is in. The lines of a frame are in the
 order of their last events, so that a file's last line has its highest number.
 
-The columns that the recorder writes: those of calls, and the raw fields (`cqs.journal.calls`). This runs for every
+The recorder writes the columns of calls and the raw fields (`cqs.journal.calls`). This runs for every
 event of a busy server, on a core that the server may share: the frequent columns are written without making an object
 for each event.
 """
@@ -22,10 +22,11 @@ from dataclasses import dataclass
 from itertools import chain, repeat
 from typing import Any
 
-from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, VERSION, EventName, Line
+import msgspec
+
+from cqs.events import COLUMNS, INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, VERSION, EventName, Line
 from cqs.ids import joined_texts
 from cqs.journal.calls import CALL, Fields, Pack, Place, columns_of, members_of, shortened
-from cqs.journal.reader import block_of
 from cqs.util.crc import crc32
 
 _DIGEST_BYTES = 16
@@ -144,6 +145,12 @@ class Numberer:
             **fields,
         )
         return _encoded([block_of(line)], {event.value: 1})
+
+
+def block_of(line: Line) -> bytes:
+    """One event as a line of text, without its newline."""
+    fields = msgspec.to_builtins(line)
+    return msgspec.json.encode({name: [value] if name in COLUMNS else value for name, value in fields.items()})
 
 
 def _encoded(lines: list[bytes], counts: dict[str, int]) -> Encoded:

@@ -1,7 +1,4 @@
-"""The text of a journal's file, open or finished, as far as it can be read.
-
-Parses a line of the journal's text, which holds events of one kind as columns (`cqs.events`).
-"""
+"""Reads the journal: the text of a file, open or finished, and the events in each line (`cqs.events`)."""
 
 from __future__ import annotations
 
@@ -82,9 +79,3 @@ def lines_of(text: bytes) -> list[Line]:
         raise msgspec.ValidationError("columns that are missing, or of unequal length")
     values = zip(*(column if len(column) == size else column * size for column in columns.values()), strict=True)
     return [Line(**shared, **dict(zip(columns, one, strict=True))) for one in values]
-
-
-def block_of(line: Line) -> bytes:
-    """One event as a line of text, without its newline."""
-    fields = msgspec.to_builtins(line)
-    return msgspec.json.encode({name: [value] if name in COLUMNS else value for name, value in fields.items()})

@@ -1,14 +1,12 @@
-"""A histogram that costs a bisection and three additions. Scrapes cumulate its buckets, not this class.
+"""Histograms for the hot path: `Histogram` for Prometheus, `CallTimes` for the charts of a queue.
 
-Durations of the calls on one queue, counted in logarithmic buckets: one addition per call, fixed memory.
+`CallTimes` counts in logarithmic buckets: one addition per call, fixed memory.
 
     bucket    0    1    2    3    4    5    6    7    8      9      10     11     12 …    79
     from      0    4    8    12   16   20   24   28   32     40     48     56     64 …    7.5 s      µs (times 1.024)
 
 Each doubling of the time is divided into four buckets. The counts since the last look become two values of the queue's
 chart, and are then reset.
-
-Recent durations of calls: how much the histograms of one metric grew since the last look.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Everything that this process counts and measures, in one object that lives in the engine.
 
-    MetricsWitness ──► queues ──┐
+    MetricsListener ─► queues ──┐
     Dispatcher ──────► calls    ├──► /metrics, /jmx      (cqs.metrics.collector, cqs.api)
     timed cache, store, commits ├──► charts              (cqs.service.statistics samples them)
     loop lag, watched values  ──┘

@@ -1,4 +1,4 @@
-"""Which queues have series of their own, and where the others are counted.
+"""Counters by queue: which queues have series of their own, and where the others are counted.
 
     first event, or first seen with messages, or room for all ──► own place, if one is free ──► kept
                                                               └──► `_other`
@@ -8,8 +8,6 @@ again under the same name continues them. Only when another queue wants a place 
 that has been gone for GONE_KEPT_MS is reused; its series end there (they do not move to `_other`, where they would look
 like a burst), and its counts stay in the node's totals. With name patterns, half of the places are reserved for queues
 that match one.
-
-What one queue has done since this process began to count. Fields only grow.
 """
 
 from __future__ import annotations
@@ -65,7 +63,7 @@ class QueueStats:
         self.size_total += other.size_total
 
     def look_at_times(self) -> list[float]:
-        """Durations of the calls since the last look, in the order of `rings.QUEUE_TIMES`."""
+        """Durations of the calls since the last look, in the order of `timeseries.QUEUE_TIMES`."""
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
     def count_size(self, size: int) -> None:

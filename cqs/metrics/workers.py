@@ -3,7 +3,7 @@
 Message counts add up; peaks of a shared queue are the same for all workers, so the largest is used. The counts of a
 replaced worker are lost here (`/metrics` keeps them apart, by its label `worker`).
 
-Merges the pages of several workers into one, with a label on each series that names the worker.
+The `/metrics` pages of the workers are merged into one, with a label on each series that names the worker.
 
 Nothing is added up: Prometheus does that (`sum without (worker)`), and only it can, because the counters of a replaced
 worker restart at 0, which a sum would hide.

@@ -24,7 +24,7 @@ from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers, folder_of
 from cqs.service.membership import Membership
 from cqs.store.interface import Store
-from cqs.store.sqlite.executors import trouble
+from cqs.store.sqlite.health import trouble
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 

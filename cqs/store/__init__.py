@@ -1,0 +1,1 @@
+"""The durable store: its contracts, group commit, and its backends in memory, SQLite and Cassandra."""

@@ -18,6 +18,7 @@ a day ahead would swallow the sends of a day, and all later windows would be kep
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
@@ -27,22 +28,22 @@ from cqs import limits
 from cqs.clock import Clock
 from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import Claim, Expired, Held, Key, Wanted
-from cqs.util.aio import Settling
 
 SEQUENCE_MS_SHIFT = 20
 EXPIRED_BATCH_MAX = 256
 
 
-class _Pending(Settling):
+class _Pending:
     """A claim whose append has not been confirmed."""
 
-    __slots__ = ("held", "is_doubtful", "key")
+    __slots__ = ("append_ended", "held", "is_doubtful", "key")
 
     def __init__(self, key: Key, held: Held) -> None:
-        super().__init__()
         self.key = key
         self.held = held
         self.is_doubtful = False
+        self.append_ended = asyncio.Event()
+        """Set when the claim is confirmed, released or in doubt; cleared when its append is retried."""
 
 
 class Claims:
@@ -71,7 +72,7 @@ class Claims:
             if blocker.is_doubtful:
                 await self._resolve(blocker)
             else:
-                await blocker.settled()
+                await blocker.append_ended.wait()
         expires_ms = self._now_ms() + window_ms
         return [self._claim_one(queue, wish, expires_ms) for wish in wanted]
 
@@ -118,6 +119,7 @@ class Claims:
         for pending in found:
             if pending is not None:
                 pending.is_doubtful = False
+                pending.append_ended.clear()
         return [(pending.key, pending.held) for pending in found if pending is not None]
 
     def confirm(self, addresses: Iterable[int]) -> None:
@@ -129,7 +131,7 @@ class Claims:
                 del self._pending[pending.key]
                 self._confirmed[pending.key] = pending.held
                 self._oldest.append((pending.key, pending.held))
-                pending.wake()
+                pending.append_ended.set()
 
     def doubt(self, addresses: Iterable[int]) -> None:
         """It is unknown whether the messages are stored: the next caller that wants the id asks the store."""
@@ -137,7 +139,7 @@ class Claims:
             pending = self._pending_by_address.get(address)
             if pending is not None:
                 pending.is_doubtful = True
-                pending.wake()
+                pending.append_ended.set()
 
     def release(self, addresses: Iterable[int]) -> None:
         """Nothing was stored: the ids are free. Ignores addresses that are not pending."""
@@ -145,7 +147,7 @@ class Claims:
             pending = self._pending_by_address.pop(address, None)
             if pending is not None:
                 del self._pending[pending.key]
-                pending.wake()
+                pending.append_ended.set()
 
     def release_all(self) -> None:
         """Called when the store closes, so that nobody waits forever."""

@@ -42,7 +42,7 @@ Wanted = TypeVar("Wanted", contravariant=True)
 Done = TypeVar("Done", covariant=True)
 
 
-class Hand(Protocol[Wanted, Done]):
+class Executor(Protocol[Wanted, Done]):
     """Runs batches of jobs beside the event loop, one batch at a time."""
 
     async def open(self) -> None:
@@ -61,7 +61,7 @@ class Hand(Protocol[Wanted, Done]):
 
 
 @dataclass(slots=True)
-class Tally:
+class CommitStats:
     """Statistics of a group commit; read by metrics. Times in nanoseconds."""
 
     commits: int = 0
@@ -96,13 +96,13 @@ class GroupCommit(Generic[Job, Result]):
 
     def __init__(
         self,
-        hand: Hand[Job, Result],
+        hand: Executor[Job, Result],
         *,
         jobs_max: int = JOBS_MAX,
         commit_weight_max: int = COMMIT_WEIGHT_MAX,
         pending_weight_max: int = PENDING_WEIGHT_MAX,
     ) -> None:
-        self.tally = Tally()
+        self.tally = CommitStats()
         self.observers: list[Callable[[int, int, int], None]] = []
         """Called after each commit with its number of jobs, how long the first one waited, and the time from the
         hand-over to the results (ns)."""

@@ -3,10 +3,6 @@
 Every backend passes the suite `tests/contract/test_store_*.py`. The effects of calls that returned survive `kill -9` at
 any instant. Every call raises `StoreUnavailable` when nothing was done, or `OutcomeUnknown` when a write may or may not
 have happened; never a driver's error. All writes are idempotent by address, so a retry is always safe.
-
-What a store reports about the places where its data is, for people.
-
-Deduplication windows as data: see `cqs.store.dedup`.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
-"""Limits how long something may take, in requests, too, which are no task on Python 3.11 (`cqs.api.http.eager`).
+"""asyncio helpers: a timeout that needs no task, and bounded concurrency.
 
-asyncio.timeout    needs a task
-asyncio.wait_for   loses a cancellation that comes together with the result, on Python 3.11: a loop that was told to
-                   end goes on, and who waits for its end waits for ever
-
-Runs many calls with bounded concurrency.
-
-Something undecided that callers wait for.
+`asyncio.timeout` needs a task, which a request is not on Python 3.11 (`cqs.api.http.eager`). There, `asyncio.wait_for`
+loses a cancellation that comes together with the result, so that a cancelled loop goes on.
 """
 
 from __future__ import annotations
@@ -58,25 +53,3 @@ async def run_independently(
 async def _unfailing(call: Callable[[], Awaitable[object]]) -> None:
     with contextlib.suppress(StoreUnavailable, OutcomeUnknown):
         await call()
-
-
-class Settling:
-    """Belongs to one event loop. Callers that are woken must look again: the wake-up does not say what was decided."""
-
-    __slots__ = ("_waiters",)
-
-    def __init__(self) -> None:
-        self._waiters: list[asyncio.Future[None]] = []
-
-    async def settled(self) -> None:
-        """Returns at the next `wake`."""
-        waiter = asyncio.get_running_loop().create_future()
-        self._waiters.append(waiter)
-        await waiter
-
-    def wake(self) -> None:
-        """Wakes everybody who is waiting now."""
-        waiters, self._waiters = self._waiters, []
-        for waiter in waiters:
-            if not waiter.done():
-                waiter.set_result(None)

@@ -14,7 +14,7 @@ from admin.state.journal_search import WAITING_MAX, Found, Searches, search
 from cqs.errors import ServiceUnavailable
 from cqs.events import VERSION, EventName, Line
 from cqs.journal.files import name_of
-from cqs.journal.reader import block_of
+from cqs.journal.lines import block_of
 from tests.console.desk import make_desk
 from tests.engine import ACCOUNT
 from tests.unit.journal_bench import QUEUE, JournalBench

@@ -1,4 +1,4 @@
-"""Fair queues: on a standard shard with message groups, quiet tenants are served before noisy ones (sqs.md A6)."""
+"""Fair queues: on a standard shard with message groups, quiet tenants are served before noisy ones."""
 
 from __future__ import annotations
 

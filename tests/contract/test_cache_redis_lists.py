@@ -11,7 +11,7 @@ import redis
 
 from cqs.cache.interface import Residency
 from cqs.cache.redis.cache import RedisCache
-from cqs.cache.redis.health import fields_of, run_id_of
+from cqs.cache.redis.health import parse_info, read_run_id
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.redis.server_list import ServerList
 from cqs.errors import CacheUnavailable
@@ -64,7 +64,7 @@ async def look(cache: RedisCache) -> None:
 
 
 async def run_id_at(server: RedisServer) -> str:
-    return run_id_of(fields_of(await server.link.call(b"INFO")))
+    return read_run_id(parse_info(await server.link.call(b"INFO")))
 
 
 async def problems(cache: RedisCache) -> dict[str, tuple[str, ...]]:

@@ -11,14 +11,14 @@ import pytest
 
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import lease_cache, statements
-from cqs.store.cassandra.dedup import batcher as claimer_module
-from cqs.store.cassandra.dedup.batcher import Claimer
+from cqs.store.cassandra.dedup import batcher
+from cqs.store.cassandra.dedup.batcher import ClaimBatcher
 from cqs.store.cassandra.dedup.in_doubt import Takeovers
 from cqs.store.cassandra.dedup.rows import Call
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.lease_cache import LeaseKeeper
+from cqs.store.cassandra.lease_cache import LeaseCache
 from cqs.store.cassandra.statements import Decision, Write
-from cqs.store.cassandra.write_batcher import Partitions
+from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.interface import Lease, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.store_home import Maker, lease_of
@@ -41,7 +41,7 @@ class Breaking:
 
 
 async def test_a_write_that_meets_a_bug_leaves_nobody_waiting() -> None:
-    partitions = Partitions(Breaking().write)
+    partitions = WriteBatcher(Breaking().write)
     writes = [Write(statements.INSERT_LATE, (1,))]
 
     with pytest.raises(TypeError):
@@ -54,7 +54,7 @@ async def test_a_claim_that_meets_a_bug_leaves_nobody_waiting() -> None:
     clock = ManualClock()
     make = Maker(clock, 1)
     queue = make.queue("orders.fifo")
-    claimer = Claimer(cast(Session, Breaking()), cast(Takeovers, None), clock)
+    claimer = ClaimBatcher(cast(Session, Breaking()), cast(Takeovers, None), clock)
 
     with pytest.raises(TypeError):
         await claimer.claim(Call(queue, [Wanted("", "a", make.address())], 1_000))
@@ -79,7 +79,7 @@ class Crowded:
 async def test_a_claim_that_others_are_faster_than_a_hundred_times_is_tried_once_more() -> None:
     clock = ManualClock()
     make = Maker(clock, 1)
-    claimer = Claimer(cast(Session, Crowded(100)), cast(Takeovers, None), clock)
+    claimer = ClaimBatcher(cast(Session, Crowded(100)), cast(Takeovers, None), clock)
 
     claims = await claimer.claim(Call(make.queue("orders.fifo"), [Wanted("", "a", make.address())], 1_000))
 
@@ -88,10 +88,10 @@ async def test_a_claim_that_others_are_faster_than_a_hundred_times_is_tried_once
 
 
 async def test_a_claim_that_others_are_always_faster_than_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(claimer_module, "ROUND_S_MAX", 0.0)
+    monkeypatch.setattr(batcher, "ROUND_S_MAX", 0.0)
     clock = ManualClock()
     make = Maker(clock, 1)
-    claimer = Claimer(cast(Session, Crowded(1_000_000)), cast(Takeovers, None), clock)
+    claimer = ClaimBatcher(cast(Session, Crowded(1_000_000)), cast(Takeovers, None), clock)
 
     with pytest.raises(StoreUnavailable, match="Too many nodes"):
         await claimer.claim(Call(make.queue("orders.fifo"), [Wanted("", "a", make.address())], 1_000))
@@ -112,7 +112,7 @@ async def test_leases_that_are_being_written_down_when_the_store_closes_are_writ
     async def write(_: int, leases: Sequence[Lease]) -> None:
         written.extend(leases)
 
-    keeper = LeaseKeeper(clock, existing, write)
+    keeper = LeaseCache(clock, existing, write)
     lease = lease_of(make.message(), until_ms=clock.now_ms() + 1)
     keeper.hold(1, [lease])
     clock.advance_ms(120_000)

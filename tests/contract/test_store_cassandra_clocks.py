@@ -18,10 +18,10 @@ from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.clock import EarlierClock, store_ms
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import TRAIL_MS, Marks
+from cqs.store.cassandra.low_water import TRAIL_MS, LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.statements import Statement
-from cqs.store.cassandra.write_batcher import WAIT_S_MAX, Partitions
+from cqs.store.cassandra.write_batcher import WAIT_S_MAX, WriteBatcher
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra
 from tests.contract.store_home import Maker, held, lease_of
@@ -104,8 +104,8 @@ async def test_a_read_that_takes_long_moves_no_mark_past_what_was_sent_meanwhile
     clock = ManualClock()
     began_ms = clock.now_ms()
     session = cast(Session, Slow(clock))
-    marks = Marks(session, clock, EarlierClock(session, clock))
-    messages = Messages(session, Partitions(session.write), marks, clock)
+    marks = LowWaterMarks(session, clock, EarlierClock(session, clock))
+    messages = Messages(session, WriteBatcher(session.write), marks, clock)
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=began_ms - HOUR_MS, modified_ms=1)
 
     assert await messages.head(queue, 0, 10) == []
@@ -116,7 +116,7 @@ async def test_a_read_that_takes_long_moves_no_mark_past_what_was_sent_meanwhile
 
 async def test_what_has_waited_too_long_to_be_written_is_given_up() -> None:
     now_s, writer = 0.0, Writer()
-    partitions = Partitions(writer.write, lambda: now_s)
+    partitions = WriteBatcher(writer.write, lambda: now_s)
     writer.gate.clear()
     first = asyncio.ensure_future(partitions.write("a", [write(1)]))
     await turns()

@@ -23,7 +23,7 @@ from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.connect import HEDGE_S
-from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, Express, attempt_of
+from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
 from cqs.store.cassandra.driver.reactor import connections_of
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Write
@@ -49,7 +49,7 @@ WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]
     ids=lambda value: type(value).__name__,
 )
 def test_only_a_refusal_proves_that_nothing_was_written(answer: object, expected: Attempt) -> None:
-    assert attempt_of(answer) is expected
+    assert classify_response(answer) is expected
 
 
 class Replica:
@@ -71,7 +71,7 @@ class Replica:
         self.answers.append(answer)
 
 
-def express_of(*replicas: Replica) -> Express:
+def express_of(*replicas: Replica) -> DirectWriter:
     column = SimpleNamespace(type=SimpleNamespace(typename="bigint"))
     prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
     cluster = SimpleNamespace(
@@ -81,7 +81,7 @@ def express_of(*replicas: Replica) -> Express:
     )
     session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas})
     reactor = connections_of(asyncio.get_running_loop())
-    return Express(session, reactor, dict.fromkeys(cql.FREQUENT, prepared), "cqs", "dc1")
+    return DirectWriter(session, reactor, dict.fromkeys(cql.FREQUENT, prepared), "cqs", "dc1")
 
 
 async def test_the_last_live_replica_of_this_data_centre_is_asked() -> None:
@@ -112,7 +112,7 @@ def with_express(nodes: Nodes, first: Callable[[], object]) -> Session:
         return Attempt.SENT
 
     session = session_of(nodes)
-    session._express = cast(Express, SimpleNamespace(write=write, waiting=0))
+    session._express = cast(DirectWriter, SimpleNamespace(write=write, waiting=0))
     return session
 
 

@@ -15,11 +15,11 @@ from cqs import ids
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import schema, statements
 from cqs.store.cassandra.addresses import address_of, place_of, stamp_of, ttl_s_of
-from cqs.store.cassandra.driver.errors import TooMuchToRead, told
+from cqs.store.cassandra.driver.errors import TooMuchToRead, translate_error
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.range_read import NARROWINGS_MAX, Walk
+from cqs.store.cassandra.range_read import NARROWINGS_MAX, RangeRead
 from cqs.store.cassandra.statements import Kind, Write
-from cqs.store.cassandra.write_batcher import BATCH_STATEMENTS_MAX, BATCH_WEIGHT_MAX, Partitions
+from cqs.store.cassandra.write_batcher import BATCH_STATEMENTS_MAX, BATCH_WEIGHT_MAX, WriteBatcher
 from cqs.testing.clock import ManualClock
 
 DAY_MS = 86_400_000
@@ -50,7 +50,7 @@ FAILURES = [
     "error, kind, expected", FAILURES, ids=[f"{type(f[0]).__name__}-{f[1].value}" for f in FAILURES]
 )
 def test_a_drivers_error_is_told_in_the_stores_words(error: Exception, kind: Kind, expected: type[CqsError]) -> None:
-    failure = told(error, kind, "127.0.0.1:9042")
+    failure = translate_error(error, kind, "127.0.0.1:9042")
 
     assert type(failure) is expected
     assert str(failure).startswith("Cassandra at 127.0.0.1:9042: ")
@@ -114,16 +114,16 @@ class TestPartitions:
         return Writer()
 
     @pytest.fixture
-    def partitions(self, writer: Writer) -> Partitions:
-        return Partitions(writer.write)
+    def partitions(self, writer: Writer) -> WriteBatcher:
+        return WriteBatcher(writer.write)
 
-    async def test_a_lone_write_goes_at_once(self, writer: Writer, partitions: Partitions) -> None:
+    async def test_a_lone_write_goes_at_once(self, writer: Writer, partitions: WriteBatcher) -> None:
         await partitions.write("a", [write(1)])
 
         assert writer.batches == [[write(1)]]
 
     async def test_what_comes_while_a_batch_is_under_way_goes_into_the_next(
-        self, writer: Writer, partitions: Partitions
+        self, writer: Writer, partitions: WriteBatcher
     ) -> None:
         writer.gate.clear()
         first = asyncio.ensure_future(partitions.write("a", [write(1)]))
@@ -137,7 +137,7 @@ class TestPartitions:
 
         assert writer.batches == [[write(1)], [write(4)], [write(2), write(3)]]
 
-    async def test_batches_are_bounded_in_number_and_in_bytes(self, writer: Writer, partitions: Partitions) -> None:
+    async def test_batches_are_bounded_in_number_and_in_bytes(self, writer: Writer, partitions: WriteBatcher) -> None:
         many = [write(number) for number in range(BATCH_STATEMENTS_MAX + 1)]
         await partitions.write("a", many)
         await partitions.write("b", many[:3], [BATCH_WEIGHT_MAX - 1_000] * 3)
@@ -145,7 +145,7 @@ class TestPartitions:
         assert [len(batch) for batch in writer.batches] == [BATCH_STATEMENTS_MAX, 1, 1, 1, 1]
 
     async def test_everybody_in_a_batch_gets_its_error_and_the_next_is_tried_afresh(
-        self, writer: Writer, partitions: Partitions
+        self, writer: Writer, partitions: WriteBatcher
     ) -> None:
         writer.errors = [OutcomeUnknown("cut")]
 
@@ -166,14 +166,14 @@ class TestPartitions:
         ],
     )
     async def test_nothing_was_written_is_reported_only_if_every_part_reports_it(
-        self, writer: Writer, partitions: Partitions, errors: list[CqsError | None], expected: type[CqsError]
+        self, writer: Writer, partitions: WriteBatcher, errors: list[CqsError | None], expected: type[CqsError]
     ) -> None:
         writer.errors = errors
 
         with pytest.raises(expected):
             await partitions.write("a", [write(number) for number in range(BATCH_STATEMENTS_MAX + 1)])
 
-    async def test_a_caller_that_goes_away_takes_nobody_with_it(self, writer: Writer, partitions: Partitions) -> None:
+    async def test_a_caller_that_goes_away_takes_nobody_with_it(self, writer: Writer, partitions: WriteBatcher) -> None:
         gone = asyncio.ensure_future(partitions.write("a", [write(1)]))
         stays = asyncio.ensure_future(partitions.write("a", [write(2)]))
         await asyncio.sleep(0)
@@ -204,8 +204,8 @@ class Row:
 
 
 class TestWalk:
-    def walk(self, row: Row, start_at: int = 0) -> Walk:
-        return Walk(cast(Session, row), ManualClock(), statements.FIRST_MESSAGE, 1, 1, start_at=start_at)
+    def walk(self, row: Row, start_at: int = 0) -> RangeRead:
+        return RangeRead(cast(Session, row), ManualClock(), statements.FIRST_MESSAGE, 1, 1, start_at=start_at)
 
     async def test_one_read_is_enough_without_tombstones(self) -> None:
         row = Row([1, 2, 3], 100)

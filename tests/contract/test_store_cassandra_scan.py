@@ -17,11 +17,11 @@ from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.low_water import Marks
+from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.scan import OCCUPIED_AT_ONCE, scan
 from cqs.store.cassandra.statements import Statement
-from cqs.store.cassandra.write_batcher import Partitions
+from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
 
 ROWS = 100
@@ -68,8 +68,8 @@ async def scanned(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool = F
     """Returns the addresses that a scan finds, sorted."""
     session = cast(Session, cassandra)
     time = EarlierClock(session, clock)
-    marks = Marks(session, clock, time)
-    partitions = Partitions(session.write)
+    marks = LowWaterMarks(session, clock, time)
+    partitions = WriteBatcher(session.write)
     messages, leases = Messages(session, partitions, marks, clock), Leases(session, partitions, clock, time)
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 9_000_000, modified_ms=1)
     found = [one.address async for page in scan(messages, leases, marks, queue, ROWS, is_deep=is_deep) for one in page]

@@ -10,7 +10,7 @@ from typing import cast
 import pytest
 
 from cqs.queue import Queue
-from cqs.store.cassandra.dedup.batcher import Claimer
+from cqs.store.cassandra.dedup.batcher import ClaimBatcher
 from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, Takeovers
 from cqs.store.cassandra.dedup.rows import Call
 from cqs.store.cassandra.dedup.window import Claims
@@ -56,7 +56,7 @@ class World:
         self.ring = Ring()
         takeovers = Takeovers(cast(Session, self.ring), cast(Messages, self.ring), self.clock)
         self.claims = Claims(cast(Session, self.ring), takeovers, self.clock)
-        self.claims._claimer = cast(Claimer, Granting())
+        self.claims._claimer = cast(ClaimBatcher, Granting())
         self.make = Maker(self.clock)
         self.queue: Queue = self.make.fifo()
 

@@ -11,7 +11,7 @@ from cassandra.cluster import NoHostAvailable
 from cqs.doctor.cassandra_checks import findings_of
 from cqs.doctor.finding import Finding
 from cqs.store.cassandra import Options
-from cqs.store.cassandra.driver.errors import reason_of
+from cqs.store.cassandra.driver.errors import describe_error
 from cqs.store.cassandra.probe import Look, NodeLook
 
 NODES = [NodeLook(f"10.0.0.{number}", "", "dc1", "5.0.6", "batch") for number in (1, 2, 3)]
@@ -92,15 +92,15 @@ def test_a_keyspace_of_an_earlier_version_is_told_with_what_it_lacks() -> None:
 def test_replicas_that_are_late_are_told_in_words() -> None:
     late = ReadTimeout("Error from server: code=1200", required_responses=2, received_responses=1)
 
-    assert reason_of(late) == "2 replicas are needed and 1 answered in time."
+    assert describe_error(late) == "2 replicas are needed and 1 answered in time."
 
 
 def test_node_that_refuses_the_password_is_not_said_to_be_silent() -> None:
     refused = {"10.0.0.1:9042": AuthenticationFailed("Bad credentials")}
     mixed = {**refused, "10.0.0.2:9042": OperationTimedOut()}
 
-    assert reason_of(NoHostAvailable("none", refused)) == "user or password is wrong."
+    assert describe_error(NoHostAvailable("none", refused)) == "user or password is wrong."
     assert (
-        reason_of(NoHostAvailable("none", mixed))
+        describe_error(NoHostAvailable("none", mixed))
         == "no node can be used (no answer in time.; user or password is wrong.)."
     )

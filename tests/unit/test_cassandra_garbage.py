@@ -8,7 +8,7 @@ from typing import Any, cast
 from cqs.queue import GENERATION_BITS
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.garbage import Sweeping
+from cqs.store.cassandra.garbage import GarbageCollector
 from cqs.store.cassandra.messages import Messages
 from cqs.testing.clock import ManualClock
 
@@ -37,7 +37,7 @@ async def test_a_generation_that_is_in_use_again_is_not_deleted() -> None:
 
     session = SimpleNamespace(all=rows, read=rows, write=write, decide=decide, datacenter="dc1")
     messages = SimpleNamespace(drop=drop)
-    sweeping = Sweeping(cast(Session, session), cast(Messages, messages), ManualClock(), 1)
+    sweeping = GarbageCollector(cast(Session, session), cast(Messages, messages), ManualClock(), 1)
 
     await sweeping.adopt(living)
     await sweeping.rest()

@@ -13,7 +13,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import place_of
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import Marks
+from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.statements import Row, Statement
 from cqs.testing.clock import ManualClock
 
@@ -38,7 +38,7 @@ async def test_a_miss_is_forgotten_when_another_node_has_deleted_the_late_arriva
     addresses = ids.Addresses(clock, random.Random(1))
     deleted, kept = addresses.next(), addresses.next()
     session = cast(Session, Scripted([kept]))
-    marks = Marks(session, clock, EarlierClock(session, clock))
+    marks = LowWaterMarks(session, clock, EarlierClock(session, clock))
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=1, modified_ms=1)
     for address in (deleted, kept):
         marks.miss_late(queue, ids.row_of(address), [address])

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cqs.store.cassandra.driver.connect import PROTOCOL_VERSION
-from cqs.store.cassandra.driver.direct_write import Packer, Unpackable, request_of
+from cqs.store.cassandra.driver.direct_write import Packer, Unpackable, build_request
 from cqs.store.cassandra.statements import UNSET
 
 TYPES = (cqltypes.LongType, cqltypes.Int32Type, cqltypes.ShortType, cqltypes.VarcharType, cqltypes.BytesType)
@@ -40,7 +40,7 @@ def test_a_single_write_and_its_partition_key_are_the_drivers(values: tuple[Any,
 
     theirs = ExecuteMessage(PREPARED.query_id, bound.values, QUORUM, timestamp=NOW_US)
 
-    assert frame_of(request_of([(packer, values)], QUORUM, NOW_US)) == frame_of(theirs)
+    assert frame_of(build_request([(packer, values)], QUORUM, NOW_US)) == frame_of(theirs)
     assert packer.partition_key(values) == bound.routing_key
 
 
@@ -48,7 +48,7 @@ def test_a_single_write_and_its_partition_key_are_the_drivers(values: tuple[Any,
 def test_a_batch_is_the_drivers(batch: list[tuple[Any, ...]]) -> None:
     queries = [(True, PREPARED.query_id, PREPARED.bind(values).values) for values in batch]
 
-    ours = request_of([(Packer(PREPARED), values) for values in batch], QUORUM, NOW_US)
+    ours = build_request([(Packer(PREPARED), values) for values in batch], QUORUM, NOW_US)
 
     assert frame_of(ours) == frame_of(BatchMessage(BatchType.UNLOGGED, queries, QUORUM, timestamp=NOW_US))
 

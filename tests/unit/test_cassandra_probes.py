@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra.driver.breaker import Silence
+from cqs.store.cassandra.driver.breaker import Breaker
 
 SILENT_S = 1.5
 
@@ -20,7 +20,7 @@ class Scene:
         self.probes = 0
         self.is_there = False
         self._gate = asyncio.Semaphore(0)
-        self.silence = Silence("here", self._probe, lambda: self.now_s, self._pause)
+        self.silence = Breaker("here", self._probe, lambda: self.now_s, self._pause)
 
     async def _probe(self) -> None:
         self.probes += 1

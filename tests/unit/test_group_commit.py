@@ -10,7 +10,7 @@ import pytest
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.group_commit import GroupCommit
-from cqs.store.sqlite.executors import HandThread
+from cqs.store.sqlite.executors import ThreadExecutor
 
 
 class Gate:
@@ -40,7 +40,9 @@ def gate() -> Gate:
 
 @pytest.fixture
 async def commit(gate: Gate) -> AsyncIterator[GroupCommit[int, int]]:
-    group = GroupCommit(HandThread(gate.run, name="test"), jobs_max=4, commit_weight_max=100, pending_weight_max=200)
+    group = GroupCommit(
+        ThreadExecutor(gate.run, name="test"), jobs_max=4, commit_weight_max=100, pending_weight_max=200
+    )
     await group.open()
     yield group
     gate.opened.set()
@@ -167,7 +169,7 @@ async def test_an_accepted_job_is_done_though_its_caller_is_cancelled(
 
 
 async def test_close_finishes_what_was_accepted_and_refuses_what_was_not(gate: Gate) -> None:
-    commit = GroupCommit(HandThread(gate.run, name="test"), pending_weight_max=100)
+    commit = GroupCommit(ThreadExecutor(gate.run, name="test"), pending_weight_max=100)
     await commit.open()
     first = await held(gate, commit, 1, weight=60)
     (accepted,) = await queued(commit, [2], weight=30)

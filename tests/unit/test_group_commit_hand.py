@@ -8,7 +8,7 @@ import pytest
 
 from cqs.errors import StoreUnavailable
 from cqs.store.group_commit import GroupCommit
-from cqs.store.sqlite.executors import HandThread
+from cqs.store.sqlite.executors import ThreadExecutor
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ from cqs.store.sqlite.executors import HandThread
     ],
 )
 async def test_a_hand_that_can_not_begin_tells_why_and_the_next_batch_is_tried(error: Exception, text: str) -> None:
-    class Refusing(HandThread[int, int]):
+    class Refusing(ThreadExecutor[int, int]):
         refusals = 1
 
         def give(self, jobs: Sequence[int], done: Callable[[Sequence[int | Exception]], None]) -> None:

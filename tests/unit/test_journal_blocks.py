@@ -12,7 +12,8 @@ from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of
 from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
-from cqs.journal.reader import block_of, lines_of
+from cqs.journal.lines import block_of
+from cqs.journal.reader import lines_of
 from cqs.message import Attribute
 from tests.unit.journal_bench import QUEUE, JournalBench
 

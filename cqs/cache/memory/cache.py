@@ -1,7 +1,7 @@
 """The memory backend: the readable specification of QueueCache, and the hot path of a server without Redis.
 
     MemoryCache ── shards ──► MemoryShard ──► Ledger ──► entries, due index
-         │                                      └──────► line: StandardLine (+ Tenants) or FifoLine (+ Groups)
+         │                                      └──────► StandardReadyQueue or FifoReadyQueue
          └── for all shards: body budget, tombstones, vesting index
 
 It belongs to one event loop and does not await within a step, so each call is atomic. A message takes its Entry, two

@@ -1,9 +1,7 @@
-"""The tenants of one standard shard: their load, and parked lines for messages that were passed over.
+"""Fair queues: the load of a standard shard's tenants, and the parked messages of the noisy ones.
 
 Only a shard that has seen a message group has this. A tenant's load is forgotten once it has no message ready or in
 flight and its recent processing time is trivial, so a million groups of one message each leave nothing behind.
-
-Fair queues: which tenant is noisy (sqs.md A6). Pure: numbers in, a verdict out.
 
 A tenant is a message group of a standard queue. It is noisy while it has messages waiting, sent some recently, and
 

@@ -6,7 +6,7 @@
 A group whose messages are given back, as if never handed out, returns to the front. The first message in flight is
 looked up once per turn, so the messages of one take do not lock each other out.
 
-One message group of a FIFO shard: its ready and its in-flight messages, both in sequence number order.
+Each group keeps its ready and its in-flight messages in sequence number order.
 
     sequence   1   2   3   4   5   6         of a group, only messages ready BEFORE its first one in flight may be
                r   r   F   r   d   r         handed out: here 1 and 2. Delayed messages (d) are not in the group yet.
@@ -119,8 +119,8 @@ _SLACK = 64
 _READY = State.READY
 
 
-class FifoLine:
-    """See `cqs.cache.memory.order.Line`. `entries` is the shard's own dict."""
+class FifoReadyQueue:
+    """See `cqs.cache.memory.order.ReadyQueue`. `entries` is the shard's own dict."""
 
     __slots__ = (
         "_ages",

@@ -4,7 +4,7 @@ Every message is in `entries` and in exactly one of: the line (ready), or the du
 `visible_ms`). The methods are the few transitions between these, and each leaves the books consistent;
 `cqs.cache.memory.shard` builds the cache's operations from them.
 
-When hidden messages become visible: their addresses by millisecond, and a heap of these milliseconds. The messages
+The due index holds addresses by millisecond, and a heap of these milliseconds. The messages
 of one receive, and of all others in its millisecond, share one place in the heap.
 
 An address is never removed when it becomes outdated. It is valid only while its message is hidden until exactly that
@@ -19,9 +19,9 @@ from heapq import heappop, heappush
 
 from cqs.cache.bodies import BodyBudget, cost
 from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, Received, State, Ticket
-from cqs.cache.memory.fifo import FifoLine
-from cqs.cache.memory.order import Line
-from cqs.cache.memory.standard import StandardLine
+from cqs.cache.memory.fifo import FifoReadyQueue
+from cqs.cache.memory.order import ReadyQueue
+from cqs.cache.memory.standard import StandardReadyQueue
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
 from cqs.sharding.shard import Shard
 
@@ -102,7 +102,7 @@ class Ledger:
         """The last receive number issued."""
         self.vesting_ms = NEVER_MS
         self.entries: dict[int, Entry] = {}
-        self.line: Line = FifoLine(self.entries) if shard.is_fifo else StandardLine()
+        self.line: ReadyQueue = FifoReadyQueue(self.entries) if shard.is_fifo else StandardReadyQueue()
         self.due = DueIndex(self.entries)
         self.ready = self.delayed = self.in_flight = 0
         self.retention_ms = retention_ms
@@ -258,7 +258,7 @@ class Ledger:
         self._charge(-self._body_bytes)
         self._vesting.settle(self, None)
         entries, self.entries = self.entries, {}
-        self.line, self.due = StandardLine(), DueIndex(self.entries)
+        self.line, self.due = StandardReadyQueue(), DueIndex(self.entries)
         return entries
 
     def _make_ready(self, entry: Entry) -> None:

@@ -18,7 +18,7 @@ from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, State
 OLDEST_LOOKS_MAX = 32
 
 
-class Line(Protocol):
+class ReadyQueue(Protocol):
     """Order of the ready messages of one shard."""
 
     groups_in_flight: int

@@ -1,10 +1,7 @@
 """The cache's operations on one queue shard in memory. Each is one atomic step: it neither awaits nor fails half-way.
-The exception is `peek`, which changes nothing and pauses in a big shard.
+The exception is `peek`, which changes nothing: it scans every message, and pauses in a big shard.
 
 Receive numbers start at the seconds since 2020, shifted, so they fit in 53 bits and a refilled shard never repeats one.
-
-Pages of the messages in one state, in address order. In a big shard a page scans every message, so it pauses now and
-then to let other tasks run; it changes nothing.
 """
 
 from __future__ import annotations

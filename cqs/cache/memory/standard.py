@@ -23,8 +23,8 @@ _SLACK = 64
 _READY = State.READY
 
 
-class StandardLine:
-    """See `cqs.cache.memory.order.Line`."""
+class StandardReadyQueue:
+    """See `cqs.cache.memory.order.ReadyQueue`."""
 
     __slots__ = ("_filled", "_in_flight", "_left", "_main", "_parkings_left", "_ready", "_tenants", "groups_in_flight")
 

@@ -1,4 +1,4 @@
-"""The cache on Redis servers. Its modules need packages that are not always installed."""
+"""The cache on Redis servers. Its modules need hiredis, which is optional."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ from importlib.util import find_spec
 
 from cqs.errors import CannotStart
 
-_PACKAGES = ("hiredis", "redis")
-
 
 def check_client() -> None:
-    """Raises CannotStart when the packages are not installed."""
-    if None in map(find_spec, _PACKAGES):
+    """Raises CannotStart when hiredis is not installed."""
+    if find_spec("hiredis") is None:
         raise CannotStart("the Redis client is not installed: pip install 'cqs-server[redis]'")

@@ -36,7 +36,7 @@ from cqs.cache.interface import (
 from cqs.cache.redis import codec, inspection, keys
 from cqs.cache.redis.inspection import look, peek_page, survey
 from cqs.cache.redis.replies import ConnectionLost, Reply
-from cqs.cache.redis.router import Servers
+from cqs.cache.redis.router import Router
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.sharding.shard import Shard
@@ -57,7 +57,7 @@ _EPOCH_BITS = 53
 T = TypeVar("T")
 
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE = map(load, ("begin_fill", "fill", "put", "take", "hide"))
-_FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "give_back", "remove", "reveal", "redelay"))
+_FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING = map(load, ("vesting", "next_vesting"))
 
@@ -76,7 +76,7 @@ class RedisCache:
     ) -> None:
         self._rng = rng
         self._life = b"%016x" % rng.getrandbits(64)
-        self.servers = Servers(servers, owner, keep_ms, now_ms, self._life)
+        self.servers = Router(servers, owner, keep_ms, now_ms, self._life)
         self._run, self._free = self.servers.run, self.servers.run_freeing
         self._takes = count()
 
@@ -145,31 +145,31 @@ class RedisCache:
             if not is_unfinished:
                 break
         return Taken(
-            received=codec.received_of(cast("list[bytes | None]", received), received_ms),
-            dead=codec.received_of(cast("list[bytes | None]", dead), received_ms) if dead else [],
-            expired=[codec.address_of(word) for word in cast("list[bytes]", expired)],
+            received=codec.decode_received(cast("list[bytes | None]", received), received_ms),
+            dead=codec.decode_received(cast("list[bytes | None]", dead), received_ms) if dead else [],
+            expired=[codec.decode_address(word) for word in cast("list[bytes]", expired)],
             residency=codec.RESIDENCY[cast(bytes, residency)],
             is_over_limit=bool(is_over),
         )
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
-        words = (*codec.ticket_words([ticket]), max(0, until_ms))
+        words = (*codec.encode_tickets([ticket]), max(0, until_ms))
         return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, 1, *words))]
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
-        outcomes = await self._run(_FENCE, shard, hold_ms, *codec.ticket_words(tickets))
+        outcomes = await self._run(_FENCE, shard, hold_ms, *codec.encode_tickets(tickets))
         found = [_OUTCOME[word] for word in cast("list[bytes]", outcomes)]
         return found or [Outcome.GONE] * len(tickets)
 
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
-        return cast(int, await self._free(_GIVE_BACK, shard, len(tickets), *codec.ticket_words(tickets)))
+        return cast(int, await self._free(_GIVE_BACK, shard, len(tickets), *codec.encode_tickets(tickets)))
 
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         known = 0
         for page in _pages(addresses):
             if page:
                 freed = len(page) if shard.is_fifo else 0
-                known += cast(int, await self._free(_REMOVE, shard, freed, *map(codec.address_word, page)))
+                known += cast(int, await self._free(_REMOVE, shard, freed, *map(codec.encode_address, page)))
         return known
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
@@ -180,7 +180,7 @@ class RedisCache:
                 reply = await free(_REVEAL, page, retention_ms, page, keys.vesting_name(shard))
                 count, next_ms, words = cast("tuple[int, bytes, list[bytes]]", reply)
                 visible += count
-                expired += map(codec.address_of, words)
+                expired += map(codec.decode_address, words)
                 if count + len(words) < page or visible + len(expired) >= limit:
                     return Revealed(visible, expired, int(next_ms) if next_ms else None)
 
@@ -203,15 +203,15 @@ class RedisCache:
         return await peek_page(scan, look, state, after, limit)
 
     async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
-        words = (*inspection.spot_of(after), min(limit, BROWSED_MAX), int(not is_bare))
-        return inspection.page_of(await self._run(_BROWSE, shard, state, *words))
+        words = (*inspection.decode_cursor(after), min(limit, BROWSED_MAX), int(not is_bare))
+        return inspection.decode_page(await self._run(_BROWSE, shard, state, *words))
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         known: list[Entry | None] = []
         for page in _pages(addresses):
-            reply = await self._run(_LOOKUP, shard, *map(codec.address_word, page)) if page else []
+            reply = await self._run(_LOOKUP, shard, *map(codec.encode_address, page)) if page else []
             found = cast("list[list[bytes | None]]", reply) or [[]] * len(page)
-            known += map(codec.entry_of, page, found)
+            known += map(codec.decode_entry, page, found)
         return known
 
     async def counts(self, shard: Shard) -> Counts:
@@ -237,10 +237,10 @@ class RedisCache:
         server = self.servers.of(shard)
         words: list[bytes] = []
         for entry in entries:
-            content = b"" if entry.message is None else codec.content_word(entry.message)
+            content = b"" if entry.message is None else codec.encode_message(entry.message)
             if content and not server.has_room(len(content)):
                 content = b""
-            words += codec.entry_words(entry, is_fifo=shard.is_fifo, content=content)
+            words += codec.encode_entry(entry, is_fifo=shard.is_fifo, content=content)
         return words
 
 

@@ -45,15 +45,15 @@ _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(_Content)
 
 
-def address_word(address: int) -> bytes:
+def encode_address(address: int) -> bytes:
     return address.to_bytes(ADDRESS_BYTES, "big")
 
 
-def address_of(word: bytes) -> int:
+def decode_address(word: bytes) -> int:
     return int.from_bytes(word, "big")
 
 
-def content_word(message: Message) -> bytes:
+def encode_message(message: Message) -> bytes:
     """Never empty."""
     return _encoder.encode(
         _Content(
@@ -74,7 +74,7 @@ def content_word(message: Message) -> bytes:
     )
 
 
-def message_of(address: int, word: bytes) -> Message:
+def decode_message(address: int, word: bytes) -> Message:
     """Raises CacheUnavailable when `word` is not a valid content."""
     try:
         content = _decoder.decode(word)
@@ -98,7 +98,7 @@ def message_of(address: int, word: bytes) -> Message:
     )
 
 
-def entry_words(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, bytes, bytes, bytes]:
+def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, bytes, bytes, bytes]:
     """An entry, as `put.lua` and `fill.lua` expect it."""
     sequence = b"%020d" % entry.sequence if is_fifo else b"0"
     meta = b"%d %b %b" % (entry.sent_ms, sequence, entry.group.encode() if entry.group else b"")
@@ -114,12 +114,12 @@ def entry_words(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, 
     return entry.address.to_bytes(ADDRESS_BYTES, "big"), standing, meta, content
 
 
-def ticket_words(tickets: Sequence[Ticket]) -> list[bytes | int]:
+def encode_tickets(tickets: Sequence[Ticket]) -> list[bytes | int]:
     """Address and receive number of each."""
-    return [word for one in tickets for word in (address_word(one.address), one.receive_number)]
+    return [word for one in tickets for word in (encode_address(one.address), one.receive_number)]
 
 
-def entry_of(address: int, found: Sequence[bytes | None]) -> Entry | None:
+def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
     """An entry, from the answer of `lookup.lua`."""
     if not found:
         return None
@@ -131,7 +131,7 @@ def entry_of(address: int, found: Sequence[bytes | None]) -> Entry | None:
         sent_ms=int(sent),
         sequence=int(sequence),
         group=group.decode() if group else None,
-        message=message_of(address, content) if content is not None else None,
+        message=decode_message(address, content) if content is not None else None,
     )
     ends = 0
     if lease is not None:
@@ -141,7 +141,7 @@ def entry_of(address: int, found: Sequence[bytes | None]) -> Entry | None:
     return entry
 
 
-def received_of(words: Sequence[bytes | None], received_ms: int) -> list[Received]:
+def decode_received(words: Sequence[bytes | None], received_ms: int) -> list[Received]:
     """The messages in the answer of `take.lua`: address, meta, lease and content of each."""
     received: list[Received] = []
     for at in range(0, len(words), 4):
@@ -155,7 +155,7 @@ def received_of(words: Sequence[bytes | None], received_ms: int) -> list[Receive
                 sent_ms=int(sent),
                 group=group.decode() if group else None,
                 sequence=int(sequence),
-                message=message_of(address, content) if content is not None else None,
+                message=decode_message(address, content) if content is not None else None,
                 receive_count=int(count),
                 first_receive_ms=int(first),
                 receive_number=int(number),

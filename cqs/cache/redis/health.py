@@ -1,12 +1,10 @@
-"""Whether a Redis server can be trusted with hot state, judged by its INFO.
+"""The health of a Redis server: whether its INFO shows that it can hold hot state, and a probe for `cqs doctor`.
 
 a replica                     never: what it has not replicated would be lost silently
 may evict keys                never: messages would vanish one by one
 older than 6.2                no: scripts need its commands
 full (maxmemory)              yes: it refuses whole puts, the store has those messages, and existing ones are served
 writes to disk                yes, but it wastes time: data it restores has another run id, and counts as absent
-
-Checks a Redis server once, without the cache, over a connection of its own.
 """
 
 from __future__ import annotations
@@ -25,42 +23,43 @@ from cqs.errors import CacheUnavailable
 VERSION_MIN = (6, 2)
 RUN_ID_LENGTH = 16
 SHORT_SHARE = 0.97
+PROBE_S_MAX = 5.0
 
 
-def fields_of(info: Reply) -> dict[str, str]:
+def parse_info(info: Reply) -> dict[str, str]:
     """The `name:value` lines of an INFO reply."""
-    lines = cast(bytes, info).decode().splitlines()
+    lines = cast(bytes, info).decode(errors="replace").splitlines()
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def told(fields: dict[str, str], name: str) -> str:
+def require_field(fields: dict[str, str], name: str) -> str:
     """The value of a field. Raises CacheUnavailable when the field is missing."""
     if name not in fields:
         raise CacheUnavailable(f"its INFO has no {name}; it is not a Redis server")
     return fields[name]
 
 
-def run_id_of(fields: dict[str, str]) -> str:
+def read_run_id(fields: dict[str, str]) -> str:
     """The server's run id, new each time it starts."""
-    return told(fields, "run_id")
+    return require_field(fields, "run_id")
 
 
-def why_unfit(fields: dict[str, str]) -> str:
+def why_unusable(fields: dict[str, str]) -> str:
     """Why the server may not be used, in words; "" = it may be used."""
-    version = told(fields, "redis_version")
+    version = require_field(fields, "redis_version")
     if tuple(int(part) for part in version.split(".")[:2] if part.isdigit()) < VERSION_MIN:
         return f"it is Redis {version}; 6.2 or newer is needed"
-    if told(fields, "role") != "master":
+    if require_field(fields, "role") != "master":
         return "it is a replica; writes not yet replicated would be lost silently"
-    policy = told(fields, "maxmemory_policy")
-    if told(fields, "maxmemory") != "0" and policy != "noeviction":
+    policy = require_field(fields, "maxmemory_policy")
+    if require_field(fields, "maxmemory") != "0" and policy != "noeviction":
         return f"maxmemory-policy is {policy}, so it may evict messages; set it to noeviction"
     return ""
 
 
 def why_full(fields: dict[str, str]) -> str:
     """Why new messages are kept only in the store, in words; "" = the cache takes them."""
-    memory_max, used = int(told(fields, "maxmemory")), int(told(fields, "used_memory"))
+    memory_max, used = int(require_field(fields, "maxmemory")), int(require_field(fields, "used_memory"))
     if not memory_max or used < memory_max:
         return ""
     return (
@@ -70,8 +69,8 @@ def why_full(fields: dict[str, str]) -> str:
 
 def is_short(fields: dict[str, str]) -> bool:
     """Whether the server is full, or will be soon."""
-    memory_max = int(told(fields, "maxmemory"))
-    return 0 < SHORT_SHARE * memory_max <= int(told(fields, "used_memory"))
+    memory_max = int(require_field(fields, "maxmemory"))
+    return 0 < SHORT_SHARE * memory_max <= int(require_field(fields, "used_memory"))
 
 
 async def disk_warnings(send: Send) -> list[str]:
@@ -87,13 +86,10 @@ async def disk_warnings(send: Send) -> list[str]:
     return found
 
 
-def keys_of(fields: dict[str, str], database: int) -> int:
+def count_keys(fields: dict[str, str], database: int) -> int:
     """How many keys the database holds; INFO leaves out empty databases."""
     counted = dict(part.split("=", 1) for part in fields.get(f"db{database}", "").split(",") if "=" in part)
     return int(counted.get("keys", 0))
-
-
-PROBE_S_MAX = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +109,7 @@ async def look(address: Address, rng: random.Random, clock: Clock) -> Look:
     try:
         if not link.is_connected:
             raise CacheUnavailable(f"Redis {address}: {link.reason}")
-        info = _fields(await link.call(b"INFO"))
+        info = parse_info(await link.call(b"INFO"))
         before_ms = clock.now_ms()
         seconds, micros = cast("list[bytes]", await link.call(b"TIME"))
         middle_ms = (before_ms + clock.now_ms()) / 2
@@ -132,8 +128,3 @@ async def _settings(link: Link) -> dict[str, str]:
         key, value = cast("list[bytes]", reply)
         found[key.decode()] = value.decode()
     return found
-
-
-def _fields(info: Reply) -> dict[str, str]:
-    lines = cast(bytes, info).decode(errors="replace").splitlines()
-    return dict(line.split(":", 1) for line in lines if ":" in line)

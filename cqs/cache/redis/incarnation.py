@@ -63,7 +63,7 @@ return mark
 )
 
 
-class Life:
+class Incarnation:
     """The life of one server, as one node knows it."""
 
     def __init__(self, rng: random.Random, now_s: Callable[[], float] = monotonic) -> None:

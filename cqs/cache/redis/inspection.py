@@ -1,12 +1,13 @@
-"""Looks at many shards, with one script per server and SURVEYED_MAX shards, so that neither a page nor a sample of
-thousands of queues costs a call for each.
+"""Read-only views of shards: snapshots and pages.
 
-Pages of the messages in one state, in the order in which Redis holds them, at a cost that does not grow with the
+Snapshots take one script per server and SURVEYED_MAX shards, so that thousands of queues do not cost a call each.
+
+`browse` lists the messages in one state in the order in which Redis holds them, at a cost that does not grow with the
 shard. Callers see a page's starting point as one number; for the script it is a position and the item before it:
 
     part (1 byte) │ position (6 bytes) │ the item before it: of a list, or the member of a sorted set
 
-Pages of the messages in one state, in address order. Redis keeps no such order, so a page scans the whole shard, in
+`peek` lists them in address order. Redis keeps no such order, so a page scans the whole shard, in
 steps of a few hundred messages so that other calls can run in between; it changes nothing.
 """
 
@@ -18,9 +19,9 @@ from heapq import nsmallest
 from typing import NamedTuple, cast
 
 from cqs.cache.interface import SURVEYED_MAX, Counts, Entry, Page, Residency, ShardState, Sight, State
-from cqs.cache.redis.codec import RESIDENCY, address_of, address_word, entry_of
+from cqs.cache.redis.codec import RESIDENCY, decode_address, decode_entry, encode_address
 from cqs.cache.redis.replies import Reply
-from cqs.cache.redis.router import Servers
+from cqs.cache.redis.router import Router
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.errors import CacheUnavailable
@@ -30,7 +31,7 @@ _SURVEY = load("survey")
 _ABSENT = Sight(ShardState(Residency.ABSENT, 0), Counts())
 
 
-async def survey(servers: Servers, shards: Sequence[Shard]) -> list[Sight | None]:
+async def survey(servers: Router, shards: Sequence[Shard]) -> list[Sight | None]:
     """See `QueueCache.survey`."""
     places: dict[ScriptRunner, list[int]] = {}
     for place, shard in enumerate(shards):
@@ -54,7 +55,7 @@ async def survey(servers: Servers, shards: Sequence[Shard]) -> list[Sight | None
     return found
 
 
-async def look(server: ScriptRunner, servers: Servers, shards: Sequence[Shard]) -> list[Sight]:
+async def look(server: ScriptRunner, servers: Router, shards: Sequence[Shard]) -> list[Sight]:
     """Looks at up to SURVEYED_MAX shards of one server. Raises CacheUnavailable."""
     reply = await servers.run_together(server, _SURVEY, shards)
     return [_sight_of(cast("list[bytes | int]", words)) for words in cast("list[object]", reply)]
@@ -83,7 +84,7 @@ PARTS_MAX = 3
 _PLACE_BYTES = 6
 
 
-class Spot(NamedTuple):
+class Cursor(NamedTuple):
     """Where a page begins, in the terms of `browse.lua`."""
 
     part: int = 1
@@ -91,15 +92,15 @@ class Spot(NamedTuple):
     before: bytes = b""
 
 
-def spot_of(after: int | None) -> Spot:
-    """The start for None, and for any number not made by `after_of`."""
+def decode_cursor(after: int | None) -> Cursor:
+    """The start for None, and for any number not made by `encode_cursor`."""
     raw = b"" if after is None or after < 0 else after.to_bytes((after.bit_length() + 7) // 8, "big")
     if len(raw) <= _PLACE_BYTES or raw[0] > PARTS_MAX:
-        return Spot()
-    return Spot(raw[0], int.from_bytes(raw[1 : 1 + _PLACE_BYTES], "big"), raw[1 + _PLACE_BYTES :])
+        return Cursor()
+    return Cursor(raw[0], int.from_bytes(raw[1 : 1 + _PLACE_BYTES], "big"), raw[1 + _PLACE_BYTES :])
 
 
-def after_of(spot: Sequence[object]) -> int | None:
+def encode_cursor(spot: Sequence[object]) -> int | None:
     """None when there is no next page."""
     part, place, before = cast("tuple[int, int, bytes]", tuple(spot))
     if not part:
@@ -107,13 +108,13 @@ def after_of(spot: Sequence[object]) -> int | None:
     return int.from_bytes(bytes([part]) + place.to_bytes(_PLACE_BYTES, "big") + before, "big")
 
 
-def page_of(reply: Reply) -> Page:
+def decode_page(reply: Reply) -> Page:
     """Decodes the script's answer."""
     end, *found = cast("list[list[object]]", reply)
-    page = Page([], after_of(end), [])
+    page = Page([], encode_cursor(end), [])
     for part, place, before, word, *known in found:
-        address = address_of(cast(bytes, word))
-        entry, after = entry_of(address, cast("list[bytes | None]", known)), after_of((part, place, before))
+        address = decode_address(cast(bytes, word))
+        entry, after = decode_entry(address, cast("list[bytes | None]", known)), encode_cursor((part, place, before))
         assert entry is not None and after is not None
         page.entries.append(entry)
         page.afters.append(after)
@@ -129,7 +130,7 @@ async def peek_page(
 ) -> Page:
     """The first `limit` messages in that state above `after`. `scan` returns the next cursor and the addresses found
     from a cursor on; b"0" starts and ends the scan."""
-    above = b"" if after is None else address_word(after)
+    above = b"" if after is None else encode_address(after)
     found: list[bytes] = []
     cursor = b"0"
     while True:
@@ -137,6 +138,6 @@ async def peek_page(
         found = nsmallest(limit + 1, {word for word in words if word > above}.union(found))
         if cursor == b"0":
             break
-    addresses = [address_of(word) for word in found]
+    addresses = [decode_address(word) for word in found]
     entries = [entry for entry in await look(addresses[:limit]) if entry is not None and entry.state is state]
     return Page(entries, addresses[limit - 1] if len(addresses) > limit else None)

@@ -1,7 +1,4 @@
-"""Redis replies, and what their errors mean.
-
-Why a Redis server that was reached refused us, in words.
-"""
+"""Redis replies, and the exceptions and messages for their errors."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""A Lua script in the form Redis needs.
-
-Runs scripts on one Redis server. `server.RedisServer` does so over a link, `cqs.testing.fake_redis` in this process
-for tests.
-"""
+"""A Lua script, and the interface of a server that runs scripts: `RedisServer`, or `cqs.testing.fake_redis`."""
 
 from __future__ import annotations
 

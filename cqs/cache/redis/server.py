@@ -24,8 +24,17 @@ import structlog
 
 from cqs.cache.interface import ServerReport
 from cqs.cache.redis.connection import Link, Send
-from cqs.cache.redis.health import disk_warnings, fields_of, is_short, keys_of, run_id_of, told, why_full, why_unfit
-from cqs.cache.redis.incarnation import Life
+from cqs.cache.redis.health import (
+    count_keys,
+    disk_warnings,
+    is_short,
+    parse_info,
+    read_run_id,
+    require_field,
+    why_full,
+    why_unusable,
+)
+from cqs.cache.redis.incarnation import Incarnation
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply, in_words
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import all_scripts
@@ -74,7 +83,7 @@ class RedisServer:
         self._is_unleft = False
         self._gate = gate
         self._budget_bytes = budget_bytes
-        self._life, self._run_id = Life(rng), b""
+        self._life, self._run_id = Incarnation(rng), b""
         self._used_bytes = 0
         self._look_s = look_s
         self._looks: asyncio.Task[None] | None = None
@@ -144,14 +153,14 @@ class RedisServer:
         if not self.link.is_connected:
             return self._report(self.link.reason)
         try:
-            fields = fields_of(await self.link.call(b"INFO"))
+            fields = parse_info(await self.link.call(b"INFO"))
             self._note(fields)
             return msgspec.structs.replace(
                 self._report(*self._warnings),
                 version=fields.get("redis_version", ""),
                 used_bytes=self._used_bytes,
-                keys=keys_of(fields, self.address.database),
-                clients=int(told(fields, "connected_clients")),
+                keys=count_keys(fields, self.address.database),
+                clients=int(require_field(fields, "connected_clients")),
             )
         except CacheUnavailable as error:
             return self._report(in_words(error, self.address))
@@ -178,10 +187,10 @@ class RedisServer:
             self._life.tick()
             if self.link.is_connected:
                 with contextlib.suppress(CacheUnavailable):
-                    fields = fields_of(await self.link.call(b"INFO"))
+                    fields = parse_info(await self.link.call(b"INFO"))
                     self._note(fields)
-                    self._run_id = await self._life.look(self.link.call, run_id_of(fields))
-                    await self._keep_list(run_id_of(fields))
+                    self._run_id = await self._life.look(self.link.call, read_run_id(fields))
+                    await self._keep_list(read_run_id(fields))
             if trouble != self.trouble:
                 trouble = self.trouble
                 _log.warning("redis_in_trouble" if trouble else "redis_in_order", server=str(self.address), why=trouble)
@@ -190,14 +199,14 @@ class RedisServer:
     def _note(self, fields: dict[str, str]) -> None:
         """Evaluates an INFO. Raises CacheUnavailable when the server may not be used: the link is given up, and keeps
         greeting until the server is fit again."""
-        unfit = why_unfit(fields)
+        unfit = why_unusable(fields)
         if unfit:
             self.link.give_up(unfit, is_refused=True)
             raise CacheUnavailable(unfit)
         self._note_memory(fields)
 
     def _note_memory(self, fields: dict[str, str]) -> None:
-        self._used_bytes = int(told(fields, "used_memory"))
+        self._used_bytes = int(require_field(fields, "used_memory"))
         self._full, self._is_short = why_full(fields), is_short(fields)
 
     async def _keep_list(self, run_id: str) -> None:
@@ -219,17 +228,17 @@ class RedisServer:
 
     async def _greet(self, send: Send) -> None:
         """Raises CacheUnavailable when the server is unfit, so that the link is not used."""
-        fields = fields_of(await send(b"INFO"))
-        unfit = why_unfit(fields)
+        fields = parse_info(await send(b"INFO"))
+        unfit = why_unusable(fields)
         if unfit:
             raise CacheUnavailable(unfit)
         self._note_memory(fields)
-        run_id = await self._life.look(send, run_id_of(fields))
+        run_id = await self._life.look(send, read_run_id(fields))
         if self.list is not None:
-            noted = await self.list.note(send, self.name, run_id_of(fields), self._life.new_mark())
+            noted = await self.list.note(send, self.name, read_run_id(fields), self._life.new_mark())
             self._is_unleft |= noted.is_unleft
             await asyncio.sleep(noted.wait_ms / 1_000)
-            run_id = await self._life.look(send, run_id_of(fields))
+            run_id = await self._life.look(send, read_run_id(fields))
         self._warnings = await disk_warnings(send)
         await _teach(send)
         self._run_id = run_id

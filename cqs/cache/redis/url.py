@@ -6,7 +6,8 @@
 `rediss://` is the first form over TLS. Nodes must agree on the servers, which they identify by address; if nodes reach
 a server under different addresses, `#name` at the end identifies it.
 
-Where a Redis server listens, and the credentials.
+`redis.connection.parse_url` is not used: it drops `#name`, and silently accepts what must be rejected with a message,
+such as a missing host, a database that is not a number, or query options.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Bells over Redis pub/sub. The scripts publish (`scripts/ears.lua`); this node receives here.
+"""Wake-ups over Redis pub/sub. The scripts publish (`scripts/waiters.lua`); this node receives here.
 
 Besides the link for scripts, each server has one connection that subscribes to this node's channel and to the broadcast
 channel, once, when it connects. Subscriptions are not per queue, so a long poll costs no command. It is a separate
@@ -21,7 +21,7 @@ import structlog
 from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Link, Send
 from cqs.cache.redis.replies import Reply
-from cqs.cache.redis.router import Servers
+from cqs.cache.redis.router import Router
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.url import Address
 from cqs.cache.wakeups import ShardWaiters
@@ -29,7 +29,7 @@ from cqs.errors import CacheUnavailable
 from cqs.sharding.shard import Shard
 
 PING_S = 1.0
-_RING = load("ring")
+_FORWARD = load("forward_wakeup")
 _log = structlog.get_logger("cqs.bells")
 
 
@@ -37,11 +37,11 @@ class RedisWakeups:
     """`Wakeups` of the node named in `servers`. `addresses`: each server's address, by its name."""
 
     def __init__(
-        self, servers: Servers, addresses: Mapping[str, Address], rng: random.Random, ping_s: float = PING_S
+        self, servers: Router, addresses: Mapping[str, Address], rng: random.Random, ping_s: float = PING_S
     ) -> None:
         self._servers = servers
         self._ping_s = ping_s
-        self._ears = {name: _Ear(address, rng, servers.node, self._hear) for name, address in addresses.items()}
+        self._ears = {name: _Subscriber(address, rng, servers.node, self._hear) for name, address in addresses.items()}
         self._sleepers: ShardWaiters | None = None
         self._calls: set[asyncio.Future[Reply]] = set()
         self._watches: list[asyncio.Task[None]] = []
@@ -79,7 +79,7 @@ class RedisWakeups:
         """States whether any receive sleeps here at the moment of sending: one that looks later registers this node
         again."""
         is_waiting = self._sleepers is not None and self._sleepers.asleep(shard) > 0
-        return await self._servers.run(_RING, shard, count, int(is_waiting))
+        return await self._servers.run(_FORWARD, shard, count, int(is_waiting))
 
     def _start(self, call: Awaitable[Reply]) -> None:
         task = asyncio.ensure_future(call)
@@ -110,7 +110,7 @@ class RedisWakeups:
             self._sleepers.wake_first(lambda shard: self._servers.name_of(shard) == server)
 
 
-class _Ear:
+class _Subscriber:
     """The connection on which this node hears one server."""
 
     def __init__(self, address: Address, rng: random.Random, node: bytes, hear: Callable[[bytes, bytes], None]) -> None:

@@ -1,10 +1,9 @@
 """The durable store of a cluster: messages in a Cassandra ring, used by any number of nodes at once.
 
-    CassandraStore ─ messages, leases, claims … ─► Partitions (group commit) ─► Session ─► driver ─► ring
+    CassandraStore ─ messages, leases, claims … ─► WriteBatcher ─► Session ─► driver ─► ring
 
-store.py composes the parts and is what the service sees; schema.cql explains the tables. Only link.py and session.py
-call the driver, only failures.py knows its errors, and only statements.py contains CQL; reactor.py serves the driver's
-sockets in the event loop.
+store.py composes the parts and is what the service sees; schema.cql explains the tables. driver/ talks to the driver,
+dedup/ deduplicates FIFO sends, and statements.py has the CQL.
 """
 
 from cqs.store.cassandra.options import Options

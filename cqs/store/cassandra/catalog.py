@@ -1,4 +1,4 @@
-"""Queues and dropped names. Each queue is a partition of its own and changes only by conditional writes.
+"""Queues, dropped names and move tasks. Each queue is a partition of its own and changes only by conditional writes.
 
 A queue's row holds its definition as JSON, for people and for Spark; the other columns are those used in conditions.
 

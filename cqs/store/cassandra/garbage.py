@@ -32,7 +32,7 @@ ADOPT_AFTER_MS = 600_000
 _log = structlog.get_logger("cqs.store")
 
 
-class Sweeping:
+class GarbageCollector:
     """Belongs to one event loop."""
 
     def __init__(self, session: Session, messages: Messages, clock: Clock, rows: int) -> None:

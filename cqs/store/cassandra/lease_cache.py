@@ -3,8 +3,6 @@
 Most messages are deleted before that, and then nothing has to be written. When a minute has ended, the messages of the
 remaining leases are looked up together (another node may have deleted them), and the leases of those that still exist
 are written to `receives`.
-
-Leases that nobody waits for, collected by queue and written some milliseconds later.
 """
 
 from __future__ import annotations
@@ -18,7 +16,6 @@ from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.store.cassandra.leases import MINUTE_MS
 from cqs.store.interface import Lease
-from cqs.store.lease_buffer import LeaseBuffer
 
 KEPT_MAX = 100_000
 """Leases, 0.4 kB each; beyond this number they are written at once."""
@@ -31,7 +28,7 @@ Existing = Callable[[int, Sequence[int]], Awaitable[set[int]]]
 WriteEnded = Callable[[int, Sequence[Lease]], Awaitable[None]]
 
 
-class LeaseKeeper:
+class LeaseCache:
     """Belongs to one event loop."""
 
     def __init__(self, clock: Clock, existing: Existing, write_ended: WriteEnded) -> None:
@@ -106,55 +103,3 @@ class LeaseKeeper:
             await self._write_ended(storage_id, [lease for lease in leases if lease.address in there])
         except CqsError as error:
             _log.warning("receives_not_written", count=len(leases), reason=str(error))
-
-
-QUEUES_MAX = 10_000
-
-
-class LeaseQueues:
-    """A buffer for each queue with receives. Belongs to one event loop."""
-
-    def __init__(self, write: Callable[[int, Sequence[Lease]], Awaitable[None]]) -> None:
-        self.failures = 0
-        """Leases that could not be written: each may cause a duplicate if the cache is lost."""
-        self._write = write
-        self._buffers: dict[int, LeaseBuffer] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
-
-    def add(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        buffer = self._buffers.get(storage_id)
-        if buffer is None:
-            if len(self._buffers) >= QUEUES_MAX:
-                self._buffers.pop(next(iter(self._buffers))).flush()
-            buffer = self._buffers[storage_id] = LeaseBuffer(lambda ready: self._post(storage_id, ready))
-        buffer.add(leases)
-
-    def discard(self, storage_id: int, addresses: Sequence[int]) -> None:
-        """These messages are being deleted."""
-        buffer = self._buffers.get(storage_id)
-        if buffer is not None:
-            buffer.discard(addresses)
-
-    def overtake(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """These leases are being written now."""
-        buffer = self._buffers.get(storage_id)
-        if buffer is not None:
-            buffer.overtake(leases)
-
-    async def close(self) -> None:
-        """Writes the buffered leases."""
-        for buffer in self._buffers.values():
-            buffer.flush()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-
-    def _post(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        task = asyncio.ensure_future(self._write_down(storage_id, leases))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
-    async def _write_down(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        try:
-            await self._write(storage_id, leases)
-        except CqsError as error:
-            self.failures += len(leases)
-            _log.warning("leases_not_written", count=len(leases), reason=str(error))

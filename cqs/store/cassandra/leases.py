@@ -39,7 +39,7 @@ from cqs.store.cassandra.addresses import INCARNATION_MASK, address_of, by_row, 
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Row, Write, whole
-from cqs.store.cassandra.write_batcher import Partitions, together
+from cqs.store.cassandra.write_batcher import WriteBatcher, together
 from cqs.store.interface import Lease
 from cqs.util.aio import run_concurrently
 
@@ -76,7 +76,7 @@ def keep_newest(newest: Newest, seen: Iterable[Seen]) -> None:
 class Leases:
     """Leases as rows. Belongs to one event loop."""
 
-    def __init__(self, session: Session, partitions: Partitions, clock: Clock, time: EarlierClock) -> None:
+    def __init__(self, session: Session, partitions: WriteBatcher, clock: Clock, time: EarlierClock) -> None:
         self._session = session
         self._partitions = partitions
         self._clock = clock

@@ -30,7 +30,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import address_of, at_of_ms, by_row, place_of
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.range_read import Walk
+from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.statements import Write, whole
 
 LATE_MS = 5_000
@@ -59,7 +59,7 @@ class _Known:
         """Late addresses that were not found when looked up, and when that was first the case."""
 
 
-class Marks:
+class LowWaterMarks:
     """Belongs to one event loop."""
 
     def __init__(self, session: Session, clock: Clock, time: EarlierClock) -> None:
@@ -169,7 +169,7 @@ class Marks:
         try:
             await self.load(queue)
             limit_at = self.limit()
-            walk = Walk(
+            walk = RangeRead(
                 self._session,
                 self._clock,
                 cql.FIRST_MESSAGE,

@@ -28,10 +28,10 @@ from cqs.store.cassandra.addresses import (
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import Marks
-from cqs.store.cassandra.range_read import Walk
+from cqs.store.cassandra.low_water import LowWaterMarks
+from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
-from cqs.store.cassandra.write_batcher import Partitions, together
+from cqs.store.cassandra.write_batcher import WriteBatcher, together
 
 Page = list[tuple[int, Row]]
 """Addresses and columns."""
@@ -46,7 +46,7 @@ _log = structlog.get_logger("cqs.store")
 class Messages:
     """Belongs to one event loop."""
 
-    def __init__(self, session: Session, partitions: Partitions, marks: Marks, clock: Clock) -> None:
+    def __init__(self, session: Session, partitions: WriteBatcher, marks: LowWaterMarks, clock: Clock) -> None:
         self._session = session
         self._partitions = partitions
         self._marks = marks
@@ -180,9 +180,9 @@ class Messages:
         if not is_deep:
             self._marks.learn(queue, row, first_at, limit_at)
 
-    def _walk(self, statement: Statement, queue: Queue, row: int, *, is_deep: bool = False) -> Walk:
+    def _walk(self, statement: Statement, queue: Queue, row: int, *, is_deep: bool = False) -> RangeRead:
         start_at = self._marks.oldest(queue) if is_deep else self._marks.floor(queue, row)
-        return Walk(self._session, self._clock, statement, queue.storage_id, row, start_at=start_at)
+        return RangeRead(self._session, self._clock, statement, queue.storage_id, row, start_at=start_at)
 
     async def occupied(self, queue: Queue, wanted: Sequence[int], *, is_deep: bool = False) -> list[int]:
         """Those of the rows that may hold messages, by one query; in the worst case all. `is_deep`: see `pages`."""

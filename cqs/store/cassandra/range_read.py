@@ -24,7 +24,7 @@ _AHEAD_MS = 3_600_000
 """How far messages may be ahead of our clock; beyond it there is one last step to the end of the row."""
 
 
-class Walk:
+class RangeRead:
     """One walk along one row. The statement's values are queue_id, row, the place after which to start, the `at` to
     stop before, and a limit; its first two columns are the place."""
 

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator
 from cqs import ids
 from cqs.queue import Queue
 from cqs.store.cassandra.leases import Leases, Newest
-from cqs.store.cassandra.low_water import Marks
+from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages, Page
 from cqs.store.cassandra.statements import Row
 from cqs.store.interface import Stored
@@ -27,7 +27,7 @@ SCAN_PAGE = 1_000
 
 
 async def scan(
-    messages: Messages, leases: Leases, marks: Marks, queue: Queue, rows: int, *, is_deep: bool = False
+    messages: Messages, leases: Leases, marks: LowWaterMarks, queue: Queue, rows: int, *, is_deep: bool = False
 ) -> AsyncIterator[list[Stored]]:
     """Pages of at most about SCAN_PAGE messages, none of them empty. Raises StoreUnavailable."""
     await marks.load(queue, is_fresh=True)

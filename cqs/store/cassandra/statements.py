@@ -1,8 +1,6 @@
 """All CQL used while serving, by name; prepared once, when the store opens.
 
 Values are positional. UNSET leaves a column unwritten, where NULL would write a tombstone.
-
-What a session is given, and what it returns.
 """
 
 from __future__ import annotations

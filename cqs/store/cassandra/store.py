@@ -22,14 +22,15 @@ from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.dedup.in_doubt import Takeovers
 from cqs.store.cassandra.dedup.window import Claims
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.garbage import Sweeping
-from cqs.store.cassandra.lease_cache import LeaseKeeper, LeaseQueues
+from cqs.store.cassandra.garbage import GarbageCollector
+from cqs.store.cassandra.lease_buffers import LeaseBuffers
+from cqs.store.cassandra.lease_cache import LeaseCache
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.low_water import Marks
+from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.scan import scan
-from cqs.store.cassandra.write_batcher import Partitions
+from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.group_commit import CLOSED
 from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted, check_target
 
@@ -45,18 +46,18 @@ class CassandraStore:
         self._is_open = False
         self._secret = b""
         self.session = Session(options)
-        self.partitions = Partitions(self.session.write)
+        self.partitions = WriteBatcher(self.session.write)
         time = EarlierClock(self.session, clock)
-        self.marks = Marks(self.session, clock, time)
+        self.marks = LowWaterMarks(self.session, clock, time)
         self.messages = Messages(self.session, self.partitions, self.marks, clock)
         self._leases = Leases(self.session, self.partitions, clock, time)
-        self.keeper = LeaseKeeper(clock, self.messages.existing, self._leases.write_ended)
-        self._soon = LeaseQueues(self._write_leases)
+        self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)
+        self._soon = LeaseBuffers(self._write_leases)
         self.takeovers = Takeovers(self.session, self.messages, clock)
         self._claims = Claims(self.session, self.takeovers, clock)
         self._catalog = Catalog(self.session, clock)
         self._tasks = MoveTasks(self.session)
-        self._sweeping = Sweeping(self.session, self.messages, clock, options.rows)
+        self._sweeping = GarbageCollector(self.session, self.messages, clock, options.rows)
         self._keeping: asyncio.Task[None] | None = None
 
     datacenters: Sequence[str] = ()

@@ -42,7 +42,7 @@ class _Entry:
         self.entered_s = entered_s
 
 
-class Partitions:
+class WriteBatcher:
     """Lanes to the partitions. Belongs to one event loop."""
 
     def __init__(

@@ -1,12 +1,8 @@
-"""The data directory: its permissions, and the lock that keeps it to one process.
+"""The data directory: its files, their permissions, and the lock that keeps it to one process.
 
 SQLite's own locks would let two servers take turns in one file, each with its own view in memory. So an exclusive
 `flock` on a separate file is held as long as the store is open. The kernel releases it when the process is dead and its
 writer process (which inherited the lock) has finished its current commit. A start waits for that.
-
-The files of a SQLite store: their sizes, and whether they belong together.
-
-Inspects a data folder without locking it: a server may be using it.
 """
 
 from __future__ import annotations
@@ -15,13 +11,12 @@ import os
 import sqlite3
 import time
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from cqs.errors import DataInUse, StoreUnavailable
 from cqs.store.interface import StoreFile
-from cqs.store.sqlite.errors import told
-from cqs.store.sqlite.schema import FILE_NAME, SCHEMA_VERSION, make_file
+from cqs.store.sqlite.errors import translate_error
+from cqs.store.sqlite.schema import FILE_NAME, make_file
 from cqs.util import files
 
 _WAL = "-wal"
@@ -80,7 +75,7 @@ PATH_BYTES_MAX = 488
 """SQLite's 512, less the name of a new database and of the files beside it."""
 
 
-class Folder:
+class DataDirectory:
     """A data directory and its lock."""
 
     def __init__(self, path: Path) -> None:
@@ -106,7 +101,7 @@ class Folder:
             raise StoreUnavailable(f"{self.file} can't be opened for writing: {error.strerror}.") from error
         except sqlite3.Error as error:
             os.close(lock)
-            raise told(error, self.file) from error
+            raise translate_error(error, self.file) from error
         except StoreUnavailable:
             os.close(lock)
             raise
@@ -178,44 +173,3 @@ def identity_of(file: Path) -> tuple[int, int] | None:
     except OSError:
         return None
     return status.st_dev, status.st_ino
-
-
-@dataclass(frozen=True, slots=True)
-class FileLook:
-    """The database of a data folder. `problem` says what is wrong with it; "" = nothing."""
-
-    path: Path
-    size_bytes: int
-    problem: str = ""
-
-
-def look(folder: Path) -> FileLook | None:
-    """None when there is no database yet. Reads the whole file (PRAGMA quick_check): about a second a GB."""
-    path = folder / FILE_NAME
-    try:
-        size = path.stat().st_size
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        return FileLook(path, 0, f"it can't be read: {error.strerror}")
-    if size == 0:
-        return FileLook(path, 0, "it is empty")
-    try:
-        return FileLook(path, size, _problem(path))
-    except sqlite3.Error as error:
-        return FileLook(path, size, str(error))
-
-
-def _problem(path: Path) -> str:
-    connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
-    try:
-        found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(3)")]
-        if found != ["ok"]:
-            return "; ".join(found)
-        tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
-        if not {"meta", "messages"} <= tables:
-            return "it is an SQLite file of another program"
-        (version,) = connection.execute("SELECT value FROM meta WHERE name = 'schema_version'").fetchone()
-        return "" if version == SCHEMA_VERSION else f"it has schema version {version}, and {SCHEMA_VERSION} is expected"
-    finally:
-        connection.close()

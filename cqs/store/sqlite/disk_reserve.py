@@ -23,7 +23,7 @@ FREE_PART = 16
 _BYTES_MIN = 64 << 10
 
 
-class Ballast:
+class DiskReserve:
     """Belongs to the writer's thread, except `is_spent`, which any thread may read."""
 
     def __init__(self, folder: Path) -> None:

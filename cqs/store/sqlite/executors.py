@@ -1,10 +1,6 @@
-"""The store's workers beside the event loop, each with its own connection: one writes, one reads.
+"""The store's executors off the event loop, each with its own connection: one writes, one reads.
 
-Problems with the store's disk or files, for /ready.
-
-A hand of the group commit that is a thread of this process.
-
-Suitable for work that mostly waits for the disk (reads), and for machines with one core. Under the GIL, a computing
+A thread suits work that mostly waits for the disk (reads), and for machines with one core. Under the GIL, a computing
 thread takes its time from the event loop, and each hand-over costs both; a store's writer is better off as a process
 (`cqs.store.sqlite.writer_process`).
 """
@@ -12,7 +8,6 @@ thread takes its time from the event loop, and each hand-over costs both; a stor
 from __future__ import annotations
 
 import asyncio
-import os
 import queue
 import sqlite3
 import threading
@@ -25,11 +20,11 @@ import structlog
 
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.store.group_commit import GroupCommit, Hand
+from cqs.store.group_commit import Executor, GroupCommit
 from cqs.store.interface import Move
-from cqs.store.sqlite.disk_reserve import Ballast
-from cqs.store.sqlite.errors import code_of, full_text, gone_text
-from cqs.store.sqlite.jobs import WORK_PAGES, Job, Relocate, Work, results_of
+from cqs.store.sqlite.disk_reserve import DiskReserve
+from cqs.store.sqlite.errors import code_of
+from cqs.store.sqlite.jobs import WORK_PAGES, Job, Relocate, Work, run_batch
 from cqs.store.sqlite.reader import Query, ReadBodies, Reader, ReadJob
 from cqs.store.sqlite.schema import connect
 from cqs.store.sqlite.writer import Writer
@@ -42,7 +37,7 @@ Result = TypeVar("Result")
 _Done = Callable[[Sequence[Result | Exception]], None]
 
 
-class HandThread(Generic[AnyJob, Result]):
+class ThreadExecutor(Generic[AnyJob, Result]):
     """Runs `run(jobs)` in its own thread. If it raises, that is every job's error."""
 
     def __init__(self, run: Callable[[Sequence[AnyJob]], Sequence[Result | Exception]], *, name: str) -> None:
@@ -69,7 +64,7 @@ class HandThread(Generic[AnyJob, Result]):
     def _serve(self) -> None:
         while (given := self._given.get()) is not None:
             jobs, done = given
-            self._loop.call_soon_threadsafe(done, results_of(self._run, jobs, self._report))
+            self._loop.call_soon_threadsafe(done, run_batch(self._run, jobs, self._report))
 
     def _report(self) -> None:
         _log.exception("store_thread_failed", thread=self._thread.name)
@@ -102,7 +97,7 @@ class WriterState(Protocol):
         """Whether the opened file is no longer at its path (deleted or replaced)."""
 
 
-class Hands:
+class Executors:
     """Connected from construction (which may raise sqlite3.Error) to `close`."""
 
     def __init__(self, file: Path, prepare: Callable[[sqlite3.Connection], None], lock: int | None = None) -> None:
@@ -118,17 +113,17 @@ class Hands:
             raise
         first, reading, self.copying = self._connections
         self.writer: WriterState
-        writing: Hand[Job, object]
+        writing: Executor[Job, object]
         if lock is None:
             self.writer = writer = Writer(first, file)
-            writing = HandThread(writer.run, name="cqs-writer")
+            writing = ThreadExecutor(writer.run, name="cqs-writer")
         else:
             self._connections.remove(first)
             first.close()
             self.writer = writing = WriterProcess(file, lock)
         self.commits: GroupCommit[Job, object] = GroupCommit(writing)
         self.reads: GroupCommit[ReadJob, object] = GroupCommit(
-            HandThread(Reader(reading, file).run, name="cqs-reader"),
+            ThreadExecutor(Reader(reading, file).run, name="cqs-reader"),
             jobs_max=READS_MAX,
             pending_weight_max=READS_PENDING_WEIGHT_MAX,
         )
@@ -174,28 +169,6 @@ def _connect_first(file: Path) -> sqlite3.Connection:
     try:
         return connect(file)
     except sqlite3.Error as error:
-        if code_of(error) not in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR) or not Ballast(file.parent).give_up():
+        if code_of(error) not in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR) or not DiskReserve(file.parent).give_up():
             raise
         return connect(file)
-
-
-FREE_BYTES_MIN = 1 << 20
-STUCK_S = 10.0
-"""No commit and no read takes this long, unless the disk or the writer hangs."""
-
-
-def trouble(file: Path, hands: Hands) -> tuple[str, bool]:
-    """The problem in words, "" = none; and whether writing is impossible altogether. Without space, deletes still
-    work."""
-    writer = hands.writer
-    if writer.is_gone():
-        return gone_text(file), True
-    busy_s = max(hands.commits.busy_s, hands.reads.busy_s)
-    if busy_s > STUCK_S:
-        return f"{file} has not answered for {busy_s:.0f} s: its disk or its writer hangs. Calls wait for it.", True
-    status = os.statvfs(file.parent)
-    if writer.is_ballast_spent or status.f_bavail * status.f_frsize < FREE_BYTES_MIN:
-        return full_text(file).replace("Nothing was written.", "Sends are refused, deletes still work."), False
-    if writer.failing:
-        return f"The last write failed. {writer.failing}", False
-    return "", False

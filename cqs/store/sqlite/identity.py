@@ -20,9 +20,9 @@ from cqs.identity import AccessKey, Account, Identities, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
 from cqs.store.identity import may_replace
-from cqs.store.sqlite.data_dir import Folder
-from cqs.store.sqlite.errors import told
-from cqs.store.sqlite.executors import Hands
+from cqs.store.sqlite.data_dir import DataDirectory
+from cqs.store.sqlite.errors import translate_error
+from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.schema import create_or_check
 
 _TABLES = (
@@ -42,7 +42,7 @@ class HasThreads(Protocol):
     """The owner of the file and its hands."""
 
     @property
-    def hands(self) -> Hands: ...
+    def hands(self) -> Executors: ...
 
 
 class SqliteIdentities:
@@ -83,11 +83,11 @@ class IdentityFile:
     however many there are. Locked like a store."""
 
     def __init__(self, path: Path) -> None:
-        self._folder = Folder(path)
-        self._hands: Hands | None = None
+        self._folder = DataDirectory(path)
+        self._hands: Executors | None = None
 
     @property
-    def hands(self) -> Hands:
+    def hands(self) -> Executors:
         """Raises StoreUnavailable when it is not open."""
         if self._hands is None:
             raise StoreUnavailable(CLOSED)
@@ -98,11 +98,11 @@ class IdentityFile:
         self._folder.take()
         file = self._folder.file
         try:
-            self._hands = await asyncio.to_thread(Hands, file, lambda db: create_or_check(db, file))
+            self._hands = await asyncio.to_thread(Executors, file, lambda db: create_or_check(db, file))
         except BaseException as error:
             self._folder.give_up()
             if isinstance(error, sqlite3.Error):
-                raise told(error, file) from error
+                raise translate_error(error, file) from error
             raise
         await self._hands.open()
 

@@ -2,8 +2,6 @@
 
 appends ──► leases ──► deletes ──► everything else          a delete in the same commit as the append or lease of
                                                             its message wins, whichever was submitted first
-
-The result of each job of a batch, even if the whole batch fails.
 """
 
 from __future__ import annotations
@@ -79,7 +77,7 @@ AnyJob = TypeVar("AnyJob")
 Result = TypeVar("Result")
 
 
-def results_of(
+def run_batch(
     run: Callable[[Sequence[AnyJob]], Sequence[Result | Exception]], jobs: Sequence[AnyJob], report: Callable[[], None]
 ) -> Sequence[Result | Exception]:
     """The results of `run(jobs)`. If that raises, the exception is every job's error; `report` is called while an

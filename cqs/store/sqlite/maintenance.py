@@ -26,7 +26,7 @@ import structlog
 from cqs.errors import CqsError
 from cqs.store.sqlite import sql
 from cqs.store.sqlite.dedup import delete_claims, delete_gone_sequences
-from cqs.store.sqlite.executors import Hands
+from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.jobs import Checkpoint, Trim
 from cqs.store.sqlite.reader import end_of_step
 from cqs.util.aio import with_timeout
@@ -42,10 +42,10 @@ RETRY_S = 5.0
 _log = structlog.get_logger("cqs.store")
 
 
-class Upkeep:
+class Maintenance:
     """One task of the event loop between `start` and `stop`; woken by `commit_done` and `sweep`."""
 
-    def __init__(self, hands: Hands) -> None:
+    def __init__(self, hands: Executors) -> None:
         self._hands = hands
         self._writer = hands.writer
         self._thread = ThreadPoolExecutor(1, "cqs-checkpoint")

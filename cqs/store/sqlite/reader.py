@@ -21,7 +21,7 @@ from cqs.message import Message
 from cqs.store import rows
 from cqs.store.interface import Lease, Stored
 from cqs.store.sqlite import sql
-from cqs.store.sqlite.errors import is_damage, told
+from cqs.store.sqlite.errors import is_damage, translate_error
 
 STEP_ROWS = 4_000
 
@@ -70,7 +70,7 @@ class Reader:
                         found[at] for at in ((job.storage_id, one) for one in job.addresses) if at in found
                     ]
             except sqlite3.Error as error:
-                failure = told(error, self._file)
+                failure = translate_error(error, self._file)
                 failure.__cause__ = error
                 for place, _ in reads:
                     results[place] = failure
@@ -82,7 +82,7 @@ class Reader:
         except CqsError as error:
             return error
         except sqlite3.Error as error:
-            failure = told(error, self._file)
+            failure = translate_error(error, self._file)
             failure.__cause__ = error
             return failure
 

@@ -9,9 +9,10 @@
     queues, dropped, move_tasks, meta     the catalogue
 
 Pages are 8 KiB (seven 1 KiB messages a page). auto_vacuum is INCREMENTAL: it costs about 5 % of an insert and lets a
-file grown by a backlog shrink in small steps (upkeep.py), where VACUUM would stop everything. Setting it is a commit
-even if it is set already, so it is set only once. secure_delete is on in some builds and would overwrite every deleted
-message with zeros: off. wal_autocheckpoint is 0: upkeep.py checkpoints the WAL, not some unlucky caller's commit.
+file grown by a backlog shrink in small steps (maintenance.py), where VACUUM would stop everything. Setting it is a
+commit even if it is set already, so it is set only once. secure_delete is on in some builds and would overwrite every
+deleted message with zeros: off. wal_autocheckpoint is 0: maintenance.py checkpoints the WAL, not some unlucky caller's
+commit.
 """
 
 from __future__ import annotations

@@ -16,16 +16,15 @@ from cqs.errors import StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.dedup import Claims
-from cqs.store.group_commit import CLOSED, Tally
+from cqs.store.group_commit import CLOSED, CommitStats
 from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
-from cqs.store.sqlite import catalog, reader, schema, sql, startup_scan
-from cqs.store.sqlite import dedup as claim_rows
-from cqs.store.sqlite.data_dir import Folder
-from cqs.store.sqlite.errors import told
-from cqs.store.sqlite.executors import Hands
+from cqs.store.sqlite import catalog, dedup, reader, schema, sql, startup_scan
+from cqs.store.sqlite.data_dir import DataDirectory
+from cqs.store.sqlite.errors import translate_error
+from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.jobs import Append, Delete, Leases, Work
-from cqs.store.sqlite.maintenance import Upkeep
+from cqs.store.sqlite.maintenance import Maintenance
 
 _ROW_WEIGHT = 512
 
@@ -40,22 +39,22 @@ class SqliteStore:
         """`has_writer_process`: the writer is a process of its own; otherwise a thread."""
         self._clock = clock
         self._has_writer_process = has_writer_process
-        self._folder = Folder(path)
+        self._folder = DataDirectory(path)
         self._claims = Claims(clock, self._find_stored)
         self._leases_soon = LeaseBuffer(self._post_leases)
         self._parts: dict[int, startup_scan.Part] = {}
         self._secret = b""
         self._is_open = False
-        self._hands: Hands | None = None
-        self._upkeep: Upkeep | None = None
+        self._hands: Executors | None = None
+        self._upkeep: Maintenance | None = None
 
     @property
-    def commits(self) -> Tally:
+    def commits(self) -> CommitStats:
         """Statistics of the group commit so far."""
         return self.hands.commits.tally
 
     @property
-    def hands(self) -> Hands:
+    def hands(self) -> Executors:
         """Raises StoreUnavailable when the store is closed."""
         if not self._is_open or self._hands is None:
             raise StoreUnavailable(CLOSED)
@@ -66,7 +65,7 @@ class SqliteStore:
         self._folder.take()
         try:
             writer_lock = self._folder.lock if self._has_writer_process else None
-            self._hands = await asyncio.to_thread(Hands, self._folder.file, self._prepare, writer_lock)
+            self._hands = await asyncio.to_thread(Executors, self._folder.file, self._prepare, writer_lock)
             await self._hands.open()
             await self._load(self._hands)
         except BaseException as error:
@@ -75,7 +74,7 @@ class SqliteStore:
                 self._hands = None
             self._folder.give_up()
             if isinstance(error, sqlite3.Error):
-                raise told(error, self._folder.file) from error
+                raise translate_error(error, self._folder.file) from error
             raise
         self._is_open = True
 
@@ -83,14 +82,14 @@ class SqliteStore:
         schema.create_or_check(connection, self._folder.file)
         self._secret = schema.secret_of(connection)
 
-    async def _load(self, hands: Hands) -> None:
+    async def _load(self, hands: Executors) -> None:
         living = {queue.storage_id for queue in await hands.read(catalog.queues)}
         found = await hands.read(lambda db: startup_scan.take(db, living))
-        gone = await hands.read(lambda db: claim_rows.load(db, living, self._claims))
+        gone = await hands.read(lambda db: dedup.load(db, living, self._claims))
         for queue_uid, sequence in found.last_sequences.items():
             self._claims.raise_sequence(queue_uid, sequence)
         self._parts = found.parts
-        self._upkeep = Upkeep(hands)
+        self._upkeep = Maintenance(hands)
         self._upkeep.start(found.garbage, gone)
         hands.commits.observers.append(self._upkeep.commit_done)
 
@@ -130,7 +129,7 @@ class SqliteStore:
         commits = self.hands.commits
         expired = self._claims.pop_expired()
         if expired.addresses:
-            commits.post(Work(partial(claim_rows.forget, expired)))
+            commits.post(Work(partial(dedup.forget, expired)))
         return await self._claims.claim(queue, wanted, window_ms)
 
     async def release(self, queue: Queue, addresses: Sequence[int]) -> None:

@@ -14,7 +14,7 @@ until it is closed, and then they would be lost: so nothing is written while the
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,13 +24,15 @@ from cqs.message import Message
 from cqs.store import rows
 from cqs.store.interface import Lease, TargetGone
 from cqs.store.sqlite import catalog, sql
-from cqs.store.sqlite.batch import LeasedIds, Plan, Result, bytes_of
+from cqs.store.sqlite.batch import Plan, Result, bytes_of
 from cqs.store.sqlite.data_dir import identity_of
-from cqs.store.sqlite.disk_reserve import Ballast
-from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, told
+from cqs.store.sqlite.disk_reserve import DiskReserve
+from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, translate_error
 from cqs.store.sqlite.jobs import Append, Checkpoint, Job, Relocate, Trim
 from cqs.store.sqlite.schema import PAGE_BYTES
 from cqs.store.tombstones import Tombstones
+
+LEASED_IDS_MAX = 1_000_000
 
 _INSERT_MESSAGES = f"INSERT OR IGNORE INTO messages ({rows.COLUMNS})"
 _INSERT_LEASES = "INSERT INTO leases (id, hidden_until_ms, receive_count, first_receive_ms, receive_number)"
@@ -41,6 +43,39 @@ _NEWER_LEASE_WINS = (
     " WHERE excluded.receive_number >= leases.receive_number"
 )
 _INSERT_CLAIMS = "INSERT OR REPLACE INTO claims (id, queue, tail, sequence, expires_ms, scope, dedup_id)"
+
+
+class LeasedIds:
+    """The messages that may have a lease row, so that a delete looks for one only there: most messages are deleted
+    before their lease is written (`cqs.store.lease_buffer`), and looking costs as much as deleting.
+
+    Always a superset: an id is added before its row is written and removed after the row's deletion is committed.
+    Beyond LEASED_IDS_MAX nothing is tracked any more, and every delete looks, for the rest of the process's life.
+    """
+
+    def __init__(self, connection: sqlite3.Connection) -> None:
+        found = connection.execute("SELECT id FROM leases LIMIT ?", (LEASED_IDS_MAX + 1,))
+        self._ids: set[int] | None = {row[0] for row in found}
+        self._bound()
+
+    def add(self, keys: Iterable[int]) -> None:
+        if self._ids is not None:
+            self._ids.update(keys)
+            self._bound()
+
+    def among(self, keys: list[int]) -> list[int]:
+        """Those that may have a row."""
+        known = self._ids
+        return keys if known is None else [one for one in keys if one in known]
+
+    def discard(self, keys: Iterable[int]) -> None:
+        """The deletion of their rows is committed."""
+        if self._ids is not None:
+            self._ids.difference_update(keys)
+
+    def _bound(self) -> None:
+        if self._ids is not None and len(self._ids) > LEASED_IDS_MAX:
+            self._ids = None
 
 
 class Writer:
@@ -54,7 +89,7 @@ class Writer:
         self._gone: list[int] = []
         self._is_at_commit = False
         self._opened = identity_of(file)
-        self.ballast = Ballast(file.parent)
+        self.ballast = DiskReserve(file.parent)
         self.ballast.make()
         self.wal_pages = 0
         """Roughly how many pages were written to the WAL since it last started over."""
@@ -94,7 +129,7 @@ class Writer:
         try:
             self._write(plan)
         except sqlite3.Error as error:
-            failure = told(error, self._file, is_commit=self._is_at_commit)
+            failure = translate_error(error, self._file, is_commit=self._is_at_commit)
             failure.__cause__ = error
             self.failing, self._is_append_failing = str(failure), bool(plan.rows)
             return [failure] * len(jobs)
@@ -226,7 +261,7 @@ class Writer:
         try:
             self._db.executescript(f"PRAGMA incremental_vacuum({pages})")
         except sqlite3.Error as error:
-            failure = told(error, self._file)
+            failure = translate_error(error, self._file)
             failure.__cause__ = error
             return failure
         self.wal_pages += 2 * pages

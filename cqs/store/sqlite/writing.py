@@ -17,9 +17,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from cqs.errors import StoreUnavailable
-from cqs.store.sqlite.errors import check_writable, told
+from cqs.store.sqlite.errors import check_writable, translate_error
 from cqs.store.sqlite.ipc import Reply, pack_reply, unpack_jobs
-from cqs.store.sqlite.jobs import results_of
+from cqs.store.sqlite.jobs import run_batch
 from cqs.store.sqlite.schema import connect
 from cqs.store.sqlite.writer import Writer
 from cqs.util.frames import framed, take_frames
@@ -33,14 +33,16 @@ def serve(link: socket.socket, file: Path) -> None:
         check_writable(file)
         writer = Writer(connect(file), file)
     except (StoreUnavailable, sqlite3.Error) as error:
-        _answer(link, Reply(0, False, "", [told(error, file) if isinstance(error, sqlite3.Error) else error]))
+        _answer(
+            link, Reply(0, False, "", [translate_error(error, file) if isinstance(error, sqlite3.Error) else error])
+        )
         return
     _answer(link, Reply(0, False, "", None))
     held = bytearray()
     while incoming := link.recv(_READ_BYTES):
         held += incoming
         for data in take_frames(held):
-            results = results_of(writer.run, unpack_jobs(data), traceback.print_exc)
+            results = run_batch(writer.run, unpack_jobs(data), traceback.print_exc)
             _answer(link, Reply(writer.wal_pages, writer.is_ballast_spent, writer.failing, results))
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.store.sqlite import disk_reserve, executors
+from cqs.store.sqlite import disk_reserve, health
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite_home import SqliteHome, fill, kill, small_disk
@@ -25,7 +25,7 @@ def disk() -> Iterator[Path]:
 
 
 def trouble_of(store: SqliteStore, folder: Path) -> tuple[str, bool]:
-    return executors.trouble(folder / "messages.db", store.hands)
+    return health.trouble(folder / "messages.db", store.hands)
 
 
 async def test_every_message_can_be_deleted_on_a_full_disk_and_sends_come_back_by_themselves(

@@ -11,7 +11,7 @@ import pytest
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.store.sqlite import executors
+from cqs.store.sqlite import health
 from cqs.store.sqlite.store import SqliteStore
 from tests.contract.sqlite_home import BrokenConnection, SqliteHome
 from tests.contract.store_home import Maker, addresses_of, held
@@ -22,7 +22,7 @@ def over_quota(*_: int) -> None:
 
 
 def trouble_of(home: SqliteHome, store: SqliteStore) -> str:
-    text, is_fatal = executors.trouble(home.file, store.hands)
+    text, is_fatal = health.trouble(home.file, store.hands)
     assert not is_fatal
     return text
 

@@ -10,8 +10,8 @@ from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.store import dedup
 from cqs.store.interface import Expired, Move
-from cqs.store.sqlite import dedup as claim_rows
 from cqs.store.sqlite import maintenance
+from cqs.store.sqlite.dedup import forget
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite_home import BrokenConnection, SqliteHome, next_commit
@@ -143,7 +143,7 @@ async def test_sequences_that_an_earlier_version_left_of_deleted_queues_are_dele
 ) -> None:
     fifo = await store.create(make.fifo())
     for uid in (1, fifo.uid):
-        await store.hands.write(partial(claim_rows.forget, Expired([], {uid: 7})))
+        await store.hands.write(partial(forget, Expired([], {uid: 7})))
 
     reopened = await home.reopen(store)
     await reopened.swept()

@@ -10,7 +10,7 @@ import pytest
 
 from cqs.store.sqlite import maintenance
 from cqs.store.sqlite.jobs import Checkpoint
-from cqs.store.sqlite.maintenance import Upkeep
+from cqs.store.sqlite.maintenance import Maintenance
 from cqs.store.sqlite.writer import Writer
 from tests.contract.sqlite_home import SqliteHome
 from tests.contract.store_home import Maker, addresses_of
@@ -66,7 +66,7 @@ async def test_space_goes_back_to_the_disk_while_it_is_full_though_nothing_more_
 async def test_a_stop_just_after_new_work_ends(home: SqliteHome, make: Maker, steps: int) -> None:
     """On Python 3.11 upkeep missed being cancelled in one of these steps, and the store was never closed."""
     store = await home.open()
-    upkeep = Upkeep(store.hands)
+    upkeep = Maintenance(store.hands)
     upkeep.start([], [])
     await upkeep.rest()
 

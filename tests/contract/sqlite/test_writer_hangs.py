@@ -11,7 +11,7 @@ import pytest
 
 from cqs.errors import OutcomeUnknown
 from cqs.queue import Queue
-from cqs.store.sqlite import executors, writer_process
+from cqs.store.sqlite import health, writer_process
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite_home import SqliteHome, is_alive, pid_of
@@ -56,16 +56,16 @@ async def test_an_idle_writer_that_hangs_does_not_keep_the_store_from_closing(
 async def test_a_writer_that_hangs_is_told_as_long_as_it_does(
     store: SqliteStore, queue: Queue, make: Maker, home: SqliteHome, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(executors, "STUCK_S", 0.0)
+    monkeypatch.setattr(health, "STUCK_S", 0.0)
     await store.swept()
     os.kill(pid_of(store), signal.SIGSTOP)
     sending = asyncio.ensure_future(store.append(queue, [make.message()]))
     await asyncio.sleep(0)
     await asyncio.sleep(0)
 
-    text, is_fatal = executors.trouble(home.file, store.hands)
+    text, is_fatal = health.trouble(home.file, store.hands)
     os.kill(pid_of(store), signal.SIGCONT)
     await sending
 
     assert is_fatal and "its disk or its writer hangs" in text
-    assert executors.trouble(home.file, store.hands) == ("", False)
+    assert health.trouble(home.file, store.hands) == ("", False)

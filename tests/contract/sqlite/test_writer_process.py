@@ -17,8 +17,8 @@ import pytest
 
 from cqs.errors import DataInUse, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.store.sqlite import data_dir as folders
-from cqs.store.sqlite.data_dir import LOCK_NAME, Folder
+from cqs.store.sqlite import data_dir
+from cqs.store.sqlite.data_dir import LOCK_NAME, DataDirectory
 from cqs.store.sqlite.jobs import Append, Work
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
@@ -211,7 +211,7 @@ def test_a_start_waits_for_the_writer_of_a_dead_server(tmp_path: Path) -> None:
     fcntl.flock(lock, fcntl.LOCK_EX)
     threading.Timer(0.05, os.close, [lock]).start()
 
-    folder = Folder(tmp_path)
+    folder = DataDirectory(tmp_path)
     folder.take()
 
     assert (tmp_path / LOCK_NAME).read_text().startswith(str(os.getpid()))
@@ -219,7 +219,7 @@ def test_a_start_waits_for_the_writer_of_a_dead_server(tmp_path: Path) -> None:
 
 
 def test_a_start_does_not_wait_for_ever(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(folders, "LOOKS_MAX", 0)
+    monkeypatch.setattr(data_dir, "LOOKS_MAX", 0)
     dead = subprocess.Popen([sys.executable, "-c", ""])
     dead.wait()
     (tmp_path / LOCK_NAME).write_text(str(dead.pid))
@@ -227,5 +227,5 @@ def test_a_start_does_not_wait_for_ever(tmp_path: Path, monkeypatch: pytest.Monk
     fcntl.flock(lock, fcntl.LOCK_EX)
 
     with pytest.raises(DataInUse, match=str(dead.pid)):
-        Folder(tmp_path).take()
+        DataDirectory(tmp_path).take()
     os.close(lock)

@@ -13,7 +13,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from cqs.journal.files import files_of
-from cqs.journal.reader import block_of
+from cqs.journal.lines import block_of
 from spark_jobs.audit import Audit
 from spark_jobs.common.errors import JobError
 from spark_jobs.streaming import say_verdict

@@ -11,8 +11,8 @@ from cqs.cache.redis.script import Script
 
 NAMES = (
     "state", "begin_fill", "fill", "drop",
-    "put", "take", "hide", "fence", "give_back", "remove",
-    "reveal", "redelay", "vesting", "next_vesting", "ring",
+    "put", "take", "hide", "fence", "release", "remove",
+    "reveal", "redelay", "vesting", "next_vesting", "forward_wakeup",
     "scan", "browse", "lookup", "survey",
 )  # fmt: skip
 """The actions; the other files are included by them."""

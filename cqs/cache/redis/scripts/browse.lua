@@ -15,7 +15,7 @@ local s = open()
 if not s then
   return { { 0, 0, '' } }
 end
--- include: line
+-- include: order
 local parts = state ~= 'ready' and { 'due' } or s.is_fifo and { 'ages' } or { 'list', 'late', 'parked' }
 if parts[part] == 'late' and before ~= '' and call('EXISTS', BASE .. 'late') == 0 then
   part = 1

@@ -8,13 +8,13 @@
 --   hidden  hash  address -> its last lease: "ends_ms number count first_ms place mark". ends_ms 0 = ready again; place
 --                 counts leases taken from the middle of the line; mark 1 = changed since the take
 --   due     zset  in-flight and delayed messages, by when they are visible. Not here = ready. With a lease = in flight
---   tomb    zset  recently removed addresses, by time of removal, see tombs.lua
+--   tomb    zset  recently removed addresses, by time of removal, see tombstones.lua
 --   list    list  standard: ready messages in order, address + place; stale ones are skipped when met
 --   late    list  standard: messages put while the shard filled; follows list, and becomes list when that is empty
 --   replays replayed                     answers of takes, see replays.lua
 --   fifo locks busy groups ages          FIFO, see fifo.lua
 --   tenants parked noisy                 fair queues, see fair.lua
---   ears    zset  nodes where receives wait for this shard, see ears.lua
+--   ears    zset  nodes where receives wait for this shard, see waiters.lua
 --   attempt:ID string                    the answer of a take with a request id, with an expiry of its own
 -- Keys of the server:
 --   cqs:vesting zset   "tag:kind" of each shard with work, by its time
@@ -137,7 +137,7 @@ local function close(s, is_look)
     end
   end
   if s.freed > 0 and s.heard ~= '-' then
-    -- include: ears
+    -- include: waiters
     ring(s, s.freed - tonumber(string.match(ARGV[4], ' (%d+)$') or 0))
   end
   if s.is_ready and not is_look and s.expires - now < KEEP / 2 then

@@ -1,4 +1,4 @@
--- include: common tombs entries moves
+-- include: common tombstones entries transitions
 -- A page of entries read from the store: ready, delayed or, with an unexpired lease, in flight. The last page makes the
 -- shard ready and notifies every node, because nodes whose receives waited for an earlier life of the shard are not in
 -- its ears. Skips known and removed messages.
@@ -15,7 +15,7 @@ if not s or call('HGET', STATE, 'epoch') ~= epoch then
 end
 local fresh = read_entries(s, 8)
 keep_entries(s, fresh)
--- include: line
+-- include: order
 local filled, ready, delayed = {}, {}, {}
 local number = tonumber(call('HGET', STATE, 'number'))
 for _, m in ipairs(fresh) do

@@ -1,4 +1,4 @@
--- include: common moves
+-- include: common transitions
 -- Changes when the newest lease of a message ends; a time not after now makes it ready at once. On a standard shard the
 -- newest lease may do so even after it expired. The take that issued it can't be replayed any more (mark).
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.
@@ -21,7 +21,7 @@ end
 if not has_right then
   return 'stale'
 end
--- include: line
+-- include: order
 m.mark = 1
 if ends > now then
   if m.ends == 0 and s.delayed > 0 and call('ZSCORE', DUE, address) then

@@ -1,4 +1,4 @@
--- include: common moves
+-- include: common transitions
 -- When the first shard has work. Corrects times that are too early, up to `limit` of them.
 -- Keys: cqs:vesting, and of each shard looked at state, due and the line's.
 -- ARGV: limit. Returns the time, '' = never.
@@ -11,7 +11,7 @@ for _ = 1, tonumber(ARGV[5]) do
   use('cqs:{' .. string.sub(first[1], 1, -3) .. '}:state')
   local s = open()
   if s then
-    -- include: line
+    -- include: order
     local at, noted = next_work(s, line), s.vesting
     s.vesting = at <= noted and noted or at
     line.save()

@@ -1,4 +1,4 @@
--- include: common tombs entries moves
+-- include: common tombstones entries transitions
 -- Adds messages: ready, delayed or, with an unexpired lease, in flight. Skips known and recently removed ones; later
 -- takes get higher numbers than all leases passed in.
 -- Keys: state, meta, hidden, due, body, tomb (read), the line's, cqs:vesting.
@@ -24,7 +24,7 @@ if number > 0 and number > tonumber(call('HGET', STATE, 'number')) then
 end
 if #fresh > 0 then
   keep_entries(s, fresh)
-  -- include: line
+  -- include: order
   local ready, delayed = {}, {}
   for _, m in ipairs(fresh) do
     if m.visible <= now then

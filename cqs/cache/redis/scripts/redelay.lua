@@ -1,4 +1,4 @@
--- include: common moves
+-- include: common transitions
 -- Makes a page of the delayed messages visible at sent time + delay_ms. A first walk moves those that become visible
 -- sooner, earliest first; a second walk moves those that become visible later, latest first: so a take between two
 -- pages finds no visible message that was sent after one still hidden.
@@ -13,7 +13,7 @@ local s = open()
 if not s or s.delayed == 0 then
   return ''
 end
--- include: line
+-- include: order
 local limit = size + (cursor ~= '' and call('ZCOUNT', DUE, cursor, cursor) or 0)
 local page
 if is_later then

@@ -1,4 +1,4 @@
--- include: common tombs
+-- include: common tombstones
 -- Removes messages in any state, and leaves a tombstone for each, known or not. While the shard fills, all tombstones
 -- are kept; otherwise those past their time or beyond TOMBSTONES_MAX are swept now and then.
 -- Keys: all of the shard but list and late.
@@ -15,7 +15,7 @@ local TOMB = BASE .. 'tomb'
 local addresses = { unpack(ARGV, 5) }
 local count = 0
 if s.is_fifo or s.is_fair or s.delayed > 0 then
-  -- include: moves line
+  -- include: transitions order
   for i, m in ipairs(load(addresses)) do
     if m and call('HEXISTS', META, addresses[i]) == 1 then
       remove(s, line, m, call('ZSCORE', DUE, addresses[i]))

@@ -1,4 +1,4 @@
--- include: common moves
+-- include: common transitions
 -- Due messages become ready, or are dropped when past their retention; then the oldest ready ones past it are dropped,
 -- too. Touches at most `limit` messages.
 -- Keys: all of the shard but tomb, cqs:vesting.
@@ -12,7 +12,7 @@ if not s then
   call('ZREM', VESTING, ARGV[7])
   return { 0, '', {} }
 end
--- include: line
+-- include: order
 set_retention(s, line, retention)
 local due, run, expired = {}, {}, {}
 local addresses = call('ZRANGEBYSCORE', DUE, '-inf', now, 'LIMIT', 0, limit)

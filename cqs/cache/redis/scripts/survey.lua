@@ -1,4 +1,4 @@
--- include: common moves tombs replays
+-- include: common transitions tombstones replays
 -- State and counts of shards. Also drops stale items, old tombstones and old replays, which nothing else drops in a
 -- shard where nothing is removed or taken any more, and tenants that have become idle by themselves; does not extend the
 -- life of an idle shard.
@@ -28,7 +28,7 @@ local function look()
   if messages == 0 and not s.is_fifo and not s.is_fair then
     return { s.residency, epoch, 0, 0, 0, 0, 0, '', 0 }
   end
-  -- include: line
+  -- include: order
   local hidden = call('ZCARD', DUE) - 1
   local oldest = line.oldest()
   local noisy = line.noisy_groups()

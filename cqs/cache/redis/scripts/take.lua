@@ -1,4 +1,4 @@
--- include: common moves
+-- include: common transitions
 -- ready -> in flight. The answer is kept, and replayed to the same request with its leases restarted, as long as all of
 -- them are current and unchanged. Messages past their retention are dropped; those received too often go in flight as
 -- dead.
@@ -103,7 +103,7 @@ local function write_leases(messages)
   call_many('ZADD', DUE, dues)
 end
 
--- include: line
+-- include: order
 set_retention(s, line, retention)
 local again, received_ms = repeated()
 if again then
@@ -118,7 +118,7 @@ local room = math.min(count_max, in_flight_max - in_flight)
 local is_over = in_flight >= in_flight_max and 1 or 0
 local function wait()
   if is_waiting and s.is_ready and s.heard ~= string.match(ARGV[4], '^%S+') then
-    -- include: ears
+    -- include: waiters
     listen(s)
   end
 end

@@ -26,7 +26,7 @@ import asyncio
 
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.cassandra.dedup import rows as claim_rows
+from cqs.store.cassandra.dedup import rows
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, Ruling, Takeovers
 from cqs.store.cassandra.dedup.rows import Call, Found, Id, Plan, Refused
 from cqs.store.cassandra.driver.session import Session
@@ -41,7 +41,7 @@ UNKNOWN_MAX = 3
 SEQUENCES_KEPT = 10_000
 
 
-class Claimer:
+class ClaimBatcher:
     """Belongs to one event loop."""
 
     def __init__(self, session: Session, takeovers: Takeovers, clock: Clock) -> None:
@@ -121,9 +121,9 @@ class _Round:
             plan = self._plan()
             try:
                 if not plan.writes:
-                    is_applied, rows = Decision(True, [])
+                    is_applied, found = Decision(True, [])
                 else:
-                    is_applied, rows = await self._session.decide(plan.writes)
+                    is_applied, found = await self._session.decide(plan.writes)
             except OutcomeUnknown as error:
                 unknown += 1
                 if unknown == UNKNOWN_MAX:
@@ -137,10 +137,10 @@ class _Round:
             refused += 1
             if now_s() - began_s >= ROUND_S_MAX:
                 raise StoreUnavailable("Too many nodes send to this FIFO queue at once; nothing was written.")
-            self._last[self._queue.uid] = claim_rows.last_sequence(rows, self._last.get(self._queue.uid))
-            if not rows:
+            self._last[self._queue.uid] = rows.last_sequence(found, self._last.get(self._queue.uid))
+            if not found:
                 self._last[self._queue.uid] = None
-            if plan.takes and (self._old or any(row.get("dedup_id") is not None for row in rows)):
+            if plan.takes and (self._old or any(row.get("dedup_id") is not None for row in found)):
                 await self._look(plan)  # An old claim may have been given up since it was seen.
 
     async def _poll(self) -> None:
@@ -149,7 +149,7 @@ class _Round:
         keys = {(wish.scope, wish.dedup_id) for call in self._calls if call.has_waited for wish in call.wanted}
         if not keys:
             return
-        found = await claim_rows.read(self._session, self._queue, list(keys))
+        found = await rows.read(self._session, self._queue, list(keys))
         confirmed, notices = await self._takeovers.seen(self._queue, [one.address for one in found.values()])
         settling, now_ms = confirmed | notices.keys(), self._clock.now_ms()
         self._refuse({key for key, one in found.items() if one.address not in settling and _is_young(one, now_ms)})
@@ -162,7 +162,7 @@ class _Round:
             if not call.answer.done():
                 plan.add(call)
         if plan.sequence != (last or 0):
-            plan.writes.insert(0, claim_rows.set_sequence(self._queue, last, plan.sequence))
+            plan.writes.insert(0, rows.set_sequence(self._queue, last, plan.sequence))
         return plan
 
     def _answer(self, plan: Plan) -> None:
@@ -174,7 +174,7 @@ class _Round:
 
     async def _look(self, plan: Plan) -> None:
         """Finds out what is in the way, and refuses the calls that have to wait for it."""
-        found = await claim_rows.read(self._session, self._queue, list(plan.takes))
+        found = await rows.read(self._session, self._queue, list(plan.takes))
         confirmed, notices = await self._takeovers.seen(self._queue, [one.address for one in found.values()])
         self._confirmed |= confirmed - notices.keys()
         now_ms = self._clock.now_ms()

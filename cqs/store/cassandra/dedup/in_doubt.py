@@ -33,7 +33,7 @@ from cqs.errors import CqsError
 from cqs.limits import DEDUP_WINDOW_MS
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.store.cassandra.dedup import rows as claim_rows
+from cqs.store.cassandra.dedup import rows
 from cqs.store.cassandra.dedup.rows import Found, Id, Take
 from cqs.store.cassandra.driver.connect import REPLICAS
 from cqs.store.cassandra.driver.lwt import decide
@@ -80,8 +80,8 @@ class Takeovers:
 
     async def _notices(self, queue: Queue, addresses: Sequence[int]) -> dict[int, Found]:
         keys = {_key(address): address for address in addresses}
-        rows = await claim_rows.read(self._session, queue, list(keys))
-        return {keys[key]: row for key, row in rows.items()}
+        found = await rows.read(self._session, queue, list(keys))
+        return {keys[key]: row for key, row in found.items()}
 
     async def rule(self, queue: Queue, address: int, by: int) -> Ruling:
         """Decides about a message whose claim is old, or of this process. `by` names the taker: an address of its own.
@@ -113,7 +113,7 @@ class Takeovers:
         if unconfirmed:
             kept_s = (DEDUP_WINDOW_MS + CONFIRMED_MARGIN_MS) // 1_000
             await self._messages.confirm(queue.storage_id, sorted(unconfirmed), kept_s)
-        noticed = {_address_of(key) for key in await claim_rows.keys_in(self._session, queue, _NOTICES)}
+        noticed = {_address_of(key) for key in await rows.keys_in(self._session, queue, _NOTICES)}
         doubtful = [address for address in young if address in noticed]
         are_kept = await asyncio.gather(*[self._keep(queue, address) for address in doubtful])
         return set(addresses) - {address for address, is_kept in zip(doubtful, are_kept, strict=True) if not is_kept}
@@ -151,10 +151,10 @@ class Takeovers:
             return notice is not None and (notice.address, notice.claimed_ms) == (by, now_ms)
 
         notice = Take(Wanted(*_key(address), by), 0, now_ms, old)
-        return (await decide(self._session, [claim_rows.take(queue, notice, now_ms)], is_ours))[0]
+        return (await decide(self._session, [rows.take(queue, notice, now_ms)], is_ours))[0]
 
     async def _take_down(self, queue: Queue, address: int, by: int) -> bool:
-        return (await self._session.decide([claim_rows.give_up(queue, _key(address), by)])).is_applied
+        return (await self._session.decide([rows.give_up(queue, _key(address), by)])).is_applied
 
     async def _fence(self, queue: Queue, address: int) -> Ruling:
         await self._messages.delete(queue.storage_id, [address], is_unsaid=True)

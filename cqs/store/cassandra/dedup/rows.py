@@ -3,8 +3,6 @@
 UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence = 1040      ┐ all
 INSERT INTO claims … dedup 'a', sequence 1041 … IF NOT EXISTS                           │ or
 UPDATE claims SET … dedup 'b', sequence 1042 … IF at = … AND tail = …  (its window ended)┘ none
-
-The claims requested in a FIFO queue, and the conditional batch that would grant them. Pure: state in, batch out.
 """
 
 from __future__ import annotations

@@ -33,30 +33,30 @@ from cqs.clock import Clock
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra.dedup import rows
-from cqs.store.cassandra.dedup.batcher import Claimer
+from cqs.store.cassandra.dedup.batcher import ClaimBatcher
 from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, PENDING_MS, SKEW_MS_MAX, Ruling, Takeovers
 from cqs.store.cassandra.dedup.rows import Call, Id, Refused
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.interface import Claim, Wanted
-from cqs.util.aio import Settling
 
 APPEND_MS_MAX = 8_000
 POLL_S_MIN, POLL_S_MAX = 0.05, 0.5
 
 
-class _Pending(Settling):
+class _Pending:
     """A new claim of this process whose message is not stored yet."""
 
-    __slots__ = ("address", "claimed_ms", "is_doubtful", "key", "queue", "settling", "window_ms")
+    __slots__ = ("address", "append_ended", "claimed_ms", "is_doubtful", "key", "queue", "settling", "window_ms")
 
     def __init__(self, queue: Queue, key: Id, address: int, claimed_ms: int, window_ms: int) -> None:
-        super().__init__()
         self.queue = queue
         self.key = key
         self.address = address
         self.claimed_ms = claimed_ms
         self.window_ms = window_ms
         self.is_doubtful = False
+        self.append_ended = asyncio.Event()
+        """Set when the claim is confirmed, released or in doubt; cleared when its append is retried."""
         self.settling: asyncio.Task[None] | None = None
 
 
@@ -67,7 +67,7 @@ class Claims:
         self._session = session
         self._takeovers = takeovers
         self._clock = clock
-        self._claimer = Claimer(session, takeovers, clock)
+        self._claimer = ClaimBatcher(session, takeovers, clock)
         self._pending: dict[tuple[int, Id], _Pending] = {}
         self._by_address: dict[int, _Pending] = {}
 
@@ -84,7 +84,7 @@ class Claims:
                 if blocker.is_doubtful:
                     await self._settle_doubt(blocker)
                 else:
-                    await blocker.settled()
+                    await blocker.append_ended.wait()
                 continue
             asked_ms = self._clock.now_ms()
             answer = await self._claimer.claim(Call(queue, wanted, window_ms, has_waited=polls > 0))
@@ -133,6 +133,7 @@ class Claims:
             if self._clock.now_ms() - pending.claimed_ms > APPEND_MS_MAX:
                 raise StoreUnavailable("The message waited too long to be stored. Nothing was written.")
             pending.is_doubtful = False
+            pending.append_ended.clear()
             window_ms = max(window_ms, pending.window_ms)
         return (window_ms + CONFIRMED_MARGIN_MS) // 1_000 if window_ms else 0
 
@@ -153,7 +154,7 @@ class Claims:
             pending = self._by_address.get(address)
             if pending is not None:
                 pending.is_doubtful = True
-                pending.wake()
+                pending.append_ended.set()
 
     async def release(self, addresses: Sequence[int]) -> None:
         """Gives up claims that are pending here and whose message was not stored. Raises StoreUnavailable; they are
@@ -207,4 +208,4 @@ class Claims:
         if self._by_address.get(pending.address) is pending:
             del self._by_address[pending.address]
             del self._pending[pending.queue.storage_id, pending.key]
-        pending.wake()
+        pending.append_ended.set()

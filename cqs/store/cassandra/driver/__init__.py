@@ -1,0 +1,1 @@
+"""The Cassandra driver on our event loop: connections, retries, conditional writes and errors."""

@@ -28,7 +28,7 @@ PROBE_PAUSE_S = 0.25
 _log = structlog.get_logger("cqs.store")
 
 
-class Silence:
+class Breaker:
     """Belongs to one event loop."""
 
     def __init__(

@@ -1,8 +1,6 @@
 """The connection to a Cassandra cluster: found, asked with plain CQL at start-up, and closed. Here the driver works in
 threads of its own; `session` sends prepared requests from the event loop.
 
-The driver's settings: which node is asked, for how long, and when a second one is asked as well.
-
 There are five profiles. PLAIN, for reads and stamped writes: when a node has not answered within HEDGE_S, a second one
 is asked too (speculative execution), so that a paused node costs half a second and not a timeout. DECIDE, for
 conditional writes: sent once, serial within the data centre (LOCAL_SERIAL), because the other one may be lost just when
@@ -21,8 +19,6 @@ TCP_NODELAY, which the driver does not set: otherwise a request may wait up to 4
 previous one.
 
 Protocol version 4: it takes a fifth less client CPU than 5, whose frames repeat TCP's checksums.
-
-The hosts of the cluster, as the driver knows them.
 """
 
 from __future__ import annotations
@@ -51,7 +47,7 @@ from cassandra.policies import (
 from cassandra.query import dict_factory, tuple_factory
 
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra.driver.errors import reason_of_node, told
+from cqs.store.cassandra.driver.errors import reason_of_node, translate_error
 from cqs.store.cassandra.driver.reactor import LoopConnection, connections_of
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Kind
@@ -204,7 +200,7 @@ class Link:
                 await self.close()
                 if isinstance(error, asyncio.CancelledError):
                     raise
-                raise told(error, Kind.READ, self._options.place_asked) from error
+                raise translate_error(error, Kind.READ, self._options.place_asked) from error
         session.default_fetch_size = None
         self._session = session
 
@@ -214,7 +210,7 @@ class Link:
         try:
             return list(await asyncio.to_thread(session.execute, cql, tuple(values) or None, 60.0))
         except Exception as error:
-            raise told(error, Kind.READ, self._place) from error
+            raise translate_error(error, Kind.READ, self._place) from error
 
     async def ask_each(self, cql: str) -> dict[str, list[tuple[Any, ...]] | Exception]:
         """`ask` of each known node, by address; for a node that did not answer, the reason instead. Only for a session

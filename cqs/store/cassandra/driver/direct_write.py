@@ -11,7 +11,7 @@ a query plan and a future with locks, a third of the process's time. So only suc
 These writes are idempotent by their stamps, so an attempt that was given up may still arrive. The driver asks the first
 replica, and this attempt goes to the last: when one is slow, the driver's attempt is the speculative one.
 
-Packs prepared writes into requests of Cassandra's native protocol, version 4.
+Requests are packed in Cassandra's native protocol, version 4.
 
     EXECUTE   id ║ consistency ║ flags ║ values ║ timestamp
     BATCH     unlogged ║ count ║ (prepared ║ id ║ values) … ║ consistency ║ flags ║ timestamp
@@ -98,7 +98,7 @@ class Packer:
         return b"".join([self._packs[place](values[place])[2:] + b"\0" for place in self._key_places])
 
 
-def request_of(writes: Sequence[tuple[Packer, Sequence[object]]], consistency: int, now_us: int) -> Request:
+def build_request(writes: Sequence[tuple[Packer, Sequence[object]]], consistency: int, now_us: int) -> Request:
     """One write alone, several as an unlogged batch. `now_us` stamps those that have no timestamp of their own."""
     if len(writes) == 1:
         packer, values = writes[0]
@@ -123,7 +123,7 @@ class Attempt(Enum):
     UNSENT = "unsent"
 
 
-class Express:
+class DirectWriter:
     """Belongs to the event loop of `reactor`."""
 
     def __init__(
@@ -144,7 +144,7 @@ class Express:
         consistency, now_us = cluster.profile_manager.profiles[profile].consistency_level, cluster.timestamp_generator()
         try:
             packed = [(self._packers[statement], values) for statement, values in writes]
-            request = request_of(packed, consistency, now_us)
+            request = build_request(packed, consistency, now_us)
             partition_key = packed[0][0].partition_key(packed[0][1])
         except (KeyError, *Unpackable):
             return Attempt.UNSENT
@@ -185,10 +185,10 @@ class Express:
         """Called in the loop, or in a thread of the driver that closes the connection. By a returned connection that is
         broken, the driver learns to replace it."""
         pool.return_connection(connection)
-        self._reactor.tell(attempt_of(answer), waiter)
+        self._reactor.tell(classify_response(answer), waiter)
 
 
-def attempt_of(answer: object) -> Attempt:
+def classify_response(answer: object) -> Attempt:
     """What a node's answer, or the error of its connection, says about a write."""
     if isinstance(answer, ResultMessage):
         return Attempt.DONE

@@ -52,12 +52,12 @@ class TooMuchToRead(StoreUnavailable):
         self.is_timeout = is_timeout
 
 
-def told(error: Exception, kind: Kind, place: str, *, was_sent: bool = False) -> CqsError:
+def translate_error(error: Exception, kind: Kind, place: str, *, was_sent: bool = False) -> CqsError:
     """The error to raise `from error`. `place`: where Cassandra should be, for the text. `was_sent`: it was also sent
     in an earlier attempt or to another node, and the outcome of that is unknown."""
     if isinstance(error, CqsError):
         return error
-    text = f"Cassandra at {place}: {reason_of(error)}"
+    text = f"Cassandra at {place}: {describe_error(error)}"
     if kind is Kind.READ:
         if isinstance(error, ReadFailure | ReadTimeout | OperationTimedOut):
             return TooMuchToRead(text, is_timeout=not isinstance(error, ReadFailure))
@@ -86,13 +86,13 @@ def reason_of_node(error: Exception) -> str:
     """One line: why the only node that was asked did not answer."""
     if isinstance(error, NoHostAvailable) and (reasons := _per_host(error)):
         return "there is no connection to it." if _NO_POOL in str(reasons[0]) else str(reasons[0])
-    return reason_of(error)
+    return describe_error(error)
 
 
-def reason_of(error: Exception) -> str:
+def describe_error(error: Exception) -> str:
     """The reason, in one line."""
     if isinstance(error, NoHostAvailable):
-        return _reason_of_all({reason_of(one) for one in _per_host(error) if isinstance(one, Exception)})
+        return _reason_of_all({describe_error(one) for one in _per_host(error) if isinstance(one, Exception)})
     if isinstance(error, Unavailable):
         return f"{_copies(error.required_replicas)} needed and {error.alive_replicas} alive."
     if isinstance(error, ReadTimeout | WriteTimeout):

@@ -4,7 +4,7 @@ Reads and plain writes are idempotent by their stamps: they are also sent to a s
 and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes for as
 long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
 get two thirds of it in all, less what a write has waited for others to its partition. Conditional writes are sent once.
-Writes of messages and leases are first tried in a cheaper way (`express`), within the same time.
+Writes of messages and leases are first tried in a cheaper way (`direct_write`), within the same time.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from cassandra.query import BatchStatement, BatchType
 
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import statements
-from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Silence
+from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
 from cqs.store.cassandra.driver.connect import CATALOGUE, DECIDE, HEDGE_S, MESSAGES, PLAIN, WAITING_MAX, Link
-from cqs.store.cassandra.driver.direct_write import Attempt, Express
-from cqs.store.cassandra.driver.errors import told
+from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
+from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.reactor import settle
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Decision, Kind, Row, Statement, Write
@@ -52,10 +52,10 @@ class Session(Link):
         self._now_s = now_s
         self._request_s = options.request_ms / 1_000
         self._hedge_s = min(HEDGE_S, self._request_s / 6)
-        self._silence = Silence(options.place, self._probe, now_s)
+        self._silence = Breaker(options.place, self._probe, now_s)
         self._probes = count()
         self._prepared: dict[Statement, Any] = {}
-        self._express: Express | None = None
+        self._express: DirectWriter | None = None
         self._waiting: set[asyncio.Future[list[Any]]] = set()
 
     async def prepare(self) -> None:
@@ -73,8 +73,8 @@ class Session(Link):
         try:
             self._prepared = await asyncio.to_thread(prepare_all)
         except Exception as error:
-            raise told(error, Kind.READ, self._place) from error
-        self._express = Express(session, self._reactor, self._prepared, self._options.keyspace, self.datacenter)
+            raise translate_error(error, Kind.READ, self._place) from error
+        self._express = DirectWriter(session, self._reactor, self._prepared, self._options.keyspace, self.datacenter)
 
     async def close(self) -> None:
         """Callers that wait get StoreUnavailable. Idempotent."""
@@ -231,7 +231,7 @@ class Session(Link):
             raise
         except Exception as error:
             was_sent = was_sent or (response is not None and len(response.attempted_hosts) > 1)
-            raise told(error, kind, self._place, was_sent=was_sent) from error
+            raise translate_error(error, kind, self._place, was_sent=was_sent) from error
         finally:
             self._waiting.discard(waiter)
             del waiter, response  # They hold the error, and it holds this frame: a reference cycle.

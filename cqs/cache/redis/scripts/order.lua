@@ -16,7 +16,7 @@ if s.is_fifo then
   -- include: fifo
   line = fifo_line(s)
 else
-  -- include: plain
+  -- include: standard
   line = plain_line(s)
   if s.is_fair then
     -- include: fair

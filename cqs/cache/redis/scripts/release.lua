@@ -1,4 +1,4 @@
--- include: common moves
+-- include: common transitions
 -- Undoes takes: the messages are ready again in their old place, not counted. Skips leases that are not current.
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.
 -- ARGV: address and receive number of each. Returns how many.
@@ -8,7 +8,7 @@ local s = open()
 if not s then
   return 0
 end
--- include: line
+-- include: order
 local count = 0
 for i = #ARGV - 1, 5, -2 do
   local m = load({ ARGV[i] })[1]

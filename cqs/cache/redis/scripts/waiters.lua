@@ -2,7 +2,7 @@
 --
 --   ears    zset  nodes, by when they were last notified; used only for several nodes, one alone is kept in the state
 --
--- A node stays until its channel has no subscriber or it says that nobody waits there any more (ring.lua). So a
+-- A node stays until its channel has no subscriber or it says that nobody waits there any more (forward_wakeup.lua). So a
 -- server's only node costs nothing: it is registered once, and never notified of its own actions.
 
 local EARS, CHANNEL = BASE .. 'ears', 'cqs:wake:'

@@ -9,7 +9,7 @@ local s = open()
 if not s then
   return 0
 end
--- include: ears
+-- include: waiters
 ring(s, tonumber(ARGV[5]))
 if ARGV[6] == '0' then
   unlisten(s, NODE)

@@ -1,4 +1,4 @@
--- Moves messages in and out of the line of their shard; see line.lua.
+-- Moves messages in and out of the line of their shard; see order.lua.
 
 -- A message that is or becomes ready has an expiry to watch.
 local function expect_expiry(s, m)
