@@ -80,18 +80,21 @@ async def test_a_visibility_timeout_of_zero_wakes_a_long_poll(url):
     assert len(poll.result()) == 1
 
 
-async def test_a_fifo_message_stays_hidden_while_the_store_takes_ten_seconds_to_delete_it(monkeypatch):
+async def test_a_fifo_lease_lasts_while_the_store_takes_ten_seconds_to_delete_its_message(monkeypatch):
+    """On a FIFO queue only a lease that has not expired can be changed."""
     world = await make_world()
     await send(world, FIFO)
     (handle,) = await receive(world, FIFO, VisibilityTimeout=1)
-    delete, received_meanwhile = world.bench.store.delete, []
+    delete, replies = world.bench.store.delete, []
 
     async def delete_slowly(*arguments, **named):
         world.bench.clock.advance_ms(9_999)
-        received_meanwhile.append(await receive(world, FIFO))
+        replies.append(
+            await world.json("ChangeMessageVisibility", QueueUrl=FIFO, ReceiptHandle=handle, VisibilityTimeout=1)
+        )
         return await delete(*arguments, **named)
 
     monkeypatch.setattr(world.bench.store, "delete", delete_slowly)
     await call(world, "DeleteMessage", FIFO, ReceiptHandle=handle)
 
-    assert received_meanwhile == [[]]
+    assert [reply.status for reply in replies] == [200]

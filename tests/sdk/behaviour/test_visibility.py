@@ -69,7 +69,7 @@ def test_twelve_hours_is_the_most(sqs: Any, new_queue: NewQueue) -> None:
     url = new_queue()
     send(sqs, url)
     message = receive_one(sqs, url, VisibilityTimeout=43_200)
-    assert not receive(sqs, url, WaitTimeSeconds=1)
+    assert not receive(sqs, url, wait=1)
     with refused("InvalidParameterValue"):
         hide(sqs, url, message, 43_200)
     assert counts(sqs, url) == (0, 1, 0)
