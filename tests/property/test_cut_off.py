@@ -228,7 +228,7 @@ CALLS: list[Any] = [
 
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["cancelled", "killed"])
-@pytest.mark.parametrize("is_redis", [False, True], ids=["memory", "redis"])
+@pytest.mark.parametrize("is_redis", [False, pytest.param(True, marks=pytest.mark.extended)], ids=["memory", "redis"])
 @pytest.mark.parametrize("suffix", ["", ".fifo"], ids=["standard", "fifo"])
 @pytest.mark.parametrize("call", CALLS)
 async def test_a_call_may_be_cut_off_at_each_of_its_waits(

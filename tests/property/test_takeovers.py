@@ -105,6 +105,7 @@ async def test_nothing_is_both_accepted_and_fenced_off() -> None:
         assert sum(ruling in run.rulings for run in runs) > RUNS / 20
 
 
+@pytest.mark.extended
 async def test_these_runs_find_takers_without_notices(monkeypatch: pytest.MonkeyPatch) -> None:
     async def unsaid(*_: object) -> bool:
         return True
@@ -114,6 +115,7 @@ async def test_these_runs_find_takers_without_notices(monkeypatch: pytest.Monkey
     assert any(run.is_wrong for run in await played(RUNS))
 
 
+@pytest.mark.extended
 async def test_these_runs_find_readers_that_do_not_confirm(monkeypatch: pytest.MonkeyPatch) -> None:
     async def nothing(*_: object) -> None:
         pass
@@ -123,6 +125,7 @@ async def test_these_runs_find_readers_that_do_not_confirm(monkeypatch: pytest.M
     assert any(run.is_wrong for run in await played(RUNS))
 
 
+@pytest.mark.extended
 async def test_these_runs_find_readers_that_do_not_look_for_notices(monkeypatch: pytest.MonkeyPatch) -> None:
     async def kept(_: Takeovers, __: Queue, ___: int) -> bool:
         return True
@@ -132,6 +135,7 @@ async def test_these_runs_find_readers_that_do_not_look_for_notices(monkeypatch:
     assert any(run.is_wrong for run in await played(RUNS))
 
 
+@pytest.mark.extended
 async def test_these_runs_find_takers_whose_notice_is_never_final(monkeypatch: pytest.MonkeyPatch) -> None:
     write = Takeovers._write
 

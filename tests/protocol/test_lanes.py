@@ -90,6 +90,7 @@ async def test_requests_that_http_forbids_get_the_same_answers() -> None:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.extended
 async def test_mutated_requests_get_the_same_answers(seed: int) -> None:
     rng = random.Random(seed)
     meanings = [good(operation) for operation in operations.BY_NAME.values()]
