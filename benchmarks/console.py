@@ -33,15 +33,15 @@ from admin.render.links import PREFIX
 from benchmarks import proc
 from benchmarks.filling import ACCOUNT, fill
 from benchmarks.traffic import Traffic
-from cqs.api.http.server import App
+from cqs.api.http.server import HttpServer
 from cqs.clock import SystemClock
 from cqs.config import Config
 from cqs.config.load import load
 from cqs.metrics.declarations import LOOP_LAG
 from cqs.metrics.histogram import Lately
-from cqs.runtime import backends, process_tuning, wiring
+from cqs.runtime import backends, gc_tuning, wiring
 from cqs.runtime import mounts as doors
-from cqs.runtime.identities import open_people
+from cqs.runtime.identities import load_identities
 from cqs.runtime.sockets import open_sockets
 from cqs.server import LOOPS
 from cqs.service import residency
@@ -88,19 +88,19 @@ class Served:
 async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[Served]:
     """Runs an empty server, built like `cqs serve`."""
     clock, rng = SystemClock(), random.Random(1)
-    store, cache = backends.store_of(config, clock), backends.CacheServers(config, clock, rng)
+    store, cache = backends.build_store(config, clock), backends.CacheServers(config, clock, rng)
     await store.open()
     await cache.start()
     try:
-        people = await open_people(config, store, clock)
-        lately = doors.lately_of(config, clock)
+        people = await load_identities(config, store, clock)
+        lately = doors.build_console_listeners(config, clock)
         engine = await wiring.engine_of(config, store, cache, clock, rng, None, lately)
         await residency.open_all(engine)
-        mounts = await doors.mounts_of(engine, store, people.accounts, config, lately, cache)
+        mounts = await doors.build_mounts(engine, store, people.accounts, config, lately, cache)
         took: list[float] = []
         for application in mounts.values():
             application.middlewares.insert(0, _stopwatch(took))
-        app = App(wiring.dispatcher_of(engine, people.credentials, config), mounts=mounts)
+        app = HttpServer(wiring.build_dispatcher(engine, people.credentials, config), mounts=mounts)
         sockets = open_sockets(config.listening, is_checked=False)
         await app.start(sockets)
         loops = [asyncio.create_task(loop(engine)) for loop in LOOPS]
@@ -133,7 +133,7 @@ async def measure(arguments: argparse.Namespace, config: Config, database_pids: 
     """Measures and prints the tables."""
     async with served(config, database_pids) as server, ClientSession() as client:
         await fill(server.engine, arguments.queues, arguments.messages)
-        process_tuning.set_aside()
+        gc_tuning.freeze_survivors()
         print(f"{arguments.on}: {arguments.queues:,} queues, {arguments.messages:,} messages", end=", ")
         print(f"{arguments.calls:,} calls/s beside it")
         with _traffic(server, arguments) as traffic:

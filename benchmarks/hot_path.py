@@ -25,12 +25,12 @@ from typing import Any, cast
 import uvloop
 
 from cqs.api.http.connection import Connection
-from cqs.api.http.fast_path import Lane, Lanes
-from cqs.api.http.server import App
+from cqs.api.http.fast_path import FastConnection, FastPath
+from cqs.api.http.server import HttpServer
 from cqs.clock import SystemClock
 from cqs.config import load
-from cqs.runtime import backends, mounts, process_tuning, wiring
-from cqs.runtime.identities import open_people
+from cqs.runtime import backends, gc_tuning, mounts, wiring
+from cqs.runtime.identities import load_identities
 
 URL = "http://127.0.0.1:9324/000000000000/hot"
 _AUTHORIZATION = (
@@ -85,9 +85,9 @@ class Script:
 class Client:
     """Acts as the transport of a lane, and as the client at its other end."""
 
-    def __init__(self, lanes: Lanes, script: Script) -> None:
+    def __init__(self, lanes: FastPath, script: Script) -> None:
         self._script = script
-        self._lane = Lane(lanes)
+        self._lane = FastConnection(lanes)
         self._left = 0
         self._handles: list[bytes] = []
         self._is_sending = True
@@ -145,21 +145,23 @@ def _unplain() -> Connection:
 async def measure(flags: dict[str, object], options: argparse.Namespace) -> None:
     config = load(flags, {}).config
     clock, rng = SystemClock(), random.Random(1)
-    store, cache = backends.store_of(config, clock), backends.CacheServers(config, clock, rng)
-    journal = wiring.journal_of(config, clock)
+    store, cache = backends.build_store(config, clock), backends.CacheServers(config, clock, rng)
+    journal = wiring.build_journal(config, clock)
     await store.open()
     await cache.start()
     if journal is not None:
         await journal.open()
-    people = await open_people(config, store, clock)
-    engine = await wiring.engine_of(config, store, cache, clock, rng, journal, mounts.lately_of(config, clock))
-    dispatcher, bounds = wiring.dispatcher_of(engine, people.credentials, config), wiring.bounds_of(config)
-    app = App(dispatcher, bounds=bounds)
-    lanes = Lanes(dispatcher, app.connections, bounds, app.room, _unplain)
+    people = await load_identities(config, store, clock)
+    engine = await wiring.engine_of(
+        config, store, cache, clock, rng, journal, mounts.build_console_listeners(config, clock)
+    )
+    dispatcher, bounds = wiring.build_dispatcher(engine, people.credentials, config), wiring.build_http_limits(config)
+    app = HttpServer(dispatcher, limits=bounds)
+    lanes = FastPath(dispatcher, app.connections, bounds, app.budget, _unplain)
     script = Script(options.batch)
     clients = [Client(lanes, script) for _ in range(options.clients)]
     await clients[0].create_queue()
-    process_tuning.set_aside()
+    gc_tuning.freeze_survivors()
     await _run(clients, 20)
     rounds = max(1, options.calls // 3 // options.clients)
     profiler = cProfile.Profile() if options.profile is not None else None

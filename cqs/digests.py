@@ -1,4 +1,4 @@
-"""The MD5 digests that SQS clients verify (sqs.md A4): of bodies, and of message attributes in AWS's byte layout:
+"""The MD5 digests that SQS clients verify: of bodies, and of message attributes in AWS's byte layout:
 
 for each attribute, by name:   4-byte length, name · 4-byte length, data type · 1 or 2 · 4-byte length, value
                                                                               (1 = text, 2 = binary)

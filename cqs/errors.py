@@ -1,5 +1,5 @@
 """All errors, as one tree. `cqs.api.errors` holds the wire names and statuses; the texts that clients match on are
-here, once each, as SQS writes them (sqs.md A8).
+here, once each, as SQS writes them.
 
     CqsError
     ├── SqsError                     sent to the client: one class per SQS error

@@ -109,7 +109,7 @@ class NullListener:
 
 
 class CompositeListener:
-    """A `EventListener` that forwards to several others, in order. The methods of the three frequent events are looked
+    """An `EventListener` that forwards to several others, in order. The methods of the three frequent events are looked
     up once: a look-up that meets another class each time is slow."""
 
     def __init__(self, *listeners: EventListener) -> None:

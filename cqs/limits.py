@@ -1,4 +1,4 @@
-"""SQS's limits, each defined once (sqs.md A2, A3). Times in ms or s as their names say, sizes in bytes."""
+"""SQS's limits, each defined once. Times in ms or s as their names say, sizes in bytes."""
 
 from __future__ import annotations
 

@@ -57,7 +57,7 @@ class RedriveAllow(msgspec.Struct, frozen=True):
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """The attributes that a user can set. Defaults are SQS's (sqs.md A2). Times in ms, sizes in bytes."""
+    """The attributes that a user can set. Defaults are SQS's. Times in ms, sizes in bytes."""
 
     is_fifo: bool = False
     delay_ms: int = 0

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 import structlog
 import uvloop
 
-from cqs.api.http.server import App
+from cqs.api.http.server import HttpServer
 from cqs.api.siblings import Siblings
 from cqs.clock import SystemClock
 from cqs.config import Config, Loaded
@@ -38,15 +38,14 @@ from cqs.metrics.declarations import (
     STORE_TROUBLE,
     UNREAD_BYTES,
 )
-from cqs.runtime import backends, declared_queues, logs, process_tuning, wiring
-from cqs.runtime import mounts as doors
+from cqs.runtime import backends, declared_queues, gc_tuning, logs, mounts, open_files, wiring
 from cqs.runtime.banner import announce
-from cqs.runtime.identities import People, open_people
-from cqs.runtime.readiness import Surroundings
-from cqs.runtime.signals import Stop
+from cqs.runtime.identities import AuthServices, load_identities
+from cqs.runtime.readiness import Readiness
+from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
-from cqs.runtime.supervisor import Slot, Workers, check_workers
-from cqs.runtime.tls import Certificate, certificate_of
+from cqs.runtime.supervisor import Supervisor, Worker, check_workers
+from cqs.runtime.tls import Certificate, load_certificate
 from cqs.service import drain, heartbeat, marking, move_tasks, repair, residency, revisibility, statistics, sweep
 from cqs.service.engine import Engine
 
@@ -63,8 +62,8 @@ def run(loaded: Loaded[Config]) -> int:
     config = loaded.config
     logging = config.logging
     logs.set_up(logging.log_level, logging.log_format)
-    process_tuning.raise_limit()
-    certificate = certificate_of(config.listening)
+    open_files.raise_limit()
+    certificate = load_certificate(config.listening)
     if certificate is not None:
         signal.signal(signal.SIGHUP, lambda number, frame: _reload(certificate))
     sockets = open_sockets(config.listening, is_checked=config.security.auth != "open")
@@ -81,32 +80,32 @@ def _run_one(
     loaded: Loaded[Config],
     sockets: Sequence[socket.socket],
     certificate: Certificate | None,
-    slot: Slot | None = None,
+    worker: Worker | None = None,
 ) -> int:
     """Serves in this process, alone or as one of several workers."""
-    if slot is not None:
-        loaded = slot.settings(loaded)
-        logs.set_up(loaded.config.logging.log_level, loaded.config.logging.log_format, worker=slot.number)
+    if worker is not None:
+        loaded = worker.settings(loaded)
+        logs.set_up(loaded.config.logging.log_level, loaded.config.logging.log_format, worker=worker.number)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_serve(loaded, sockets, certificate, slot))
+        return runner.run(_serve(loaded, sockets, certificate, worker))
 
 
 def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certificate: Certificate | None) -> int:
     """Serves in several processes. A private Redis belongs to this process, and all workers use it."""
     config = loaded.config
     check_workers(config)
-    spawned = backends.private_redis_of(config)
-    shared = backends.with_places(loaded, spawned)
-    workers = Workers(
-        lambda slot: _run_one(shared, sockets, certificate, slot),
+    spawned = backends.start_private_redis(config)
+    shared = backends.resolve_private_redis(loaded, spawned)
+    supervisor = Supervisor(
+        lambda worker: _run_one(shared, sockets, certificate, worker),
         config.clustering.workers,
         config.bounds.stop_timeout_ms / 1_000,
-        lambda start: announce(start, config.logging.log_format, workers=config.clustering.workers),
-        reread=partial(_reload, certificate) if certificate is not None else None,
-        beside=spawned.look_after if spawned is not None else None,
+        lambda banner: announce(banner, config.logging.log_format, workers=config.clustering.workers),
+        reload=partial(_reload, certificate) if certificate is not None else None,
+        tick=spawned.restart_if_dead if spawned is not None else None,
     )
     try:
-        code = workers.run()
+        code = supervisor.run()
     finally:
         if spawned is not None:
             spawned.stop()
@@ -115,55 +114,57 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
 
 
 @dataclass(frozen=True, slots=True)
-class _Built:
+class _Server:
     """All parts of a server, once its data is open."""
 
     loaded: Loaded[Config]
     sockets: Sequence[socket.socket]
     certificate: Certificate | None
     engine: Engine
-    people: People
-    mounts: doors.Mounts
+    auth: AuthServices
+    mounts: mounts.Mounts
     tracing: Tracing | None
-    slot: Slot | None
-    surroundings: Surroundings
+    worker: Worker | None
+    readiness: Readiness
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops."""
-        looks = [] if self.loaded.config.security.auth == "open" else [self.people.credentials.run()]
-        return [*(loop(self.engine) for loop in LOOPS), *looks, self.surroundings.run()]
+        refresh = [] if self.loaded.config.security.auth == "open" else [self.auth.credentials.run()]
+        return [*(loop(self.engine) for loop in LOOPS), *refresh, self.readiness.run()]
 
 
 async def _serve(
-    loaded: Loaded[Config], sockets: Sequence[socket.socket], certificate: Certificate | None, slot: Slot | None
+    loaded: Loaded[Config], sockets: Sequence[socket.socket], certificate: Certificate | None, worker: Worker | None
 ) -> int:
-    stop = Stop(None if certificate is None else partial(_reload, certificate))
+    stop = Shutdown(None if certificate is None else partial(_reload, certificate))
     clock, rng = SystemClock(), random.Random()
     config = loaded.config
-    store = backends.store_of(config, clock)
-    journal = wiring.journal_of(config, clock)
-    tracing = wiring.tracing_of(config)
+    store = backends.build_store(config, clock)
+    journal = wiring.build_journal(config, clock)
+    tracing = wiring.build_tracing(config)
     cache = backends.CacheServers(config, clock, rng)
-    siblings = None if slot is None else Siblings(slot.folder, slot.number)
+    siblings = None if worker is None else Siblings(worker.folder, worker.number)
     try:
         await store.open()
         await cache.start()
-        await wiring.begin(journal, config, clock, rng)
-        people = await open_people(config, store, clock)
-        lately = doors.lately_of(config, clock)
+        await wiring.open_journal(journal, config, clock, rng)
+        auth = await load_identities(config, store, clock)
+        lately = mounts.build_console_listeners(config, clock)
         engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, siblings)
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
-        is_cut = await stop.cuts(_fill(engine, loaded))
-        around = Surroundings(config, store, cache, engine.cluster.membership, journal)
-        mounts = await doors.mounts_of(engine, store, people.accounts, config, lately, cache, lambda: around.troubles)
+        is_interrupted = await stop.interrupts(_fill(engine, loaded))
+        readiness = Readiness(config, store, cache, engine.cluster.membership, journal)
+        mounted = await mounts.build_mounts(
+            engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles
+        )
         if siblings is not None:
             await siblings.start()
             await drain.join(engine)
-        await around.look()
-        built = _Built(loaded, sockets, certificate, engine, people, mounts, tracing, slot, around)
-        code = 0 if is_cut else await _run(built, stop)
+        await readiness.check()
+        server = _Server(loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness)
+        code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
     finally:
         if siblings is not None:
@@ -178,12 +179,12 @@ async def _serve(
     return code
 
 
-async def _run(built: _Built, stop: Stop) -> int:
+async def _run(server: _Server, stop: Shutdown) -> int:
     """Serves while the loops run; returns 0, or 1 if a loop died."""
     try:
         async with asyncio.TaskGroup() as group:
-            loops = [group.create_task(loop) for loop in built.loops()]
-            await _accept(built, stop)
+            loops = [group.create_task(loop) for loop in server.loops()]
+            await _accept(server, stop)
             for loop in loops:
                 loop.cancel()
     except ExceptionGroup as died:
@@ -193,46 +194,46 @@ async def _run(built: _Built, stop: Stop) -> int:
     return 0
 
 
-async def _accept(built: _Built, stop: Stop) -> None:
+async def _accept(server: _Server, stop: Shutdown) -> None:
     """Serves until told to stop, then finishes accepted requests."""
-    engine, config = built.engine, built.loaded.config
-    app = App(
-        wiring.dispatcher_of(engine, built.people.credentials, config, built.tracing),
-        why_not_ready=lambda: _why_not_ready(built, stop),
-        troubles=lambda: built.surroundings.troubles,
-        mounts=built.mounts,
-        bounds=wiring.bounds_of(config),
+    engine, config = server.engine, server.loaded.config
+    http = HttpServer(
+        wiring.build_dispatcher(engine, server.auth.credentials, config, server.tracing),
+        why_not_ready=lambda: _why_not_ready(server, stop),
+        troubles=lambda: server.readiness.troubles,
+        mounts=server.mounts,
+        limits=wiring.build_http_limits(config),
         facts={"auth": config.security.auth},
-        front=doors.console_url(config, "").removeprefix("/"),
+        front=mounts.console_url(config, "").removeprefix("/"),
     )
-    engine.metrics.watch(CONNECTIONS, lambda: len(app.connections))
-    engine.metrics.watch(REQUEST_BYTES, lambda: app.room.held)
-    engine.metrics.watch(CROWDED_OUT, lambda: app.room.crowded_out)
-    engine.metrics.watch(UNREAD_BYTES, lambda: app.connections.unread.held)
-    engine.metrics.watch(CUT_OFF, lambda: app.connections.unread.count_cut_off)
-    process_tuning.set_aside()
-    tls = None if built.certificate is None else built.certificate.context
+    engine.metrics.watch(CONNECTIONS, lambda: len(http.connections))
+    engine.metrics.watch(REQUEST_BYTES, lambda: http.budget.held)
+    engine.metrics.watch(CROWDED_OUT, lambda: http.budget.shed_count)
+    engine.metrics.watch(UNREAD_BYTES, lambda: http.connections.unread.held)
+    engine.metrics.watch(CUT_OFF, lambda: http.connections.unread.aborted_count)
+    gc_tuning.freeze_survivors()
+    tls = None if server.certificate is None else server.certificate.context
     stop_s_max = config.bounds.stop_timeout_ms / 1_000
-    await app.start(built.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=built.slot is not None)
+    await http.start(server.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=server.worker is not None)
     try:
-        start = doors.start_of(engine, config, built.sockets[0].getsockname()[1])
-        if built.slot is None:
-            announce(start, config.logging.log_format)
+        banner = mounts.build_banner(engine, config, server.sockets[0].getsockname()[1])
+        if server.worker is None:
+            announce(banner, config.logging.log_format)
         else:
-            built.slot.tell(start)
+            server.worker.report_ready(banner)
         await stop.requested.wait()
     finally:
-        _log.info("stopping", polls=len(engine.waiters), connections=len(app.connections))
+        _log.info("stopping", polls=len(engine.waiters), connections=len(http.connections))
         engine.waiters.end_all()
-        await app.stop()
+        await http.stop()
         with contextlib.suppress(CqsError):
             await heartbeat.leave(engine)
 
 
-def _why_not_ready(built: _Built, stop: Stop) -> str:
+def _why_not_ready(server: _Server, stop: Shutdown) -> str:
     if stop.requested.is_set():
         return "stopping"
-    return "draining" if built.engine.waiters.is_draining else built.surroundings.fatal
+    return "draining" if server.engine.waiters.is_draining else server.readiness.fatal
 
 
 def _reload(certificate: Certificate) -> None:

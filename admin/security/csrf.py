@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from cqs.errors import AccessDenied
-from cqs.util.net import address_of
+from cqs.util.net import parse_address
 
 FIELD, HEADER = "csrf", "X-CSRF-Token"
 _USUAL_PORTS = {"http": 80, "https": 443}
@@ -62,7 +62,7 @@ def _hosts_of(url: str) -> set[str]:
 
 
 def _is_loopback(address: str) -> bool:
-    found = address_of(address)
+    found = parse_address(address)
     return found is not None and found.is_loopback
 
 

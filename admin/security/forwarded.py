@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from cqs.util.net import Network, address_of, client_of, is_listed
+from cqs.util.net import Network, find_client, is_trusted, parse_address
 
 
 def client_address(request: web.BaseRequest, proxies: Sequence[Network]) -> str:
     """The client's address, "" when it is unknown."""
-    source = client_of(request.remote or "", ",".join(request.headers.getall("X-Forwarded-For", [])), proxies)
+    source = find_client(request.remote or "", ",".join(request.headers.getall("X-Forwarded-For", [])), proxies)
     return str(source) if source is not None else ""
 
 
@@ -41,4 +41,4 @@ def told(request: web.BaseRequest, name: str) -> str:
 
 
 def _is_through_proxy(request: web.BaseRequest, proxies: Sequence[Network]) -> bool:
-    return is_listed(address_of(request.remote or ""), proxies)
+    return is_trusted(parse_address(request.remote or ""), proxies)

@@ -23,7 +23,7 @@ from typing import TypeVar
 
 import msgspec
 
-from cqs.auth.encryption import CanNotOpen, Sealer
+from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.clock import Clock
 from cqs.identity import User
 
@@ -76,7 +76,7 @@ class Sessions:
 
     def __init__(self, secret: bytes, clock: Clock) -> None:
         self._clock = clock
-        self._sealer = Sealer([_derived(secret, b"cookies")])
+        self._sealer = Cipher([_derived(secret, b"cookies")])
         self._csrf_key = _derived(secret, b"csrf")
 
     def begin(self, user: User | None = None) -> Session:
@@ -135,14 +135,14 @@ def _derived(secret: bytes, purpose: bytes) -> bytes:
     return hashlib.blake2b(b"console: " + purpose, key=secret, digest_size=32).digest()
 
 
-def _sealed(sealer: Sealer, value: Session | Flash, owner: str) -> str:
-    return urlsafe_b64encode(sealer.seal(msgspec.json.encode(value), owner)).decode()
+def _sealed(sealer: Cipher, value: Session | Flash, owner: str) -> str:
+    return urlsafe_b64encode(sealer.encrypt(msgspec.json.encode(value), owner)).decode()
 
 
-def _opened(sealer: Sealer, cookie: str, owner: str, kind: type[T]) -> T | None:
+def _opened(sealer: Cipher, cookie: str, owner: str, kind: type[T]) -> T | None:
     if not cookie or len(cookie) > COOKIE_LENGTH_MAX:
         return None
     try:
-        return msgspec.json.decode(sealer.open(urlsafe_b64decode(cookie.encode()), owner), type=kind)
-    except (CanNotOpen, binascii.Error, ValueError):
+        return msgspec.json.decode(sealer.decrypt(urlsafe_b64decode(cookie.encode()), owner), type=kind)
+    except (DecryptionFailed, binascii.Error, ValueError):
         return None

@@ -17,7 +17,7 @@ from ipaddress import IPv6Address, IPv6Network
 from itertools import islice
 
 from cqs.clock import Clock
-from cqs.util.net import address_of
+from cqs.util.net import parse_address
 
 BOOK_MAX, LOOKED_AT_MAX = 20_000, 100
 MINUTE_MS = 60_000
@@ -117,7 +117,7 @@ def _keys(user: str, address: str) -> tuple[tuple[_Key, _Rule], ...]:
 
 
 def _network(address: str) -> str:
-    found = address_of(address)
+    found = parse_address(address)
     if isinstance(found, IPv6Address):
         return str(IPv6Network((int(found), 64), strict=False))
     return str(found or address)

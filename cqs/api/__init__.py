@@ -1,0 +1,1 @@
+"""The SQS API: from an HTTP request to a call of the service, and back."""

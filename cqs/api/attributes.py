@@ -5,8 +5,7 @@
 
 This module checks only the form and range of each value; `cqs.service.queue_rules` checks how settings fit together and
 fit the queue's type and other queues. On the wire all values are strings, including numbers and booleans.
-
-RedrivePolicy and RedriveAllowPolicy: the two attributes whose values are JSON texts. "" removes either.
+The values of RedrivePolicy and RedriveAllowPolicy are JSON texts; "" removes either.
 """
 
 from __future__ import annotations
@@ -249,7 +248,7 @@ COUNTS: Mapping[str, Callable[[Counts], str]] = {
 NAMES = frozenset({_ALL, *SETTINGS, *FACTS, *COUNTS})
 
 
-def changes_of(attributes: Mapping[str, str]) -> dict[str, object]:
+def parse_changes(attributes: Mapping[str, str]) -> dict[str, object]:
     """The fields of Settings that the attributes set. Raises InvalidAttributeName for one that does not exist or can
     only be read, InvalidAttributeValue or InvalidParameterValue for a value out of its form or range."""
     changes: dict[str, object] = {}
@@ -261,7 +260,7 @@ def changes_of(attributes: Mapping[str, str]) -> dict[str, object]:
     return changes
 
 
-def names_of(asked: Iterable[str]) -> frozenset[str]:
+def expand_names(asked: Iterable[str]) -> frozenset[str]:
     """The attributes asked for, with All expanded. Raises InvalidAttributeName for one that does not exist."""
     names = frozenset(asked)
     for name in names - NAMES:

@@ -34,12 +34,12 @@ class Context(msgspec.Struct, gc=False):
     async def queue(self, url: str) -> Queue:
         """The queue of a QueueUrl. Raises QueueDoesNotExist, what access control raises, and StoreUnavailable when the
         queue is unknown here and the store does not answer."""
-        return await self.queue_named(self.name_of(url))
+        return await self.queue_named(self.resolve_name(url))
 
-    def name_of(self, url: str) -> QueueName:
+    def resolve_name(self, url: str) -> QueueName:
         """Which queue a QueueUrl names: that of the URL, whatever its host, or, for a bare name, which SQS accepts too,
         the caller's own queue of that name. Raises QueueDoesNotExist."""
-        name = urls.name_of_url(url)
+        name = urls.parse_queue_url(url)
         if name is not None:
             return name
         if limits.QUEUE_NAME.fullmatch(url):
@@ -58,6 +58,6 @@ class Context(msgspec.Struct, gc=False):
         self.access.authorize_call(caller, self.action)
         self.access.authorize(caller, self.action, self.engine.registry.get(queue.key) or queue)
 
-    def url_of(self, queue: Queue) -> str:
+    def queue_url(self, queue: Queue) -> str:
         """The queue's URL for this client."""
-        return urls.url_of(self.base_urls.of(self.head), queue)
+        return urls.build_queue_url(self.base_urls.of(self.head), queue)

@@ -1,17 +1,11 @@
-"""Turns a raw request into a raw reply, for every lane:
+"""Turns a raw request into a raw reply, for the fast path and aiohttp alike:
 
-    negotiate ────► may this page? ──► authenticate ──► too often? ──► decode ──► act ──► encode
-    which codec     origins            access           rates          codec      one function of cqs.api.actions
+    negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► act ──► encode
+    which codec     origins            access           limiter        codec      one function of cqs.api.actions
 
 Any failure on the way becomes an error in the client's own protocol. The text of an SqsError is for the caller. Any
 other exception is the server's fault: it is logged with its traceback and answered as ServiceUnavailable, so that
 clients retry and internals do not leak. `dispatch` raises nothing but cancellation.
-
-Logs failed requests at a limited rate: enough lines to diagnose the problem. While the store is unavailable or its
-disk is full, every request fails; a log line for each would fill the rest of the disk and slow down the requests that
-succeed.
-
-Limits the request rate of each access key; in open mode, where keys prove nothing, of each account called.
 """
 
 from __future__ import annotations
@@ -26,12 +20,12 @@ import structlog
 from cqs.api.auth.access import Access
 from cqs.api.auth.cors import Origins
 from cqs.api.context import Context
-from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, wire_error
+from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, to_wire_error
 from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.query import QueryCodec
-from cqs.api.request import Head, Reply, Request, RequestIds, head_of
+from cqs.api.request import Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
@@ -40,33 +34,34 @@ from cqs.identity import Caller
 from cqs.service.engine import Engine
 from cqs.util.token_bucket import TokenBuckets
 
-LINES_A_SECOND = 10
+LINES_PER_SECOND = 10
 """Of each kind of failure."""
 _log = structlog.get_logger("cqs.api")
 
 
 class FailureLog:
-    """Belongs to one event loop."""
+    """Logs failed requests at a limited rate. While the store is unavailable or its disk is full, every request fails;
+    a line for each would fill the rest of the disk. Belongs to one event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._lines = TokenBuckets(LINES_A_SECOND, LINES_A_SECOND)
-        self._untold: Counter[str] = Counter()
+        self._lines = TokenBuckets(LINES_PER_SECOND, LINES_PER_SECOND)
+        self._suppressed: Counter[str] = Counter()
 
-    def tell(self, error: Exception, request_id: str, action: str) -> None:
+    def log(self, error: Exception, request_id: str, action: str) -> None:
         """Logs the failure with its traceback, and how many of its kind were suppressed before it."""
         kind = type(error).__name__
         if self._lines.take(kind, self._clock.now_ms()):
-            self._untold[kind] += 1
+            self._suppressed[kind] += 1
             return
-        untold = self._untold.pop(kind, 0)
-        more = {"untold": untold} if untold else {}
+        suppressed = self._suppressed.pop(kind, 0)
+        more = {"untold": suppressed} if suppressed else {}
         _log.error("request_failed", request_id=request_id, action=action, exc_info=error, **more)
 
 
-class Rates:
-    """Counts the calls of each access key after its signature was verified, so that nobody can use up another key's
-    quota."""
+class RateLimiter:
+    """Limits the request rate of each access key; in open mode, where keys prove nothing, of each account. Counts a
+    call after its signature was verified, so that nobody can use up another key's quota."""
 
     def __init__(self, clock: Clock, rate: int, burst: int = 0) -> None:
         """`rate` requests per second, `burst` at once; `burst` 0 = as many as `rate`."""
@@ -89,12 +84,12 @@ _TARGET = TARGET_PREFIX.encode()
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 
 
-async def _at_once() -> None:
+async def _do_nothing() -> None:
     """Nothing is outdated."""
 
 
 class Dispatcher:
-    """Answers requests. All lanes of a process share one."""
+    """Answers requests. All connections of a process share one."""
 
     def __init__(
         self,
@@ -104,19 +99,19 @@ class Dispatcher:
         *,
         origins: Origins,
         base_urls: BaseUrls,
-        rates: Rates | None = None,
-        catch_up: Callable[[], Awaitable[None]] = _at_once,
+        rate_limiter: RateLimiter | None = None,
+        catch_up: Callable[[], Awaitable[None]] = _do_nothing,
         is_logging_requests: bool = False,
         is_strict: bool = False,
     ) -> None:
-        """`rates` None = no rate limit; `catch_up` is awaited by a call that finds the access keys outdated;
+        """`rate_limiter` None = no rate limit; `catch_up` is awaited by a call that finds the access keys outdated;
         `is_strict`: only AWS's actions are served."""
         self._engine = engine
         self._access = access
         self._request_ids = request_ids
         self._origins = origins
         self._base_urls = base_urls
-        self._rates = rates
+        self._rate_limiter = rate_limiter
         self._catch_up = catch_up
         self._is_logging_requests = is_logging_requests
         self._record = engine.metrics.calls.record
@@ -127,9 +122,9 @@ class Dispatcher:
 
     async def dispatch(self, request: Request) -> Reply:
         """Never raises, except when cancelled."""
-        head = head_of(request.headers) if request.head is None else request.head
+        head = index_headers(request.headers) if request.head is None else request.head
         started_ns = perf_counter_ns()
-        codec = self._codec_of(request, head)
+        codec = self._negotiate(request, head)
         request_id = self._request_ids.next()
         action = code = ""
         context: Context | None = None
@@ -145,47 +140,47 @@ class Dispatcher:
                 except KeysOutdated:
                     await self._catch_up()
                     caller = self._access.authenticate(request, head)
-                if self._rates is not None:
-                    self._rates.check(caller)
+                if self._rate_limiter is not None:
+                    self._rate_limiter.check(caller)
                 operation, given = await codec.read(request, head)
                 action = operation.name
                 self._access.authorize_call(caller, action)
                 context = Context(self._engine, self._access, self._base_urls, action, caller, head, request.client)
                 output = await operation.act(context, given)
-                reply = codec.answer(operation, output, request_id, context.undelivered)
+                reply = codec.write_result(operation, output, request_id, context.undelivered)
         except Exception as error:
-            action = action or codec.action_of(request, head)
-            code, reply = self._refused(codec, error, request_id, action)
+            action = action or codec.find_action(request, head)
+            code, reply = self._error_reply(codec, error, request_id, action)
         self._record(action, code, perf_counter_ns() - started_ns)
         if self._is_logging_requests:
             _log_request(request, reply, request_id, context)
         return self._with_cors(reply, head) if b"origin" in head else reply
 
-    def refuse(self, error: SqsError, request: Request) -> Reply:
-        """The reply to a request that a lane rejects without reading it to its end."""
-        head = head_of(request.headers)
+    def reject(self, error: SqsError, request: Request) -> Reply:
+        """The reply to a request that the HTTP server rejects without reading it to its end."""
+        head = index_headers(request.headers)
         request_id = self._request_ids.next()
-        codec = self._codec_of(request, head)
-        action = codec.action_of(request, head)
-        code, reply = self._refused(codec, error, request_id, action)
+        codec = self._negotiate(request, head)
+        action = codec.find_action(request, head)
+        code, reply = self._error_reply(codec, error, request_id, action)
         self._record(action, code, 0)
         return self._with_cors(reply, head)
 
-    def _codec_of(self, request: Request, head: Head) -> Codec:
+    def _negotiate(self, request: Request, head: Head) -> Codec:
         if request.method == b"POST" and _is_json(head):
             is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
             return self._json_in_query_mode if is_query_mode else self._json
         return _QUERY_AS_JSON if head.get(b"accept", b"").startswith(b"application/json") else _QUERY
 
-    def _refused(self, codec: Codec, error: Exception, request_id: str, action: str) -> tuple[str, Reply]:
+    def _error_reply(self, codec: Codec, error: Exception, request_id: str, action: str) -> tuple[str, Reply]:
         """The error's code, and the reply to the client."""
         if isinstance(error, SqsError):
-            entry, text = wire_error(error), str(error)
+            entry, text = to_wire_error(error), str(error)
         else:
             entry, text = UNAVAILABLE, _UNAVAILABLE_TEXT
         if entry is UNAVAILABLE:
-            self._failures.tell(error, request_id, action)
-        reply = codec.refuse(entry, text, request_id)
+            self._failures.log(error, request_id, action)
+        reply = codec.write_error(entry, text, request_id)
         if isinstance(error, RequestThrottled):
             reply.headers.append((b"Retry-After", b"%d" % error.retry_after_s))
         return entry.query_code, reply

@@ -1,4 +1,4 @@
-"""Maps domain errors to the wire, in one complete table (sqs.md A8).
+"""The errors of HTTP and of the wire protocols, and the table that maps every error to its form on the wire.
 
     error class        JSON __type                           query code (header, XML)               status
     QueueDoesNotExist  com.amazonaws.sqs#QueueDoesNotExist   AWS.SimpleQueueService.NonExistentQueue   400
@@ -6,9 +6,6 @@
 Any exception other than an SqsError (the store is unavailable, a bug) becomes ServiceUnavailable: the client can
 conclude nothing about the outcome and should retry. As on AWS, JSON clients that do not set x-amzn-query-mode get
 status 400 instead of an entry's own status, except for entries marked `is_http` and server faults.
-
-Protocol errors: what can be wrong with a request before it is understood. Like every SqsError they are sent to the
-client in its own protocol; `cqs.api.errors` has their names and statuses.
 """
 
 from __future__ import annotations
@@ -68,7 +65,7 @@ class RequestTimeout(HttpError):
         super().__init__("The request took too long to arrive.")
 
 
-class CrowdedOut(HttpError):
+class RequestShed(HttpError):
     """There was no memory left for the rest of the request, given all the other incoming requests."""
 
     def __init__(self) -> None:
@@ -174,7 +171,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     BadRequest: _http("BadRequest", 400),
     MethodNotAllowed: _http("MethodNotAllowed", 405),
     RequestTimeout: _http("RequestTimeout", 408),
-    CrowdedOut: _http("ServiceUnavailable", 503)._replace(is_sender=False),
+    RequestShed: _http("ServiceUnavailable", 503)._replace(is_sender=False),
     RequestEntityTooLarge: _http("RequestEntityTooLarge", 413),
     UnsupportedContentEncoding: _http("UnsupportedContentEncoding", 415),
     RequestHeaderFieldsTooLarge: _http("RequestHeaderFieldsTooLarge", 431),
@@ -182,7 +179,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
 }
 
 
-def wire_error(error: errors.SqsError) -> WireError:
+def to_wire_error(error: errors.SqsError) -> WireError:
     """The table entry for an error, or for its nearest base class that has one."""
     for kind in type(error).__mro__:
         entry = TABLE.get(kind)

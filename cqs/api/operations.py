@@ -1,9 +1,7 @@
-"""AWS's actions: one row each; everything else is derived from the shapes. CQS's own actions: `cqs.api.operations`.
+"""The table of API actions, one row each; everything else is derived from the shapes.
 
-Actions that AWS does not have, in addition to AWS's own: what a non-strict server answers over the JSON protocol.
-
-No SDK can call them by accident. ListQueues is listed because it has one additional member; without that member it
-behaves exactly as on AWS.
+ALL has AWS's actions. EXTENSIONS has CQS's own, which a non-strict server answers over the JSON protocol and no SDK can
+call by accident. ListQueues is among them because it has one additional member; without it, it behaves as on AWS.
 """
 
 from __future__ import annotations
@@ -32,7 +30,7 @@ class Operation(msgspec.Struct, frozen=True):
     """Whether it may be called at a queue's own URL."""
 
 
-def operation_of(act: Act, *, is_on_queue: bool = True) -> Operation:
+def define(act: Act, *, is_on_queue: bool = True) -> Operation:
     """Derives name, input and output from the function's signature."""
     hints = get_type_hints(act)
     output = hints["return"]
@@ -47,43 +45,43 @@ def operation_of(act: Act, *, is_on_queue: bool = True) -> Operation:
 
 
 ALL: tuple[Operation, ...] = (
-    operation_of(messages.send_message),
-    operation_of(messages.receive_message),
-    operation_of(messages.delete_message),
-    operation_of(batches.send_message_batch),
-    operation_of(batches.delete_message_batch),
-    operation_of(batches.change_message_visibility_batch),
-    operation_of(messages.change_message_visibility),
-    operation_of(queues.create_queue, is_on_queue=False),
-    operation_of(queues.list_queues, is_on_queue=False),
-    operation_of(queues.get_queue_url),
-    operation_of(queues.get_queue_attributes),
-    operation_of(queues.set_queue_attributes),
-    operation_of(queues.list_dead_letter_source_queues),
-    operation_of(queues.purge_queue),
-    operation_of(queues.delete_queue),
-    operation_of(tags.tag_queue),
-    operation_of(tags.untag_queue),
-    operation_of(tags.list_queue_tags),
-    operation_of(permissions.add_permission),
-    operation_of(permissions.remove_permission),
-    operation_of(move_tasks.start_message_move_task),
-    operation_of(move_tasks.cancel_message_move_task),
-    operation_of(move_tasks.list_message_move_tasks),
+    define(messages.send_message),
+    define(messages.receive_message),
+    define(messages.delete_message),
+    define(batches.send_message_batch),
+    define(batches.delete_message_batch),
+    define(batches.change_message_visibility_batch),
+    define(messages.change_message_visibility),
+    define(queues.create_queue, is_on_queue=False),
+    define(queues.list_queues, is_on_queue=False),
+    define(queues.get_queue_url),
+    define(queues.get_queue_attributes),
+    define(queues.set_queue_attributes),
+    define(queues.list_dead_letter_source_queues),
+    define(queues.purge_queue),
+    define(queues.delete_queue),
+    define(tags.tag_queue),
+    define(tags.untag_queue),
+    define(tags.list_queue_tags),
+    define(permissions.add_permission),
+    define(permissions.remove_permission),
+    define(move_tasks.start_message_move_task),
+    define(move_tasks.cancel_message_move_task),
+    define(move_tasks.list_message_move_tasks),
 )
 BY_NAME = {operation.name: operation for operation in ALL}
 BY_TARGET = {(TARGET_PREFIX + operation.name).encode(): operation for operation in ALL}
 
 
 EXTENSIONS: tuple[Operation, ...] = (
-    operation_of(extensions.peek_messages),
-    operation_of(extensions.get_message),
-    operation_of(extensions.resend_message),
-    operation_of(extensions.change_messages),
-    operation_of(extensions.health_check, is_on_queue=False),
-    operation_of(extensions.get_node_statistics, is_on_queue=False),
-    operation_of(extensions.drain_node, is_on_queue=False),
-    operation_of(extensions.list_queues, is_on_queue=False),
+    define(extensions.peek_messages),
+    define(extensions.get_message),
+    define(extensions.resend_message),
+    define(extensions.change_messages),
+    define(extensions.health_check, is_on_queue=False),
+    define(extensions.get_node_statistics, is_on_queue=False),
+    define(extensions.drain_node, is_on_queue=False),
+    define(extensions.list_queues, is_on_queue=False),
 )
 EXTENDED: Mapping[bytes, Operation] = {
     **BY_TARGET,

@@ -1,8 +1,5 @@
-"""What passes between the HTTP lanes and `dispatch`: raw bytes in both directions, so that signatures are verified over
-what was actually received, and so that the two lanes can be compared byte for byte.
-
-Request IDs: one in every reply, for finding the request in the log.
-"""
+"""The request and reply that pass between the HTTP server and `dispatch`. Both are raw bytes, so that signatures are
+verified over what was received, and so that the fast path and aiohttp can be compared byte for byte."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ class Client(Protocol):
         more."""
 
 
-class _Staying:
+class _AlwaysConnected:
     def is_client_there(self) -> bool:
         return True
 
@@ -35,7 +32,7 @@ class _Staying:
         pass
 
 
-STAYING = _Staying()
+ALWAYS_CONNECTED = _AlwaysConnected()
 """A client that does not disconnect."""
 
 
@@ -48,16 +45,16 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     body: bytes = b""
     peer: str = ""
     """Address of the client, or of the proxy in front of the server."""
-    client: Client = STAYING
+    client: Client = ALWAYS_CONNECTED
     head: Head | None = None
-    """What `head_of` would return, if the lane has it and no name is repeated; `headers` may be empty then."""
+    """What `index_headers` would return, if the server has it and no name is repeated; `headers` may be empty then."""
     is_secure: bool = False
     """Whether this connection uses TLS."""
 
 
 class Reply(msgspec.Struct, frozen=True, gc=False):
-    """The reply. The lane adds Content-Length, Date and Server. If it can't write the reply, it awaits `undelivered`,
-    once."""
+    """The reply. The HTTP server adds Content-Length, Date and Server. If it can't write the reply, it awaits
+    `undelivered`, once."""
 
     status: int
     headers: Headers
@@ -65,7 +62,7 @@ class Reply(msgspec.Struct, frozen=True, gc=False):
     undelivered: Callable[[], Awaitable[None]] | None = None
 
 
-def head_of(headers: Headers) -> Head:
+def index_headers(headers: Headers) -> Head:
     return {name.lower(): value for name, value in headers}
 
 
@@ -73,7 +70,8 @@ _COUNTER_BITS = 48
 
 
 class RequestIds:
-    """In the form of a UUID: the first part is random per process, the last part is a counter."""
+    """One ID for every reply, to find its request in the log. In the form of a UUID: the first part is random per
+    process, the last part is a counter."""
 
     __slots__ = ("_count", "_start")
 

@@ -15,7 +15,7 @@ from urllib.parse import unquote
 from cqs.api.request import Head
 from cqs.queue import Queue, QueueName
 
-NAMES_KEPT_MAX = 4_096
+NAMES_CACHED_MAX = 4_096
 URL_LENGTH_MAX = 2_048
 """A longer URL names no queue and is not cached: a request may contain megabytes."""
 _QUEUE_PATH = re.compile(r"(?:/[^?#]*)?/([0-9]{12})/([^/?#]{1,240})/?(?:[?#].*)?", re.DOTALL)
@@ -26,13 +26,13 @@ _USUAL_PORTS = {"http": "80", "https": "443"}
 _FALLBACK_HOST = "localhost"
 
 
-def name_of_url(url: str) -> QueueName | None:
+def parse_queue_url(url: str) -> QueueName | None:
     """Which queue a queue URL, or just its path, names; None when it names none."""
-    return _name_of_url(url) if len(url) <= URL_LENGTH_MAX else None
+    return _parse_queue_url(url) if len(url) <= URL_LENGTH_MAX else None
 
 
-@lru_cache(maxsize=NAMES_KEPT_MAX)
-def _name_of_url(url: str) -> QueueName | None:
+@lru_cache(maxsize=NAMES_CACHED_MAX)
+def _parse_queue_url(url: str) -> QueueName | None:
     path = url if url.startswith("/") and not url.startswith("//") else url[_url_end(url) :]
     match = _QUEUE_PATH.fullmatch(path)
     if match is None:
@@ -40,7 +40,7 @@ def _name_of_url(url: str) -> QueueName | None:
     return QueueName(match[1], unquote(match[2]) if "%" in match[2] else match[2])
 
 
-def path_of(target: bytes) -> str:
+def parse_path(target: bytes) -> str:
     """The path of a request target, which may also be a whole URL; without the query."""
     text = target.partition(b"?")[0].decode("latin-1")
     return text if text.startswith("/") else text[_url_end(text) :]
@@ -52,7 +52,7 @@ def _url_end(url: str) -> int:
     return 0 if match is None else match.end()
 
 
-def url_of(base: str, queue: Queue) -> str:
+def build_queue_url(base: str, queue: Queue) -> str:
     return f"{base}/{queue.account}/{queue.name}"
 
 

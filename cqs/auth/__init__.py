@@ -1,0 +1,1 @@
+"""Accounts, credentials, passwords, encryption of secrets, and authorization."""

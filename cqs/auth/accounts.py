@@ -2,11 +2,7 @@
 
 Every change is a compare-and-set: it reads the record, modifies it and writes it only if nobody else has changed it
 since; after a lost race it starts over. When the call returns, the change is in force on this node (`Credentials` are
-refreshed), and within seconds on the others.
-
-Who manages the users. Somebody must always be left who can.
-
-Console sessions in a user's record: the current session generation, and the sessions that were logged out.
+refreshed), and within seconds on the others. No change may remove the last administrator who can log in.
 """
 
 from __future__ import annotations
@@ -19,7 +15,7 @@ from contextlib import suppress
 import msgspec
 
 from cqs.auth.credentials import Credentials
-from cqs.auth.encryption import Sealer
+from cqs.auth.encryption import Cipher
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity
@@ -43,12 +39,12 @@ def is_administrating(user: User) -> bool:
     return user.role is Role.ADMINISTRATOR and user.is_enabled and bool(user.password_hash)
 
 
-def check_not_last(everybody: Identities, user: User, home: str) -> None:
+def check_not_last(identities: Identities, user: User, home: str) -> None:
     """Call before a user loses its administrator rights. Raises IdentityError if then nobody could log in to manage
     users without access to the server's files, or nobody could manage the server's own account, `home`."""
     if not is_administrating(user):
         return
-    others = [one for one in everybody.users if is_administrating(one) and one.name != user.name]
+    others = [one for one in identities.users if is_administrating(one) and one.name != user.name]
     if not others or (user.account == home and all(one.account != home for one in others)):
         whose = f" of the server's own account ({home})" if others else ""
         raise IdentityError(f"{user.name!r} is the last administrator{whose} who can log in: make another one first.")
@@ -92,7 +88,7 @@ class Accounts:
     def __init__(
         self,
         store: IdentityStore,
-        sealer: Sealer,
+        cipher: Cipher,
         passwords: Passwords,
         clock: Clock,
         credentials: Credentials,
@@ -101,7 +97,7 @@ class Accounts:
         """`home`: the server's own account, whose administrators manage all others."""
         self.home = home
         self._store = store
-        self._sealer = sealer
+        self._cipher = cipher
         self._passwords = passwords
         self._clock = clock
         self._credentials = credentials
@@ -164,9 +160,9 @@ class Accounts:
 
     async def drop_user(self, name: str) -> None:
         """Removes the user and its keys."""
-        everybody = await self._store.identities()
-        user = _user_of(everybody, name)
-        check_not_last(everybody, user, self.home)
+        identities = await self._store.identities()
+        user = _find_user(identities, name)
+        check_not_last(identities, user, self.home)
         if is_administrating(user):
             await self.set_user_enabled(name, False)
         if not await self._store.drop_user(name):
@@ -198,9 +194,9 @@ class Accounts:
 
     async def add_key(self, name: str, key_id: str = "", secret: str = "") -> NewKey:
         """Creates an access key; an omitted id or secret is generated. The secret is never shown again."""
-        everybody = await self._store.identities()
-        _user_of(everybody, name)
-        if sum(key.user == name for key in everybody.keys) >= KEYS_PER_USER_MAX:
+        identities = await self._store.identities()
+        _find_user(identities, name)
+        if sum(key.user == name for key in identities.keys) >= KEYS_PER_USER_MAX:
             raise IdentityError(f"{name!r} has {KEYS_PER_USER_MAX} access keys already: delete one first.")
         new = NewKey(key_id or "AKIA" + _letters(16), secret or secrets.token_urlsafe(30))
         if not KEY_ID.fullmatch(new.key_id):
@@ -209,7 +205,7 @@ class Accounts:
             raise IdentityError(f"A secret must have {SECRET_LENGTH_MIN} to {SECRET_LENGTH_MAX} characters.")
         if not is_unicode(new.secret):
             raise IdentityError("A secret must be valid UTF-8.")
-        sealed = self._sealer.seal(new.secret.encode(), new.key_id)
+        sealed = self._cipher.encrypt(new.secret.encode(), new.key_id)
         key = AccessKey(key_id=new.key_id, user=name, sealed=sealed, created_ms=self._clock.now_ms())
         if not await self._store.save_key(key):
             raise IdentityError(f"There is a key {new.key_id!r} already, or no user {name!r} any more.")
@@ -225,25 +221,25 @@ class Accounts:
             raise NoSuchIdentity(f"There is no access key {key_id!r}.")
         await self._credentials.refresh()
 
-    async def reseal(self) -> int:
-        """Re-encrypts under the first master key every secret that an older one sealed, so that the older ones can be
-        removed. Returns how many."""
-        outdated = [key for key in (await self._store.identities()).keys if not self._sealer.is_current(key.sealed)]
+    async def reencrypt(self) -> int:
+        """Re-encrypts under the first master key every secret that an older one encrypted, so that the older ones can
+        be removed. Returns how many."""
+        outdated = [key for key in (await self._store.identities()).keys if not self._cipher.is_current(key.sealed)]
         for key in outdated:
-            await self._change_key(key.key_id, self._resealed)
+            await self._change_key(key.key_id, self._reencrypted)
         return len(outdated)
 
-    def _resealed(self, key: AccessKey) -> AccessKey:
-        secret = self._sealer.open(key.sealed, key.key_id)
-        return msgspec.structs.replace(key, sealed=self._sealer.seal(secret, key.key_id))
+    def _reencrypted(self, key: AccessKey) -> AccessKey:
+        secret = self._cipher.decrypt(key.sealed, key.key_id)
+        return msgspec.structs.replace(key, sealed=self._cipher.encrypt(secret, key.key_id))
 
     async def _change_user(self, name: str, change: Callable[[User], User]) -> None:
         for _ in range(_TRIES_MAX):
-            everybody = await self._store.identities()
-            user = _user_of(everybody, name)
+            identities = await self._store.identities()
+            user = _find_user(identities, name)
             changed = change(user)
             if not is_administrating(changed):
-                check_not_last(everybody, user, self.home)
+                check_not_last(identities, user, self.home)
             if await self._store.save_user(msgspec.structs.replace(changed, version=user.version + 1)):
                 await self._credentials.refresh()
                 if is_administrating(user) and not is_administrating(changed):
@@ -273,8 +269,8 @@ class Accounts:
         raise IdentityError(f"Access key {key_id!r} is being changed by others: try again.")
 
 
-def _user_of(everybody: Identities, name: str) -> User:
-    for user in everybody.users:
+def _find_user(identities: Identities, name: str) -> User:
+    for user in identities.users:
         if user.name == name:
             return user
     raise NoSuchIdentity(f"There is no user {name!r}.")

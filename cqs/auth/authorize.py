@@ -5,14 +5,14 @@
     another account   the role includes it, the action can be granted to other accounts, and the policy allows it
                       (otherwise QueueDoesNotExist, unless the policy allows the caller something)
 
-For an action that shows messages, the policy must admit ReceiveMessage as well: who is denied that must not read by a
-peek. A role is a ceiling: no policy lets a read-only user change anything. A stored policy that can't be parsed grants
-nothing to other accounts and denies nothing to the owner, who must be able to repair it.
+For an action that shows messages, the policy must admit ReceiveMessage as well: a caller denied that must not read
+them by a peek. A role is a ceiling: no policy lets a read-only user change anything. A stored policy that can't be
+parsed grants nothing to other accounts and denies nothing to the owner, who must be able to repair it.
 """
 
 from __future__ import annotations
 
-from cqs.auth.policy.actions import OWNER_ONLY, asked_of_policy, is_in_role, permission_of
+from cqs.auth.policy.actions import OWNER_ONLY, is_in_role, required_permissions, to_permission
 from cqs.auth.policy.model import Policy, Verdict
 from cqs.auth.policy.parser import read_stored
 from cqs.errors import AccessDenied, QueueDoesNotExist
@@ -22,10 +22,10 @@ from cqs.queue import Queue
 
 def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
     """Returns if the caller is allowed. Raises AccessDenied or QueueDoesNotExist."""
-    permission = permission_of(action)
+    permission = to_permission(action)
     text = queue.settings.policy
     policy = read_stored(text) if text else None
-    asked, verdict = _ruling(policy, caller, permission, queue.arn)
+    asked, verdict = _evaluate(policy, caller, permission, queue.arn)
     is_in = is_in_role(caller.role, permission)
     if caller.account == queue.account:
         if verdict is Verdict.DENIED:
@@ -45,11 +45,11 @@ def authorize_queue(caller: Caller, action: str, queue: Queue) -> None:
     raise _denied(caller, asked, queue.arn, why)
 
 
-def _ruling(policy: Policy | None, caller: Caller, permission: str, resource: str) -> tuple[str, Verdict]:
+def _evaluate(policy: Policy | None, caller: Caller, permission: str, resource: str) -> tuple[str, Verdict]:
     """The policy's verdict on the action, and the permission that it is about: of several, the one that is refused."""
     if policy is None:
         return permission, Verdict.SILENT
-    verdicts = {one: policy.verdict(caller, one, resource) for one in asked_of_policy(permission)}
+    verdicts = {one: policy.verdict(caller, one, resource) for one in required_permissions(permission)}
     for worst in (Verdict.DENIED, Verdict.SILENT):
         for one, verdict in verdicts.items():
             if verdict is worst:
@@ -67,7 +67,7 @@ def authorize_server(caller: Caller, action: str, home: str) -> None:
 def authorize_account(caller: Caller, action: str) -> None:
     """For actions that need no existing queue: CreateQueue, ListQueues. Raises AccessDenied."""
     if not is_in_role(caller.role, action):
-        permission, resource = permission_of(action), f"arn:aws:sqs:*:{caller.account}:*"
+        permission, resource = to_permission(action), f"arn:aws:sqs:*:{caller.account}:*"
         raise _denied(caller, permission, resource, f"because the role {caller.role.value} does not allow it")
 
 

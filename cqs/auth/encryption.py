@@ -22,7 +22,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from cqs.errors import ConfigError, CqsError
-from cqs.util.files import is_private, make_private_file
+from cqs.util.private_file import is_private, make_private_file
 
 KEY_BYTES = 32
 _FORMAT = b"\x01"
@@ -31,43 +31,43 @@ _NONCE_BYTES = 12
 _HEAD_BYTES = 1 + _ID_BYTES + _NONCE_BYTES
 
 
-class CanNotOpen(CqsError):
-    """A sealed record is damaged, belongs to another owner, or its master key is not configured."""
+class DecryptionFailed(CqsError):
+    """An encrypted record is damaged, belongs to another owner, or its master key is not configured."""
 
 
-class Sealer:
+class Cipher:
     """Encrypts and decrypts with one or more 32-byte master keys; the first one encrypts."""
 
     def __init__(self, master_keys: Sequence[bytes]) -> None:
         if not master_keys or any(len(key) != KEY_BYTES for key in master_keys):
             raise ConfigError(f"master_key: expected one or more keys of {KEY_BYTES} bytes")
-        self._ciphers = {_id_of(key): AESGCM(key) for key in master_keys}
-        self._current = _id_of(master_keys[0])
+        self._ciphers = {_key_id(key): AESGCM(key) for key in master_keys}
+        self._current = _key_id(master_keys[0])
 
-    def seal(self, plain: bytes, owner: str) -> bytes:
+    def encrypt(self, plain: bytes, owner: str) -> bytes:
         """The plaintext, encrypted and bound to `owner`; different every time."""
         nonce = os.urandom(_NONCE_BYTES)
         head = _FORMAT + self._current + nonce
-        return head + self._ciphers[self._current].encrypt(nonce, plain, _bound(head, owner))
+        return head + self._ciphers[self._current].encrypt(nonce, plain, _associated_data(head, owner))
 
-    def open(self, sealed: bytes, owner: str) -> bytes:
+    def decrypt(self, record: bytes, owner: str) -> bytes:
         """The plaintext. Raises CanNotOpen."""
-        head, cipher = sealed[:_HEAD_BYTES], self._ciphers.get(sealed[1 : 1 + _ID_BYTES])
-        if sealed[:1] != _FORMAT or cipher is None:
-            raise CanNotOpen(
-                f"The secret of {owner} was sealed with a master key that is not configured: add it, after a comma."
+        head, aes = record[:_HEAD_BYTES], self._ciphers.get(record[1 : 1 + _ID_BYTES])
+        if record[:1] != _FORMAT or aes is None:
+            raise DecryptionFailed(
+                f"The secret of {owner} was encrypted with a master key that is not configured: add it, after a comma."
             )
         try:
-            return cipher.decrypt(head[1 + _ID_BYTES :], sealed[_HEAD_BYTES:], _bound(head, owner))
+            return aes.decrypt(head[1 + _ID_BYTES :], record[_HEAD_BYTES:], _associated_data(head, owner))
         except (InvalidTag, ValueError):
-            raise CanNotOpen(f"The sealed secret of {owner} is damaged or belongs to another key.") from None
+            raise DecryptionFailed(f"The encrypted secret of {owner} is damaged or belongs to another key.") from None
 
-    def is_current(self, sealed: bytes) -> bool:
+    def is_current(self, record: bytes) -> bool:
         """Whether it was encrypted with the first master key."""
-        return sealed[1 : 1 + _ID_BYTES] == self._current
+        return record[1 : 1 + _ID_BYTES] == self._current
 
 
-def master_key_of(text: str) -> bytes:
+def parse_master_key(text: str) -> bytes:
     """Parses a configured master key: 32 bytes in base64. Raises ConfigError, which does not show it."""
     try:
         key = b64decode(text.strip(), validate=True)
@@ -97,12 +97,12 @@ def _read_master_key(path: Path) -> bytes:
         raise ConfigError(f"master_key: {path} can't be read: {error}") from error
     if not is_private(status):
         raise ConfigError(f"master_key: others may read or change {path}; run `chmod 600 {path}`")
-    return master_key_of(text)
+    return parse_master_key(text)
 
 
-def _id_of(key: bytes) -> bytes:
+def _key_id(key: bytes) -> bytes:
     return hashlib.blake2b(b"id of a master key", key=key, digest_size=_ID_BYTES).digest()
 
 
-def _bound(head: bytes, owner: str) -> bytes:
+def _associated_data(head: bytes, owner: str) -> bytes:
     return head + owner.encode()

@@ -23,8 +23,8 @@ class Passwords:
 
     def __init__(self, hasher: PasswordHasher | None = None) -> None:
         self._hasher = hasher or PasswordHasher()
-        self._turn = asyncio.Semaphore(HASHING_MAX)
-        self._nobodys = ""
+        self._semaphore = asyncio.Semaphore(HASHING_MAX)
+        self._dummy_hash = ""
 
     async def hash(self, password: str) -> str:
         """The hash to store. Raises IdentityError if the password is too short, too long, or not valid Unicode."""
@@ -32,27 +32,27 @@ class Passwords:
             raise IdentityError("A password must be valid UTF-8.")
         if not PASSWORD_LENGTH_MIN <= len(password) <= PASSWORD_LENGTH_MAX:
             raise IdentityError(f"A password must have {PASSWORD_LENGTH_MIN} to {PASSWORD_LENGTH_MAX} characters.")
-        async with self._turn:
+        async with self._semaphore:
             return await asyncio.to_thread(self._hasher.hash, password)
 
-    async def is_right(self, kept: str, password: str) -> bool:
-        """Whether `kept` is a hash of this password. With `kept` "" (no such user) it does the same work and returns
-        False."""
+    async def is_right(self, stored: str, password: str) -> bool:
+        """Whether `stored` is a hash of this password. With `stored` "" (no such user) it does the same work and
+        returns False."""
         if len(password) > PASSWORD_LENGTH_MAX or not is_unicode(password):
             return False
-        async with self._turn:
-            if not self._nobodys:
-                self._nobodys = await asyncio.to_thread(self._hasher.hash, "nobody's password")
-            is_right = await asyncio.to_thread(self._verify, kept or self._nobodys, password)
-        return is_right and bool(kept)
+        async with self._semaphore:
+            if not self._dummy_hash:
+                self._dummy_hash = await asyncio.to_thread(self._hasher.hash, "nobody's password")
+            is_right = await asyncio.to_thread(self._verify, stored or self._dummy_hash, password)
+        return is_right and bool(stored)
 
-    def is_outdated(self, kept: str) -> bool:
+    def is_outdated(self, stored: str) -> bool:
         """Whether it was made with cost parameters other than today's."""
-        return self._hasher.check_needs_rehash(kept)
+        return self._hasher.check_needs_rehash(stored)
 
-    def _verify(self, kept: str, password: str) -> bool:
+    def _verify(self, stored: str, password: str) -> bool:
         try:
-            return self._hasher.verify(kept, password)
+            return self._hasher.verify(stored, password)
         except (VerificationError, InvalidHashError):
             return False
 

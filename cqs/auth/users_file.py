@@ -23,7 +23,7 @@ import msgspec
 from cqs.auth.accounts import Accounts
 from cqs.errors import ConfigError, IdentityError
 from cqs.identity import Identities, Role
-from cqs.util.files import is_private
+from cqs.util.private_file import is_private
 
 
 class DeclaredKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -74,40 +74,42 @@ def read(text: bytes, origin: str) -> Declared:
 
 async def declare(accounts: Accounts, declared: Declared, origin: str) -> None:
     """Creates what is missing. Raises ConfigError, and what the store raises."""
-    everybody = await accounts.identities()
+    identities = await accounts.identities()
     for place, one in enumerate(declared.user):
         try:
             if any(one.name == before.name for before in declared.user[:place]):
                 raise IdentityError("it is declared twice.")
-            await _make_user(accounts, one, everybody)
+            await _make_user(accounts, one, identities)
             for key in one.keys:
-                await _make_key(accounts, one, key, everybody)
+                await _make_key(accounts, one, key, identities)
         except IdentityError as error:
             raise ConfigError(f"{origin}: user {one.name!r}: {error}") from error
 
 
-async def _make_user(accounts: Accounts, one: DeclaredUser, everybody: Identities) -> None:
+async def _make_user(accounts: Accounts, one: DeclaredUser, identities: Identities) -> None:
     made = (one.name, one.account or accounts.home, one.role, one.password, one.password_hash)
-    account = await _whose(accounts, everybody, partial(_account_of, one.name), partial(accounts.add_user, *made))
+    account = await _find_or_create(
+        accounts, identities, partial(_account_of, one.name), partial(accounts.add_user, *made)
+    )
     if account and one.account and account != one.account:
         raise IdentityError(f"it belongs to account {account}, not {one.account}.")
 
 
-async def _make_key(accounts: Accounts, one: DeclaredUser, key: DeclaredKey, everybody: Identities) -> None:
+async def _make_key(accounts: Accounts, one: DeclaredUser, key: DeclaredKey, identities: Identities) -> None:
     made = (one.name, key.id, key.secret)
-    owner = await _whose(accounts, everybody, partial(_owner_of, key.id), partial(accounts.add_key, *made))
+    owner = await _find_or_create(accounts, identities, partial(_owner_of, key.id), partial(accounts.add_key, *made))
     if owner and owner != one.name:
         raise IdentityError(f"access key {key.id!r} is {owner!r}'s.")
 
 
-async def _whose(
+async def _find_or_create(
     accounts: Accounts,
-    everybody: Identities,
+    identities: Identities,
     of: Callable[[Identities], str | None],
     make: Callable[[], Awaitable[object]],
 ) -> str | None:
     """The owner of an existing entry, even one created a moment ago; None: it was created now. Raises IdentityError."""
-    holder = of(everybody)
+    holder = of(identities)
     if holder is None:
         try:
             await make()
@@ -118,9 +120,9 @@ async def _whose(
     return holder
 
 
-def _account_of(name: str, everybody: Identities) -> str | None:
-    return next((user.account for user in everybody.users if user.name == name), None)
+def _account_of(name: str, identities: Identities) -> str | None:
+    return next((user.account for user in identities.users if user.name == name), None)
 
 
-def _owner_of(key_id: str, everybody: Identities) -> str | None:
-    return next((key.user for key in everybody.keys if key.key_id == key_id), None)
+def _owner_of(key_id: str, identities: Identities) -> str | None:
+    return next((key.user for key in identities.keys if key.key_id == key_id), None)

@@ -1,0 +1,1 @@
+"""A client of SQS's JSON protocol, and its request signer."""

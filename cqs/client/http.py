@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
-from cqs.client.signer import Keys, signed
+from cqs.client.signer import Keys, sign_headers
 from cqs.errors import ConfigError, CqsError
 
 TIMEOUT_S = 30.0
@@ -67,22 +67,22 @@ class Client:
         self._keys = keys
         self._connection = http.client.HTTPConnection(host, port, timeout=TIMEOUT_S)
         if parts.scheme == "https":
-            context = _context_of(ca_file)
+            context = _build_tls_context(ca_file)
             self._connection = http.client.HTTPSConnection(host, port, timeout=TIMEOUT_S, context=context)
 
     def call(self, action: str, *, wait_s: float = 0, **members: object) -> dict[str, Any]:
         """Returns the response; members that are None are not sent. Raises CallFailed."""
         status, code, text = self._exchange(action, members, TIMEOUT_S + wait_s)
         try:
-            answer = json.loads(text) if text else {}
+            response = json.loads(text) if text else {}
         except ValueError:
-            answer = None
-        if not isinstance(answer, dict):
+            response = None
+        if not isinstance(response, dict):
             raise CallFailed(f"{self.endpoint} does not speak SQS's JSON protocol (status {status})", status=status)
         if status != 200:
-            message, hint = str(answer.get("message", f"status {status}")), self._hint(code)
+            message, hint = str(response.get("message", f"status {status}")), self._hint(code)
             raise CallFailed(message.removesuffix(".") + hint if hint else message, code, status)
-        return answer
+        return response
 
     def call_and_disconnect(self, action: str, **members: object) -> None:
         """Sends the request and closes the connection without reading the response. Raises CallFailed."""
@@ -130,7 +130,7 @@ class Client:
             "x-amzn-query-mode": "true",
         }
         if self._keys is not None:
-            headers = signed(self._keys, self._region, self._path, headers, body, datetime.now(UTC))
+            headers = sign_headers(self._keys, self._region, self._path, headers, body, datetime.now(UTC))
         self._connection.request("POST", self._path, body, headers)
 
     @contextmanager
@@ -138,7 +138,7 @@ class Client:
         """Prepares the connection for one call. A network error in the block closes it and raises CallFailed."""
         connection = self._connection
         connection.timeout = timeout_s
-        if connection.sock is not None and _is_over(connection.sock):
+        if connection.sock is not None and _is_closed(connection.sock):
             connection.close()
         try:
             if connection.sock is not None:
@@ -149,11 +149,11 @@ class Client:
             raise CallFailed(f"no answer from {self.endpoint}: {_reason(error)}") from error
 
 
-def _is_over(kept: socket.socket) -> bool:
+def _is_closed(sock: socket.socket) -> bool:
     """Whether the server has closed an idle connection: it sends nothing else between two calls."""
-    look = select.poll()
-    look.register(kept, select.POLLIN)
-    return bool(look.poll(0))
+    poll = select.poll()
+    poll.register(sock, select.POLLIN)
+    return bool(poll.poll(0))
 
 
 def _reason(error: Exception) -> str:
@@ -169,7 +169,7 @@ def _reason(error: Exception) -> str:
     return getattr(error, "strerror", None) or str(error) or type(error).__name__
 
 
-def _context_of(ca_file: str) -> ssl.SSLContext:
+def _build_tls_context(ca_file: str) -> ssl.SSLContext:
     try:
         return ssl.create_default_context(cafile=ca_file or None)
     except OSError as error:

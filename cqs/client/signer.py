@@ -26,7 +26,7 @@ class Keys(msgspec.Struct, frozen=True):
         return f"Keys({self.key_id!r})"
 
 
-def signed(
+def sign_headers(
     keys: Keys, region: str, path: str, headers: Mapping[str, str], body: bytes, now: datetime
 ) -> dict[str, str]:
     """The headers plus date and signature. `headers` must include Host; `now` is in UTC."""

@@ -31,6 +31,6 @@ def command(session: Session, queue: str, what: str, message_ids: Sequence[str],
     answer = session.client.call(
         "ChangeMessages", QueueUrl=url, MessageIds=list(message_ids), Change=what, VisibilityTimeout=hide_s
     )
-    session.answer(answer, answer["Changed"])
+    session.report(answer, answer["Changed"])
     if missed := answer.get("Missed"):
         raise CallFailed(f"gone, or in another state: {', '.join(missed)}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from cqs.commands.options import SettingsCommand, loaded_settings, with_settings
+from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.config import report
 
 
@@ -20,5 +20,5 @@ def command(form: str, **given: object) -> None:
     if form == "markdown":
         click.echo(report.as_markdown(), nl=False)
         return
-    loaded = loaded_settings(given)
+    loaded = load_settings(given)
     click.echo(report.as_json(loaded) if form == "json" else report.as_text(loaded))

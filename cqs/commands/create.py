@@ -21,4 +21,4 @@ def command(session: Session, name: str, attribute: Sequence[str], tag: Sequence
     answer = session.client.call(
         "CreateQueue", QueueName=name, Attributes=attributes or None, tags=pairs("--tag", tag) or None
     )
-    session.answer(answer, answer["QueueUrl"])
+    session.report(answer, answer["QueueUrl"])

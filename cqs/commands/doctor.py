@@ -8,7 +8,7 @@ import sys
 
 import click
 
-from cqs.commands.options import SettingsCommand, loaded_settings, with_settings
+from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.util.interrupt import loading
 
 
@@ -23,7 +23,7 @@ def command(form: str, **given: object) -> None:
     version, role, persistence, eviction, memory, clock); and Cassandra (schema, replication, commit log, data centre,
     clocks). Exits with 1 on errors, and with 0 if there are only warnings.
     """
-    loaded = loaded_settings(given)
+    loaded = load_settings(given)
     with loading():
         from cqs.clock import SystemClock
         from cqs.doctor.examine import examine

@@ -22,4 +22,4 @@ def command(session: Session, is_over: bool) -> None:
         text = f"{session.client.endpoint} is back in service{workers}"
     else:
         text = f"{session.client.endpoint} is draining{workers}: {answered} answered"
-    session.answer(told, text)
+    session.report(told, text)

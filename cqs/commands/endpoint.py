@@ -25,10 +25,10 @@ def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> s
         if value:
             return value
     from cqs.config.load import load
-    from cqs.runtime.sockets import endpoint_of as listening_at
+    from cqs.runtime.sockets import local_url
 
     listening = load({}, environ).config.listening
-    return listening.public_url or listening_at(listening)
+    return listening.public_url or local_url(listening)
 
 
 def client_of(given: str | None, environ: Mapping[str, str] = os.environ) -> Client:

@@ -6,8 +6,8 @@ import shlex
 
 import click
 
-from cqs.commands.options import SettingsCommand, loaded_settings, with_settings
-from cqs.runtime.sockets import endpoint_of
+from cqs.commands.options import SettingsCommand, load_settings, with_settings
+from cqs.runtime.sockets import local_url
 
 
 @click.command(cls=SettingsCommand)
@@ -19,11 +19,11 @@ def command(**given: object) -> None:
     not and needs `aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...`. Credentials are printed only with auth = open,
     where any will do.
     """
-    config = loaded_settings(given).config
+    config = load_settings(given).config
     listening = config.listening
     any_key = {"AWS_ACCESS_KEY_ID": config.behaviour.account, "AWS_SECRET_ACCESS_KEY": "any"}
     exports = {
-        "AWS_ENDPOINT_URL_SQS": listening.public_url or endpoint_of(listening),
+        "AWS_ENDPOINT_URL_SQS": listening.public_url or local_url(listening),
         **(any_key if config.security.auth == "open" else {}),
         "AWS_REGION": config.behaviour.region,
         "AWS_DEFAULT_REGION": config.behaviour.region,

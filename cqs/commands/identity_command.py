@@ -21,17 +21,17 @@ import click
 
 from cqs.auth.accounts import Accounts
 from cqs.clock import SystemClock
-from cqs.commands.options import loaded_settings
+from cqs.commands.options import load_settings
 from cqs.commands.server_command import NOT_FOUND, table
 from cqs.config import Config
 from cqs.errors import CannotStart, DataInUse, NoSuchIdentity
-from cqs.runtime.sockets import endpoint_of
+from cqs.runtime.sockets import local_url
 from cqs.store.sqlite.schema import FILE_NAME
 
 Change = Callable[..., Awaitable[None]]
 
 
-class Desk:
+class IdentitySession:
     """What a command works with: the accounts, the settings and the output format."""
 
     def __init__(self, accounts: Accounts, config: Config, form: str) -> None:
@@ -43,7 +43,7 @@ class Desk:
         """Prints `value` as JSON, or the rows as a table."""
         click.echo(json.dumps(value, indent=2) if self.is_json else table(titles, rows))
 
-    def tell(self, value: object, text: str) -> None:
+    def report(self, value: object, text: str) -> None:
         """Prints `value` as JSON, or the text."""
         click.echo(json.dumps(value, indent=2) if self.is_json else text)
 
@@ -82,7 +82,7 @@ def identity_command(
             data_dir: str | None, config_path: str | None, master_key_file: str | None, form: str, **given: Any
         ) -> None:
             flags = {"data_dir": data_dir, "config_path": config_path, "master_key_file": master_key_file}
-            config = loaded_settings(flags).config
+            config = load_settings(flags).config
             if not is_first:
                 _refuse_missing(config)
             try:
@@ -90,7 +90,7 @@ def identity_command(
             except DataInUse as error:
                 raise CannotStart(
                     f"a server (pid {error.owner}) uses {error.path}: change users and keys in its console (/ADMIN "
-                    f"where it listens, {endpoint_of(config.listening)} by these settings), or stop it and try again"
+                    f"where it listens, {local_url(config.listening)} by these settings), or stop it and try again"
                 ) from error
             except NoSuchIdentity as error:
                 click.echo(f"cqs: {error}", err=True)
@@ -102,9 +102,9 @@ def identity_command(
 
 
 def _refuse_missing(config: Config) -> None:
-    from cqs.runtime.backends import folder_of
+    from cqs.runtime.backends import resolve_data_dir
 
-    folder = folder_of(config.storage)
+    folder = resolve_data_dir(config.storage)
     is_elsewhere = config.backends.cassandra or config.storage.is_in_memory
     if not is_elsewhere and not (folder / FILE_NAME).exists():
         raise CannotStart(
@@ -127,7 +127,7 @@ def _is_terminal() -> bool:
 
 
 async def _run(function: Change, config: Config, form: str, given: dict[str, Any]) -> None:
-    from cqs.runtime.identities import accounts_for_command
+    from cqs.runtime.identities import open_accounts
 
-    async with accounts_for_command(config, SystemClock()) as accounts:
-        await function(Desk(accounts, config, form), **given)
+    async with open_accounts(config, SystemClock()) as accounts:
+        await function(IdentitySession(accounts, config, form), **given)

@@ -11,13 +11,12 @@ from pathlib import Path
 import click
 import msgspec
 
-from cqs.commands.options import loaded_settings
+from cqs.commands.options import load_settings
 from cqs.commands.server_command import table
 from cqs.config import values
 from cqs.errors import CannotStart
 from cqs.events import EventName, Line
-from cqs.journal.files import JournalFile, files_of, finish_leftovers
-from cqs.journal.files import prune as prune_folder
+from cqs.journal.files import JournalFile, files_of, finish_leftovers, prune
 from cqs.journal.reader import lines_of, text_of_file
 from cqs.util.plural import counted
 
@@ -26,7 +25,7 @@ _ALL = 1 << 62
 _KEPT = values.size(0, 1_000_000_000_000_000)
 
 
-def _placed(inner: Callable[..., None]) -> Callable[..., None]:
+def _with_location(inner: Callable[..., None]) -> Callable[..., None]:
     """Adds the options that say where the journal is."""
     config = click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
     folder = click.option(
@@ -38,18 +37,18 @@ def _placed(inner: Callable[..., None]) -> Callable[..., None]:
 def _in_folder(inner: Callable[..., None]) -> Callable[..., None]:
     """A command on the journal's folder, whose options may be given before the command's name, too."""
 
-    @_placed
+    @_with_location
     @wraps(inner)
     def run(folder: str | None, config_path: str | None, **options: object) -> None:
         before: dict[str, str | None] = click.get_current_context().obj
-        inner(_folder_of(folder or before["folder"], config_path or before["config_path"]), **options)
+        inner(_resolve_directory(folder or before["folder"], config_path or before["config_path"]), **options)
 
     return run
 
 
-def _folder_of(folder: str | None, config_path: str | None) -> Path:
+def _resolve_directory(folder: str | None, config_path: str | None) -> Path:
     if folder is None:
-        config = loaded_settings({"config_path": config_path}).config
+        config = load_settings({"config_path": config_path}).config
         folder = config.journaling.journal_dir or str(Path(config.storage.data_dir) / "journal")
     try:
         return values.with_home(folder)
@@ -58,7 +57,7 @@ def _folder_of(folder: str | None, config_path: str | None) -> Path:
 
 
 @click.group()
-@_placed
+@_with_location
 @click.pass_context
 def command(ctx: click.Context, /, **place: str | None) -> None:
     """List, follow and prune the event journal, which `cqs serve --journal full` writes."""
@@ -100,11 +99,11 @@ def tail(folder: Path, count: int, follow: bool) -> None:
     elif not follow:
         click.echo(f"There are no journal files in {folder}.", err=True)
     if follow:
-        for text in _followed(folder, _ends_of(found, read)):
+        for text in _followed(folder, _find_ends(found, read)):
             click.echo(text)
 
 
-@command.command()
+@command.command("prune")
 @click.option(
     "--keep",
     required=True,
@@ -112,7 +111,7 @@ def tail(folder: Path, count: int, follow: bool) -> None:
     help='Total size of closed files to keep, such as "1GB"; 0 deletes them all.',
 )
 @_in_folder
-def prune(folder: Path, keep: str) -> None:
+def prune_files(folder: Path, keep: str) -> None:
     """Delete the oldest closed files, after closing those that dead processes left open. The time that deleted files
     cover can no longer be audited."""
     try:
@@ -123,7 +122,7 @@ def prune(folder: Path, keep: str) -> None:
     _refuse_missing(folder)
     try:
         finish_leftovers(folder)
-        count, freed = prune_folder(folder, bytes_max)
+        count, freed = prune(folder, bytes_max)
     except OSError as error:
         raise CannotStart(f"{folder} can't be pruned: {error.strerror}.") from error
     click.echo(f"deleted {counted(count, 'file')}, {counted(freed, 'byte')}")
@@ -156,7 +155,7 @@ def _shown(raw: bytes, count: int) -> tuple[list[str], int]:
     found: list[Line] = []
     end = raw.rfind(b"\n") + 1
     for text in reversed(raw[:end].splitlines()):
-        lines = _events_of(text)
+        lines = _parse_events(text)
         if lines and len(found) >= count and all(lines[-1].number < one.number for one in _last(found, count)[:1]):
             break
         found += lines
@@ -167,7 +166,7 @@ def _last(lines: list[Line], count: int) -> list[Line]:
     return sorted(lines, key=_number_of)[max(0, len(lines) - count) :]
 
 
-def _events_of(text: bytes) -> list[Line]:
+def _parse_events(text: bytes) -> list[Line]:
     """The events of a line of text. None for an invalid one, such as a fragment left by a crash, and no keep-alive
     events."""
     try:
@@ -184,7 +183,7 @@ def _text_of(line: Line) -> str:
     return msgspec.json.encode(line).decode()
 
 
-def _ends_of(found: list[JournalFile], read: int) -> dict[Path, int | None]:
+def _find_ends(found: list[JournalFile], read: int) -> dict[Path, int | None]:
     """By name, where each file ends that was found: `read` is the offset in the latest one. None: it is finished."""
     ends = {
         _name_of(file): None if file.is_finished else _shown(text_of_file(file, 0).raw, 0)[1] for file in found[:-1]

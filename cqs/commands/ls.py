@@ -22,7 +22,7 @@ def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -
     names = [url.rpartition("/")[2] for url in urls]
     if not is_long:
         if session.is_json or urls:
-            session.answer(urls, "\n".join(names))
+            session.report(urls, "\n".join(names))
         return
     found: list[dict[str, Any]] = []
     for name, url in zip(names, urls, strict=True):

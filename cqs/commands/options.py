@@ -42,7 +42,7 @@ def with_settings(function: C) -> C:
     return click.option("--config", "config_path", metavar="FILE", help=_FILE_HELP)(function)
 
 
-def loaded_settings(given: Mapping[str, object], environ: Mapping[str, str] = os.environ) -> Loaded[Config]:
+def load_settings(given: Mapping[str, object], environ: Mapping[str, str] = os.environ) -> Loaded[Config]:
     """The settings from the options added by `with_settings`, the environment and the file. Raises ConfigError."""
     flags = {
         name: ",".join(value) if isinstance(value, tuple) else value for name, value in given.items() if value != ()

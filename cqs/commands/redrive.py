@@ -45,7 +45,7 @@ def command(
         if is_waiting:
             _wait(session, source)
         else:
-            session.answer(started, started["TaskHandle"])
+            session.report(started, started["TaskHandle"])
 
 
 def _started(session: Session, source: str, destination: str | None, rate: int | None) -> dict[str, Any]:
@@ -77,7 +77,7 @@ def _cancel(session: Session, source: str) -> None:
     if not handles:
         raise CallFailed("no move task of this queue is running", "ResourceNotFoundException")
     answer = session.client.call("CancelMessageMoveTask", TaskHandle=handles[0])
-    session.answer(answer, answer["ApproximateNumberOfMessagesMoved"])
+    session.report(answer, answer["ApproximateNumberOfMessagesMoved"])
 
 
 def _wait(session: Session, source: str) -> None:

@@ -39,4 +39,4 @@ def command(
             DelaySeconds=delay,
             DeleteOriginal=is_deleting,
         )
-        session.answer(answer, answer["MessageId"])
+        session.report(answer, answer["MessageId"])

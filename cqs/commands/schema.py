@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import click
 
-from cqs.commands.options import loaded_settings
+from cqs.commands.options import load_settings
 from cqs.errors import ConfigError
-from cqs.util.net import hosts_of
+from cqs.util.net import parse_hosts
 
 _HERE = ("127.0.0.1",)
 
@@ -53,8 +53,8 @@ def apply(
     """
     from cqs.runtime.backends import cassandra_options
 
-    names, port = _hosts_of(hosts)
-    wanted = loaded_settings(
+    names, port = _parse_hosts(hosts)
+    wanted = load_settings(
         {
             "config_path": config_path,
             "cassandra": names,
@@ -64,7 +64,7 @@ def apply(
             "cassandra_password_file": password_file,
         }
     ).config.backends
-    copies = _replicas_of(replicas)
+    copies = _parse_replicas(replicas)
     options = replace(cassandra_options(wanted), hosts=wanted.cassandra or _HERE, datacenter="", is_each=False)
     from cqs.store.cassandra import schema
 
@@ -80,17 +80,17 @@ def show() -> None:
     click.echo(resources.files("cqs.store").joinpath("cassandra", "schema.cql").read_text(), nl=False)
 
 
-def _hosts_of(texts: tuple[str, ...]) -> tuple[tuple[str, ...], int | None]:
+def _parse_hosts(texts: tuple[str, ...]) -> tuple[tuple[str, ...], int | None]:
     """The hosts, and their port if one is given."""
     if not texts:
         return (), None
     try:
-        return hosts_of(",".join(texts))
+        return parse_hosts(",".join(texts))
     except ValueError as error:
         raise ConfigError(f"--cassandra: {error}") from error
 
 
-def _replicas_of(texts: tuple[str, ...]) -> dict[str, int]:
+def _parse_replicas(texts: tuple[str, ...]) -> dict[str, int]:
     replicas: dict[str, int] = {}
     for text in texts:
         datacenter, _, count = text.partition("=")

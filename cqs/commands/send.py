@@ -53,7 +53,7 @@ def command(
         if dedup_id or "ContentBasedDeduplication" not in str(error):
             raise
         raise error.hinted(f"--dedup-id, or `cqs set {queue} -a ContentBasedDeduplication=true`") from error
-    session.answer(answer, answer["MessageId"])
+    session.report(answer, answer["MessageId"])
 
 
 def _send_lines(session: Session, url: str, common: Mapping[str, Any], dedup_id: str | None) -> None:
@@ -67,7 +67,7 @@ def _send_lines(session: Session, url: str, common: Mapping[str, Any], dedup_id:
         ]
         answer = session.client.call("SendMessageBatch", QueueUrl=url, Entries=entries)
         for sent in answer.get("Successful", []):
-            session.answer(sent, sent["MessageId"])
+            session.report(sent, sent["MessageId"])
         for failed in answer.get("Failed", []):
             raise click.ClickException(f"line {failed['Id']}: {failed['Message']}")
 

@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from cqs.commands.options import SettingsCommand, loaded_settings, with_settings
+from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.util.interrupt import loading
 
 _EXAMPLES = """\b
@@ -37,7 +37,7 @@ def command(**given: object) -> None:
     ends it at once. Flags take precedence over CQS_* environment variables, these over the TOML file, and the file
     over the defaults: see `cqs config`.
     """
-    loaded = loaded_settings(given)
+    loaded = load_settings(given)
     with loading():
         from cqs.server import run
 

@@ -32,7 +32,7 @@ class Session:
         else:
             click.echo(table(titles, rows))
 
-    def answer(self, value: object, text: object) -> None:
+    def report(self, value: object, text: object) -> None:
         """Prints `value` as JSON, or only `text`, its essential part."""
         if self.is_json:
             self.show_json(value)

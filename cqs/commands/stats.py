@@ -34,45 +34,45 @@ def command(session: Session, queue: str | None, watch: bool, every: float) -> N
     """Show statistics of the server, or of one QUEUE as this node sees it. Ten-minute sums lag by some seconds."""
     url = None if queue is None else session.client.queue_url(queue)
     while True:
-        told = session.client.call("GetNodeStatistics", QueueUrl=url)
+        stats = session.client.call("GetNodeStatistics", QueueUrl=url)
         if session.is_json:
-            session.show_json(told)
+            session.show_json(stats)
         else:
-            click.echo((_CLEAR if watch else "") + _text(told, queue))
+            click.echo((_CLEAR if watch else "") + _text(stats, queue))
         if not watch:
             return
         time.sleep(every)
 
 
-def _text(told: Mapping[str, Any], queue: str | None) -> str:
-    title = queue or _server(told)
-    rows = [*_home(told), *([name, told["Totals"][member]] for name, member in _ROWS.items())]
+def _text(stats: Mapping[str, Any], queue: str | None) -> str:
+    title = queue or _server(stats)
+    rows = [*_home(stats), *([name, stats["Totals"][member]] for name, member in _ROWS.items())]
     parts = [table([title, ""], rows)]
     actions = [
         [name, one["Calls"], sum(one.get("Failures", {}).values()), _ms(one["MedianSeconds"]), _ms(one["P99Seconds"])]
-        for name, one in sorted(told.get("Actions", {}).items())
+        for name, one in sorted(stats.get("Actions", {}).items())
     ]
     if actions:
         parts.append(table(["action", "calls", "failed", "median ms", "p99 ms"], actions))
-    if hosts := told.get("Store", {}).get("Hosts"):
+    if hosts := stats.get("Store", {}).get("Hosts"):
         states = {True: "up", False: "down", None: "not told"}
         rows = [[one["Address"], one["DataCenter"], states[one["Up"]]] for one in hosts]
         parts.append(table(["Cassandra host", "data centre", "state"], rows))
     return "\n\n".join(parts)
 
 
-def _server(told: Mapping[str, Any]) -> str:
-    queues, connections = counted(told["Queues"], "queue"), counted(told["Connections"], "connection")
-    return f"cqs {told['Version']}, {queues}, {connections}"
+def _server(stats: Mapping[str, Any]) -> str:
+    queues, connections = counted(stats["Queues"], "queue"), counted(stats["Connections"], "connection")
+    return f"cqs {stats['Version']}, {queues}, {connections}"
 
 
-def _home(told: Mapping[str, Any]) -> list[list[object]]:
+def _home(stats: Mapping[str, Any]) -> list[list[object]]:
     """If the store has several data centres: the queue's home, and this node's own."""
     rows: list[list[object]] = []
-    if "Home" in told:
-        rows.append(["home data centre", told["Home"].get("DataCenter") or "none yet"])
-    if "DataCenter" in told:
-        rows.append(["this node's data centre", told["DataCenter"]])
+    if "Home" in stats:
+        rows.append(["home data centre", stats["Home"].get("DataCenter") or "none yet"])
+    if "DataCenter" in stats:
+        rows.append(["this node's data centre", stats["DataCenter"]])
     return rows
 
 

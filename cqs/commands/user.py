@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from cqs.commands.identity_command import Desk, cells, confirmed_password, identity_command, moment
+from cqs.commands.identity_command import IdentitySession, cells, confirmed_password, identity_command, moment
 from cqs.commands.server_command import confirmed
 from cqs.errors import NoSuchIdentity
 from cqs.identity import Identities, Role, User
@@ -38,66 +38,68 @@ def command() -> None:
 @click.option("--role", type=_ROLES, default="operator", show_default=True)
 @click.option("--password", "is_asked", is_flag=True, help="Ask for a password.")
 @click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read a password from standard input.")
-async def add(desk: Desk, name: str, account: str | None, role: str, is_asked: bool, is_from_input: bool) -> None:
+async def add(
+    session: IdentitySession, name: str, account: str | None, role: str, is_asked: bool, is_from_input: bool
+) -> None:
     password = confirmed_password(is_from_input) if is_asked or is_from_input else ""
-    owner = account or desk.config.behaviour.account
-    await desk.accounts.add_user(name, owner, Role(role), password)
-    await _show(desk, name)
+    owner = account or session.config.behaviour.account
+    await session.accounts.add_user(name, owner, Role(role), password)
+    await _show(session, name)
 
 
 @identity_command(command, "list", "List users.")
-async def list_users(desk: Desk) -> None:
-    everybody = await desk.accounts.identities()
+async def list_users(session: IdentitySession) -> None:
+    everybody = await session.accounts.identities()
     shown = [_shown(user, everybody) for user in everybody.users]
-    desk.show(shown, list(shown[0]) if shown else ["user"], map(cells, shown))
+    session.show(shown, list(shown[0]) if shown else ["user"], map(cells, shown))
 
 
 @identity_command(command, "disable", "Disable a user: no login, and none of its keys works.")
 @click.argument("name")
-async def disable(desk: Desk, name: str) -> None:
-    await desk.accounts.set_user_enabled(name, False)
-    await _show(desk, name)
+async def disable(session: IdentitySession, name: str) -> None:
+    await session.accounts.set_user_enabled(name, False)
+    await _show(session, name)
 
 
 @identity_command(command, "enable", "Enable a disabled user.")
 @click.argument("name")
-async def enable(desk: Desk, name: str) -> None:
-    await desk.accounts.set_user_enabled(name, True)
-    await _show(desk, name)
+async def enable(session: IdentitySession, name: str) -> None:
+    await session.accounts.set_user_enabled(name, True)
+    await _show(session, name)
 
 
 @identity_command(command, "delete", "Delete a user and its keys. Queues stay; they belong to the account.")
 @click.argument("name")
 @click.option("--yes", is_flag=True, help="Confirm.")
-async def delete(desk: Desk, name: str, yes: bool) -> None:
+async def delete(session: IdentitySession, name: str, yes: bool) -> None:
     confirmed(yes, f"deleting {name} and its keys")
-    await desk.accounts.drop_user(name)
-    desk.tell({"user": name, "deleted": True}, f"{name} is gone, and its keys.")
+    await session.accounts.drop_user(name)
+    session.report({"user": name, "deleted": True}, f"{name} is gone, and its keys.")
 
 
 @identity_command(command, "passwd", "Set a user's console password; this ends its sessions.")
 @click.argument("name")
 @click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read it from standard input.")
 @click.option("--remove", is_flag=True, help="Remove the password: no login, but access keys keep working.")
-async def passwd(desk: Desk, name: str, is_from_input: bool, remove: bool) -> None:
-    await desk.accounts.set_password(name, "" if remove else confirmed_password(is_from_input))
-    await _show(desk, name)
+async def passwd(session: IdentitySession, name: str, is_from_input: bool, remove: bool) -> None:
+    await session.accounts.set_password(name, "" if remove else confirmed_password(is_from_input))
+    await _show(session, name)
 
 
 @identity_command(command, "role", "Change the role of a user.")
 @click.argument("name")
 @click.argument("role", type=_ROLES)
-async def change_role(desk: Desk, name: str, role: str) -> None:
-    await desk.accounts.set_role(name, Role(role))
-    await _show(desk, name)
+async def change_role(session: IdentitySession, name: str, role: str) -> None:
+    await session.accounts.set_role(name, Role(role))
+    await _show(session, name)
 
 
-async def _show(desk: Desk, name: str) -> None:
-    everybody = await desk.accounts.identities()
+async def _show(session: IdentitySession, name: str) -> None:
+    everybody = await session.accounts.identities()
     for user in everybody.users:
         if user.name == name:
             shown = _shown(user, everybody)
-            desk.show(shown, list(shown), [cells(shown)])
+            session.show(shown, list(shown), [cells(shown)])
             return
     raise NoSuchIdentity(f"There is no user {name!r}.")
 

@@ -1,9 +1,4 @@
-"""All settings, each declared once, in sections. Their names for users follow from the fields: `cqs.config.schema`.
-
-Settings of the backends, and of this node in its cluster.
-
-Limits on clients: connections, sizes, times and rates.
-"""
+"""All settings, each declared once, in sections. Their names for users follow from the fields: `cqs.config.schema`."""
 
 from __future__ import annotations
 

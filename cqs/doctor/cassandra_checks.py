@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from cqs.clock import Clock
-from cqs.doctor.finding import Finding, clock_finding, error, ok, warning
+from cqs.doctor.finding import Finding, check_clock, error, ok, warning
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.probe import Look, NodeLook, look
@@ -27,10 +27,10 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
         if "user or password" in reason:
             return [error(part, reason, "correct cassandra_user and cassandra_password")]
         return [error(part, reason, "start it, or correct its address and port (cassandra, cassandra_port)")]
-    return findings_of(part, options, found)
+    return assess_cluster(part, options, found)
 
 
-def findings_of(part: str, options: Options, found: Look) -> list[Finding]:
+def assess_cluster(part: str, options: Options, found: Look) -> list[Finding]:
     """The findings from this look: first each node that has a problem, then the cluster as a whole."""
     wrong = [*_datacenter(part, options, found), *_keyspace(part, options, found)]
     versions = ", ".join(sorted({node.version for node in found.nodes if node.version}))
@@ -47,7 +47,7 @@ def _nodes(found: Look) -> Iterator[Finding]:
         if node.problem:
             yield warning(part, f"the node does not answer: {node.problem}", "check whether it runs (nodetool status)")
             continue
-        yield from clock_finding(part, node.ahead_ms)
+        yield from check_clock(part, node.ahead_ms)
         if node.sync and node.sync not in _DURABLE:
             yield warning(
                 part,

@@ -10,7 +10,7 @@ from cqs.doctor.host_checks import check_host
 from cqs.doctor.start_checks import check_start
 from cqs.errors import ConfigError
 from cqs.runtime.backends import cassandra_options
-from cqs.runtime.redis_process import program_of
+from cqs.runtime.redis_process import find_program
 
 
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
@@ -20,7 +20,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     if config.backends.redis:
         check_client()
     if "spawn" in config.backends.redis:
-        program = program_of()
+        program = find_program()
         findings.append(
             ok("redis spawn", program)
             if program

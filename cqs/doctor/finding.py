@@ -1,7 +1,4 @@
-"""The doctor's findings: what is wrong, and what to do about it.
-
-Compares the clocks of other servers with this machine's.
-"""
+"""The doctor's findings: what is wrong, and what to do about it."""
 
 from __future__ import annotations
 
@@ -74,7 +71,7 @@ AHEAD_MS_WRONG = 10_000
 """A larger difference makes messages visible or expired at the wrong time."""
 
 
-def clock_finding(part: str, ahead_ms: float) -> Iterator[Finding]:
+def check_clock(part: str, ahead_ms: float) -> Iterator[Finding]:
     """A finding if the clock of `part` is off."""
     if abs(ahead_ms) <= AHEAD_MS_MAX:
         return

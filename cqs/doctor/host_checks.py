@@ -12,10 +12,10 @@ from cqs.config import Config
 from cqs.config.values import show_size, with_home
 from cqs.doctor.finding import Finding, error, ok, warning
 from cqs.errors import ConfigError
-from cqs.runtime.backends import folder_of
-from cqs.runtime.identities import MASTER_KEY_FILE, key_problem
-from cqs.runtime.process_tuning import BESIDE, is_too_low
-from cqs.runtime.tls import certificate_of, days_left
+from cqs.runtime.backends import resolve_data_dir
+from cqs.runtime.identities import MASTER_KEY_FILE, find_key_problem
+from cqs.runtime.open_files import FILES_RESERVED, is_too_low
+from cqs.runtime.tls import days_left, load_certificate
 from cqs.runtime.wiring import journal_folder
 from cqs.store.sqlite import probe
 from cqs.store.sqlite.data_dir import LOCK_NAME, wal_fault
@@ -32,7 +32,7 @@ def check_host(config: Config) -> Iterator[Finding]:
     """All checks that need no other machine."""
     yield _files(config.bounds.connections_max)
     if not config.storage.is_in_memory:
-        folder = folder_of(config.storage)
+        folder = resolve_data_dir(config.storage)
         yield from _folder("data folder", folder, "data_dir")
         if not config.backends.cassandra and os.access(folder, os.R_OK | os.X_OK):
             yield from _database(folder)
@@ -47,12 +47,12 @@ def check_host(config: Config) -> Iterator[Finding]:
 def _files(connections_max: int) -> Finding:
     """The server raises the soft limit to the hard one by itself."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard != resource.RLIM_INFINITY and hard < connections_max + BESIDE:
+    if hard != resource.RLIM_INFINITY and hard < connections_max + FILES_RESERVED:
         say = error if is_too_low(hard) else warning
         return say(
             "open files",
             f"{hard} may be open, and connections_max is {connections_max}",
-            f"ulimit -Hn {connections_max + BESIDE} (LimitNOFILE= in systemd), or lower connections_max",
+            f"ulimit -Hn {connections_max + FILES_RESERVED} (LimitNOFILE= in systemd), or lower connections_max",
         )
     return ok("open files", f"{'any number' if hard == resource.RLIM_INFINITY else hard} may be open")
 
@@ -98,7 +98,7 @@ def _database(folder: Path) -> Iterator[Finding]:
 def _access_keys(config: Config, file: Path) -> Iterator[Finding]:
     """Problems only."""
     try:
-        problem = key_problem(config, copied(file))
+        problem = find_key_problem(config, copied(file))
     except ConfigError as wrong:
         problem = str(wrong)
     if problem:
@@ -109,7 +109,7 @@ def _access_keys(config: Config, file: Path) -> Iterator[Finding]:
 def _certificate(config: Config) -> Iterator[Finding]:
     listening = config.listening
     try:
-        certificate = certificate_of(listening)
+        certificate = load_certificate(listening)
         if certificate is None:
             return
         part = f"certificate {listening.tls_cert}"

@@ -13,7 +13,7 @@ from cqs.cache.redis.url import Address
 from cqs.clock import Clock
 from cqs.config.settings import Backends
 from cqs.config.values import show_size
-from cqs.doctor.finding import Finding, clock_finding, error, ok, warning
+from cqs.doctor.finding import Finding, check_clock, error, ok, warning
 from cqs.errors import CacheUnavailable
 
 MEMORY_PART = 0.9
@@ -36,7 +36,7 @@ async def check_redis(wanted: Backends, clock: Clock) -> list[Finding]:
         elif isinstance(found, BaseException):
             raise found
         else:
-            findings += _fitness(part, found, wanted.redis_memory)
+            findings += _health(part, found, wanted.redis_memory)
             life = found.info.get("run_id", "")
             if life in lives:
                 findings.append(error(part, f"it is the same server as {lives[life]}", "give each server once"))
@@ -65,7 +65,7 @@ def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding
     return error(part, f"it refuses the connection: {reason}", "check its log, and correct its address in `redis`")
 
 
-def _fitness(part: str, found: Look, budget_bytes: int) -> list[Finding]:
+def _health(part: str, found: Look, budget_bytes: int) -> list[Finding]:
     info = found.info
     version = info.get("redis_version", "?")
     wrong: list[Finding] = []
@@ -82,7 +82,7 @@ def _fitness(part: str, found: Look, budget_bytes: int) -> list[Finding]:
         )
     wrong += _persistence(part, found.settings)
     wrong += _memory(part, info, budget_bytes)
-    wrong += clock_finding(part, found.ahead_ms)
+    wrong += check_clock(part, found.ahead_ms)
     return wrong or [ok(part, f"Redis {version}, {_used(info) / 1e6:.0f} MB used, clock {found.ahead_ms:+.0f} ms")]
 
 

@@ -10,7 +10,7 @@ import urllib.request
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from cqs.api.attributes import changes_of
+from cqs.api.attributes import parse_changes
 from cqs.api.http.responses import SERVER
 from cqs.clock import Clock
 from cqs.config import Config, DeclaredQueue, Loaded
@@ -33,10 +33,10 @@ async def check_start(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     found = [
         _port(config.listening, is_checked=config.security.auth != "open"),
         _refusal(lambda: check_workers(config)),
-        _refusal(lambda: backends.store_of(config, clock)),
+        _refusal(lambda: backends.build_store(config, clock)),
         _refusal(lambda: wiring.check_tracing(config)),
-        _refusal(lambda: wiring.journal_of(config, clock)),
-        await _late_refusal(identities.try_declared(config, clock)),
+        _refusal(lambda: wiring.build_journal(config, clock)),
+        await _late_refusal(identities.validate_users_file(config, clock)),
         await _late_refusal(_try_queues(config, loaded.queues, clock)),
     ]
     return [one for one in found if one is not None]
@@ -50,7 +50,7 @@ def _port(listening: Listening, *, is_checked: bool) -> Finding | None:
     except CqsError as refused:
         if isinstance(refused, CannotStart) and _is_cqs(listening):
             return ok(f"port {listening.port}", "a CQS server listens on it")
-        return _told(refused)
+        return _to_finding(refused)
     return None
 
 
@@ -60,7 +60,7 @@ def _is_cqs(listening: Listening) -> bool:
     trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     try:
-        with opener.open(sockets.endpoint_of(listening) + "/health", timeout=ANSWER_S_MAX) as answer:
+        with opener.open(sockets.local_url(listening) + "/health", timeout=ANSWER_S_MAX) as answer:
             return bool(answer.headers["Server"] == SERVER)
     except (OSError, http.client.HTTPException):
         return False
@@ -70,7 +70,7 @@ def _refusal(check: Callable[[], object]) -> Finding | None:
     try:
         check()
     except CqsError as refused:
-        return _told(refused)
+        return _to_finding(refused)
     return None
 
 
@@ -78,11 +78,11 @@ async def _late_refusal(check: Awaitable[None]) -> Finding | None:
     try:
         await check
     except CqsError as refused:
-        return _told(refused)
+        return _to_finding(refused)
     return None
 
 
-def _told(refused: CqsError) -> Finding:
+def _to_finding(refused: CqsError) -> Finding:
     return error("settings", str(refused), "correct it: a server with these settings does not start")
 
 
@@ -109,7 +109,7 @@ def _targets(queue: DeclaredQueue, account: str) -> list[QueueName]:
     if queue.dead_letter:
         return [QueueName(queue.account or account, queue.dead_letter)]
     try:
-        redrive = changes_of(queue.attributes).get("redrive")
+        redrive = parse_changes(queue.attributes).get("redrive")
     except SqsError:
         return []
     target = name_of_arn(redrive.target_arn) if isinstance(redrive, Redrive) else None

@@ -4,7 +4,7 @@
     cache    Redis (--redis, or --redis spawn for a private one) │ memory
 
 A node on Cassandra is one of those that share the keyspace, and needs Redis to share the hot state with them. Any other
-node is alone.
+node is standalone.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from cqs.config.settings import Backends, Storage
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.runtime.redis_process import PrivateRedis
-from cqs.runtime.sockets import url_elsewhere
+from cqs.runtime.sockets import advertised_url
 from cqs.service.cluster import Cluster, alone, joined
 from cqs.sharding.rendezvous import Ring
 from cqs.sharding.shard import Shard
@@ -62,7 +62,7 @@ class CacheServers:
         self._redis: RedisCache | None
         self._wakeups: RedisWakeups | None
         try:
-            self._redis, self._wakeups = _redis_of(wanted, self.spawned, rng) if wanted.redis else (None, None)
+            self._redis, self._wakeups = _build_redis(wanted, self.spawned, rng) if wanted.redis else (None, None)
         except CqsError:
             if self.spawned is not None:
                 self.spawned.stop()
@@ -110,18 +110,18 @@ class CacheServers:
             self.spawned.stop()
 
 
-def private_redis_of(config: Config) -> PrivateRedis | None:
+def start_private_redis(config: Config) -> PrivateRedis | None:
     """The private Redis, started, if configured. For the parent of workers. Raises CannotStart."""
     return PrivateRedis() if _SPAWN in config.backends.redis else None
 
 
-def with_places(loaded: Loaded[Config], spawned: PrivateRedis | None) -> Loaded[Config]:
+def resolve_private_redis(loaded: Loaded[Config], spawned: PrivateRedis | None) -> Loaded[Config]:
     """The settings with the address of the running private Redis in place of "spawn"."""
-    wanted = replace(loaded.config.backends, redis=tuple(_places_of(loaded.config.backends, spawned)))
+    wanted = replace(loaded.config.backends, redis=tuple(_resolve_urls(loaded.config.backends, spawned)))
     return replace(loaded, config=replace(loaded.config, backends=wanted))
 
 
-def store_of(config: Config, clock: Clock) -> Store:
+def build_store(config: Config, clock: Clock) -> Store:
     """The store, not opened yet. Raises CannotStart if its driver is not installed, ConfigError if two are
     configured."""
     if config.storage.is_in_memory:
@@ -134,7 +134,7 @@ def store_of(config: Config, clock: Clock) -> Store:
 
         return CassandraStore(options, clock)
     has_writer_process = config.backends.sqlite_writer == "process"
-    return SqliteStore(folder_of(config.storage), clock, has_writer_process=has_writer_process)
+    return SqliteStore(resolve_data_dir(config.storage), clock, has_writer_process=has_writer_process)
 
 
 def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, rng: random.Random) -> Cluster:
@@ -149,7 +149,7 @@ def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, 
     home = store.session.datacenter if len(store.datacenters) > 1 else ""
     me = Node(
         name=clustering.node_name or f"{socket.gethostname()}:{listening.port or os.getpid()}",
-        url=clustering.node_url or listening.public_url or url_elsewhere(listening),
+        url=clustering.node_url or listening.public_url or advertised_url(listening),
         started_ms=now_ms,
         beat_ms=now_ms,
         version=__version__,
@@ -177,7 +177,7 @@ def store_report(config: Config, store: Store) -> StoreReport:
     if config.storage.is_in_memory:
         return StoreReport()
     if not config.backends.cassandra:
-        return StoreReport(files=files_of(folder_of(config.storage) / FILE_NAME))
+        return StoreReport(files=files_of(resolve_data_dir(config.storage) / FILE_NAME))
     from cqs.store.cassandra import CassandraStore
 
     assert isinstance(store, CassandraStore)
@@ -191,15 +191,15 @@ def store_name(config: Config) -> str:
     return "cassandra" if config.backends.cassandra else "sqlite"
 
 
-def place_of(config: Config) -> str:
+def describe_data_location(config: Config) -> str:
     """Where the data is, for display; "" = nowhere."""
     if config.storage.is_in_memory:
         return ""
     hosts = config.backends.cassandra
-    return f"Cassandra at {', '.join(hosts)}" if hosts else str(folder_of(config.storage))
+    return f"Cassandra at {', '.join(hosts)}" if hosts else str(resolve_data_dir(config.storage))
 
 
-def folder_of(storage: Storage) -> Path:
+def resolve_data_dir(storage: Storage) -> Path:
     """The data folder. Raises ConfigError if it is in a home and this user has none."""
     try:
         return with_home(storage.data_dir).absolute()
@@ -224,11 +224,11 @@ def cassandra_options(wanted: Backends) -> Options:
     )
 
 
-def _places_of(wanted: Backends, spawned: PrivateRedis | None) -> list[str]:
+def _resolve_urls(wanted: Backends, spawned: PrivateRedis | None) -> list[str]:
     return [spawned.url if one == _SPAWN and spawned is not None else one for one in wanted.redis]
 
 
-def _redis_of(wanted: Backends, spawned: PrivateRedis | None, rng: random.Random) -> tuple[RedisCache, RedisWakeups]:
+def _build_redis(wanted: Backends, spawned: PrivateRedis | None, rng: random.Random) -> tuple[RedisCache, RedisWakeups]:
     check_client()
     from cqs.cache.redis import url
     from cqs.cache.redis.cache import RedisCache
@@ -237,7 +237,7 @@ def _redis_of(wanted: Backends, spawned: PrivateRedis | None, rng: random.Random
     from cqs.cache.redis.wakeups import RedisWakeups
 
     ca_file = wanted.redis_ca or None
-    addresses = [url.parse(place, ca_file=ca_file) for place in _places_of(wanted, spawned)]
+    addresses = [url.parse(place, ca_file=ca_file) for place in _resolve_urls(wanted, spawned)]
     servers = {url.name_of(one): RedisServer(one, Breaker(rng), rng, wanted.redis_memory) for one in addresses}
     owner = Ring({name: 1.0 for name in servers}).owner
     listed = ServerList(wanted.redis_list_version, list(servers), owner) if wanted.cassandra else None

@@ -21,7 +21,7 @@ _MODES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class Banner:
     """The facts about a started server. `data` is the data folder, "" if in memory; `auth` is open, signed or
     enforced."""
 
@@ -80,10 +80,10 @@ class Start:
         return {**self.facts(), "aws_cli": self.aws_cli, "boto3": self.boto3}
 
 
-def announce(start: Start, log_format: str, **more: object) -> None:
+def announce(banner: Banner, log_format: str, **more: object) -> None:
     """Logs the start, and writes the banner to standard error unless the log format is json."""
     if log_format != "json":
         with contextlib.suppress(OSError):
-            sys.stderr.write(start.text())
+            sys.stderr.write(banner.text())
             sys.stderr.flush()
-    _log.info("serving", **(start.facts() if sys.stderr.isatty() else start.fields()), **more)
+    _log.info("serving", **(banner.facts() if sys.stderr.isatty() else banner.fields()), **more)

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.api.attributes import changes_of
+from cqs.api.attributes import parse_changes
 from cqs.config.queues import DeclaredQueue
 from cqs.errors import ConfigError, SqsError
 from cqs.queue import Queue, QueueName, Redrive
@@ -25,7 +25,7 @@ async def declare(engine: Engine, declared: Sequence[DeclaredQueue]) -> None:
 
 
 async def _declare(engine: Engine, key: QueueName, declared: DeclaredQueue) -> None:
-    changes = changes_of(declared.attributes)
+    changes = parse_changes(declared.attributes)
     if declared.dead_letter:
         if "redrive" in changes:
             raise ConfigError(

@@ -18,8 +18,8 @@ import structlog
 
 from cqs.auth import users_file
 from cqs.auth.accounts import Accounts
-from cqs.auth.credentials import Credentials, unopened, usable
-from cqs.auth.encryption import KEY_BYTES, Sealer, master_key_of, read_or_make_master_key
+from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
+from cqs.auth.encryption import KEY_BYTES, Cipher, parse_master_key, read_or_make_master_key
 from cqs.auth.passwords import Passwords
 from cqs.auth.users_file import Declared
 from cqs.clock import Clock
@@ -27,7 +27,7 @@ from cqs.config import Config
 from cqs.config.values import with_home
 from cqs.errors import ConfigError
 from cqs.identity import Identities
-from cqs.runtime.backends import folder_of, store_of
+from cqs.runtime.backends import build_store, resolve_data_dir
 from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.store.interface import Store
 from cqs.store.memory import MemoryStore
@@ -36,11 +36,11 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.util import files
 
 MASTER_KEY_FILE = "master.key"
-_log = structlog.get_logger("cqs.people")
+_log = structlog.get_logger("cqs.identities")
 
 
 @dataclass(frozen=True, slots=True)
-class People:
+class AuthServices:
     """What authenticates requests, and what changes users. One of each per process, so that a change made here takes
     effect here at once."""
 
@@ -48,35 +48,35 @@ class People:
     credentials: Credentials
 
 
-async def open_people(config: Config, store: Store, clock: Clock) -> People:
+async def load_identities(config: Config, store: Store, clock: Clock) -> AuthServices:
     """Loads the identities of the open store and creates those that the users file declares. Raises ConfigError,
     StoreUnavailable."""
-    identities = await _identities_of(store)
-    problem = key_problem(config, await identities.identities())
+    identities = await _open_identity_store(store)
+    problem = find_key_problem(config, await identities.identities())
     if problem and config.security.auth != "open":
         raise ConfigError(problem)
-    people = _people_of(config, identities, clock)
-    await people.credentials.refresh()
+    services = _build_services(config, identities, clock)
+    await services.credentials.refresh()
     if problem:
-        _log.warning("access_keys_sealed", reason=problem)
-    declared = _declared(config)
-    await users_file.declare(people.accounts, declared, f"users_file: {config.security.users_file}")
-    if config.security.auth != "open" and not (await people.accounts.identities()).keys:
+        _log.warning("access_keys_undecryptable", reason=problem)
+    declared = _read_users_file(config)
+    await users_file.declare(services.accounts, declared, f"users_file: {config.security.users_file}")
+    if config.security.auth != "open" and not (await services.accounts.identities()).keys:
         _log.warning("no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`")
-    return people
+    return services
 
 
-def key_problem(config: Config, identities: Identities) -> str:
+def find_key_problem(config: Config, identities: Identities) -> str:
     """Why a server can't check what these access keys sign, "" = it can. Creates nothing: a new master key
     would be taken for the one that is missing. Raises ConfigError if the master key can't be read."""
-    keys = list(usable(identities))
+    keys = list(usable_keys(identities))
     if not keys:
         return ""
     path = _master_key_file(config)
     is_set = config.security.master_key or (config.backends.cassandra and config.security.auth != "open")
     if not is_set and not path.exists():
         return f"master_key: {path} is missing, which encrypted {_named(keys)}; put it back, or delete the access key"
-    wrong = unopened(identities, Sealer(_master_keys(config)))
+    wrong = find_undecryptable(identities, Cipher(_master_keys(config)))
     if not wrong:
         return ""
     return (
@@ -89,15 +89,15 @@ def _named(key_ids: list[str]) -> str:
     return f"access key {', '.join(key_ids[:3])}{' and others' if len(key_ids) > 3 else ''}"
 
 
-async def try_declared(config: Config, clock: Clock) -> None:
+async def validate_users_file(config: Config, clock: Clock) -> None:
     """Creates the users of the users file in memory, to validate it. Raises ConfigError."""
     here = replace(config, storage=replace(config.storage, is_in_memory=True))
-    accounts = _people_of(here, MemoryIdentities(), clock).accounts
-    await users_file.declare(accounts, _declared(config), f"users_file: {config.security.users_file}")
+    accounts = _build_services(here, MemoryIdentities(), clock).accounts
+    await users_file.declare(accounts, _read_users_file(config), f"users_file: {config.security.users_file}")
 
 
 @asynccontextmanager
-async def accounts_for_command(config: Config, clock: Clock) -> AsyncIterator[Accounts]:
+async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]:
     """The accounts for a command: of a data folder while no server uses it, of a cluster at any time. Raises
     ConfigError, CannotStart, DataInUse, StoreUnavailable."""
     if config.storage.is_in_memory:
@@ -105,36 +105,36 @@ async def accounts_for_command(config: Config, clock: Clock) -> AsyncIterator[Ac
             "in_memory: the users of a server in memory can't be changed by a command; declare them in users_file"
         )
     if config.backends.cassandra:
-        store = store_of(config, clock)
+        store = build_store(config, clock)
         await store.open()
         try:
-            yield _people_of(config, await _identities_of(store), clock).accounts
+            yield _build_services(config, await _open_identity_store(store), clock).accounts
         finally:
             await store.close()
         return
-    file = IdentityFile(folder_of(config.storage))
+    file = IdentityFile(resolve_data_dir(config.storage))
     await file.open()
     try:
         kept = SqliteIdentities(file)
         await kept.open()
-        yield _people_of(config, kept, clock).accounts
+        yield _build_services(config, kept, clock).accounts
     finally:
         await file.close()
 
 
-def _people_of(config: Config, identities: IdentityStore, clock: Clock) -> People:
-    sealer = Sealer(_master_keys(config))
-    credentials = Credentials(identities, sealer, clock)
-    accounts = Accounts(identities, sealer, Passwords(), clock, credentials, config.behaviour.account)
-    return People(accounts, credentials)
+def _build_services(config: Config, identities: IdentityStore, clock: Clock) -> AuthServices:
+    cipher = Cipher(_master_keys(config))
+    credentials = Credentials(identities, cipher, clock)
+    accounts = Accounts(identities, cipher, Passwords(), clock, credentials, config.behaviour.account)
+    return AuthServices(accounts, credentials)
 
 
-def _declared(config: Config) -> Declared:
+def _read_users_file(config: Config) -> Declared:
     path = config.security.users_file
     return users_file.read_file(with_home(path)) if path else Declared()
 
 
-async def _identities_of(store: Store) -> IdentityStore:
+async def _open_identity_store(store: Store) -> IdentityStore:
     if isinstance(store, SqliteStore):
         kept = SqliteIdentities(store)
         await kept.open()
@@ -150,7 +150,7 @@ async def _identities_of(store: Store) -> IdentityStore:
 
 def _master_keys(config: Config) -> list[bytes]:
     if config.security.master_key:
-        return [master_key_of(text) for text in config.security.master_key.split(",")]
+        return [parse_master_key(text) for text in config.security.master_key.split(",")]
     if config.storage.is_in_memory:
         return [os.urandom(KEY_BYTES)]
     if config.backends.cassandra:
@@ -158,9 +158,9 @@ def _master_keys(config: Config) -> list[bytes]:
             raise ConfigError(
                 "master_key: not given; with Cassandra every node needs the same one, made by `openssl rand -base64 32`"
             )
-        files.make(folder_of(config.storage), 0o700)
+        files.make(resolve_data_dir(config.storage), 0o700)
     return [read_or_make_master_key(_master_key_file(config))]
 
 
 def _master_key_file(config: Config) -> Path:
-    return folder_of(config.storage) / MASTER_KEY_FILE
+    return resolve_data_dir(config.storage) / MASTER_KEY_FILE

@@ -6,13 +6,11 @@ The event is a fixed, searchable text; variable data goes into fields. Bodies, r
 Records of libraries that use the standard `logging` have the same form. They are reduced to the message template and
 the location of the exception, since the arguments may be a client's data, except for the libraries in FILLED_IN.
 
-Where the log's lines go: a server never waits long for who reads its log.
-
-A pipe holds 64 kB. Once a reader has stopped reading (a test that read only the first line, a collector that hangs, a
-terminal after Ctrl-S), the next write would block, and the event loop, and SIGTERM, with it:
+A server never waits long for the reader of its log. A pipe holds 64 kB; once the reader stalls (a collector that hangs,
+a terminal after Ctrl-S), the next write would block the event loop, and with it the handling of SIGTERM:
 
     server ──► pipe ──► reader         the pipe is full: wait WAIT_S for the reader, once, then drop and count lines
-                                       the pipe takes a line again: write it, and tell how many are missing before it
+                                       the pipe takes a line again: write it, and log how many are missing before it
 """
 
 from __future__ import annotations
@@ -41,20 +39,20 @@ class Output(Protocol):
         that is dropped returns 0. Raises OSError or ValueError if the output is closed."""
 
 
-def of_stream(stream: TextIO, wait_s: float = WAIT_S) -> Output:
+def open_output(stream: TextIO, wait_s: float = WAIT_S) -> Output:
     """Writes to a file, which has no reader, as the stream does; also to a terminal that can't be opened anew."""
     try:
         number = stream.fileno()
         mode = os.fstat(number).st_mode
     except (OSError, ValueError):
         return _File(stream)
-    is_asked = stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
-    if not is_asked and not os.isatty(number):
+    can_poll = stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
+    if not can_poll and not os.isatty(number):
         return _File(stream)
     try:
-        return _Read(os.open(f"/proc/self/fd/{number}", os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY), False, wait_s)
+        return _Pipe(os.open(f"/proc/self/fd/{number}", os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY), False, wait_s)
     except OSError:
-        return _Read(os.dup(number), True, wait_s) if is_asked else _File(stream)
+        return _Pipe(os.dup(number), True, wait_s) if can_poll else _File(stream)
 
 
 class _File:
@@ -67,18 +65,18 @@ class _File:
         return 0
 
 
-class _Read:
+class _Pipe:
     """A pipe, socket or terminal. Its descriptor may be shared with other processes, so it is not made non-blocking
     itself: it is opened anew, and where that is impossible (a socket, another user's pipe), asked before each write."""
 
-    def __init__(self, number: int, asks: bool, wait_s: float) -> None:
+    def __init__(self, number: int, must_poll: bool, wait_s: float) -> None:
         self._number = number
-        self._asks = asks
+        self._must_poll = must_poll
         self._wait_s = wait_s
         self._dropped = 0
         self._is_cut = False
-        self._room = select.poll()
-        self._room.register(number, select.POLLOUT)
+        self._poll = select.poll()
+        self._poll.register(number, select.POLLOUT)
 
     def write(self, line: str) -> int:
         data = (("\n" if self._is_cut else "") + line + "\n").encode()
@@ -89,7 +87,7 @@ class _Read:
                 done += self._write_some(data[done:])
                 may_wait = self._dropped == 0
             except BlockingIOError:
-                if may_wait and self._has_room(self._wait_s):
+                if may_wait and self._is_writable(self._wait_s):
                     may_wait = False
                     continue
                 self._is_cut = data[done - 1 : done] != b"\n" if done else self._is_cut
@@ -99,15 +97,15 @@ class _Read:
         return dropped
 
     def _write_some(self, data: bytes) -> int:
-        if not self._asks:
+        if not self._must_poll:
             return os.write(self._number, data)
-        if not self._has_room(0.0):
+        if not self._is_writable(0.0):
             raise BlockingIOError
         return os.write(self._number, data[: select.PIPE_BUF])
 
-    def _has_room(self, wait_s: float) -> bool:
+    def _is_writable(self, wait_s: float) -> bool:
         with contextlib.suppress(InterruptedError):
-            return bool(self._room.poll(wait_s * 1_000))
+            return bool(self._poll.poll(wait_s * 1_000))
         return False
 
 
@@ -127,14 +125,14 @@ def set_up(
     out = stream or sys.stdout
     is_text = log_format == "text" or (log_format == "auto" and out.isatty())
     number = logging.getLevelNamesMapping()[level.upper()]
-    output = of_stream(out, wait_s)
+    output = open_output(out, wait_s)
     renderer = structlog.dev.ConsoleRenderer(colors=_has_colours(out)) if is_text else _as_json
     structlog.configure(
         processors=[
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True, key="timestamp" if is_text else "ts"),
-            _place_exception,
-            *([_of_worker(worker)] if worker else []),
+            _summarize_exception,
+            *([_add_worker(worker)] if worker else []),
             *([_printable] if is_text else []),
             renderer,
         ],
@@ -146,13 +144,13 @@ def set_up(
     logging.root.setLevel(max(number, logging.WARNING))
 
 
-def place_of(error: BaseException) -> list[str]:
+def locate(error: BaseException) -> list[str]:
     """Where an exception was raised, innermost frame last: `file:line function`, without its text."""
     frames = traceback.extract_tb(error.__traceback__)[-_FRAMES_MAX:]
-    return [f"{_near(frame.filename)}:{frame.lineno} {frame.name}" for frame in frames]
+    return [f"{_relative(frame.filename)}:{frame.lineno} {frame.name}" for frame in frames]
 
 
-def _near(path: str) -> str:
+def _relative(path: str) -> str:
     """Relative to the current folder; unchanged if that has been deleted."""
     with contextlib.suppress(OSError):
         return os.path.relpath(path)
@@ -190,7 +188,7 @@ def _readable(line: str) -> str:
     return line.encode(errors="backslashreplace").decode()
 
 
-def _of_worker(number: int) -> Callable[[object, str, MutableMapping[str, Any]], MutableMapping[str, Any]]:
+def _add_worker(number: int) -> Callable[[object, str, MutableMapping[str, Any]], MutableMapping[str, Any]]:
     def add(_logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
         event["worker"] = number
         return event
@@ -207,14 +205,14 @@ def _printable(_logger: object, _method: str, event: MutableMapping[str, Any]) -
     return event
 
 
-def _place_exception(_logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
+def _summarize_exception(_logger: object, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
     """Replaces `exc_info=error` by the exception's type and location."""
     error = event.pop("exc_info", None)
     if error is True:
         error = sys.exc_info()[1]
     if isinstance(error, BaseException):
         event["error"] = type(error).__name__
-        event["place"] = place_of(error)
+        event["place"] = locate(error)
     return event
 
 
@@ -228,10 +226,10 @@ class _Bridge(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         log = structlog.get_logger()
         error = record.exc_info[1] if record.exc_info else None
-        log.log(record.levelno, "library_message", library=record.name, text=_text_of(record), exc_info=error)
+        log.log(record.levelno, "library_message", library=record.name, text=_message(record), exc_info=error)
 
 
-def _text_of(record: logging.LogRecord) -> str:
+def _message(record: logging.LogRecord) -> str:
     if f"{record.name}.".startswith(FILLED_IN):
         with contextlib.suppress(TypeError, ValueError):
             return record.getMessage()

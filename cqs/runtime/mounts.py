@@ -15,18 +15,18 @@ from admin.forms.parse import BadInput, TooLarge
 from admin.render.links import PREFIX
 from admin.state.recent_events import Lately
 from cqs import __version__
-from cqs.api.errors import BadRequest, CrowdedOut, RequestEntityTooLarge, RequestTimeout
-from cqs.api.http.body import body_of
-from cqs.api.http.limits import DEFAULT_BOUNDS
-from cqs.api.http.metrics_page import metrics_mounts
+from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
+from cqs.api.http.body import open_body
+from cqs.api.http.limits import DEFAULT_LIMITS
+from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.auth.accounts import Accounts
 from cqs.clock import Clock
 from cqs.config import Config
 from cqs.errors import ServiceUnavailable
 from cqs.runtime import wiring
-from cqs.runtime.backends import CacheServers, folder_of, place_of
-from cqs.runtime.banner import Start
-from cqs.runtime.sockets import endpoint_of
+from cqs.runtime.backends import CacheServers, describe_data_location, resolve_data_dir
+from cqs.runtime.banner import Banner
+from cqs.runtime.sockets import local_url
 from cqs.service.engine import Engine
 from cqs.store.interface import Store
 
@@ -37,7 +37,7 @@ class FormUpload:
     """A console form that is being received, read like an API request. Implements `admin.forms.parse.Upload`."""
 
     def __init__(self, request: web.BaseRequest, bytes_max: int) -> None:
-        self._body = body_of(request, replace(DEFAULT_BOUNDS, body_bytes_max=bytes_max))
+        self._body = open_body(request, replace(DEFAULT_LIMITS, body_bytes_max=bytes_max))
         self._bytes_max = bytes_max
 
     async def read(self) -> bytes:
@@ -48,18 +48,18 @@ class FormUpload:
             raise TooLarge.than(self._bytes_max) from error
         except RequestTimeout as error:
             raise BadInput("The form took too long to arrive.") from error
-        except CrowdedOut as error:
+        except RequestShed as error:
             raise ServiceUnavailable(str(error)) from error
         except BadRequest as error:
             raise BadInput("The form broke off.") from error
 
     def leave(self) -> None:
         """Idempotent."""
-        self._body.leave()
+        self._body.release()
 
 
-def lately_of(config: Config, clock: Clock) -> list[Lately]:
-    """The witness that feeds the console's recent history; none without a console."""
+def build_console_listeners(config: Config, clock: Clock) -> list[Lately]:
+    """The event listener that feeds the console's recent history; none without a console."""
     return [Lately(clock)] if config.monitoring.is_console else []
 
 
@@ -68,12 +68,12 @@ def console_url(config: Config, endpoint: str) -> str:
     return endpoint + PREFIX if config.monitoring.is_console else ""
 
 
-def start_of(engine: Engine, config: Config, port: int) -> Start:
+def build_banner(engine: Engine, config: Config, port: int) -> Banner:
     """The startup facts of a server on this port."""
-    endpoint = endpoint_of(config.listening, port)
-    return Start(
+    endpoint = local_url(config.listening, port)
+    return Banner(
         endpoint=endpoint,
-        data=place_of(config),
+        data=describe_data_location(config),
         auth=config.security.auth,
         region=config.behaviour.region,
         account=config.behaviour.account,
@@ -82,7 +82,7 @@ def start_of(engine: Engine, config: Config, port: int) -> Start:
     )
 
 
-async def mounts_of(
+async def build_mounts(
     engine: Engine,
     store: Store,
     accounts: Accounts,
@@ -93,8 +93,8 @@ async def mounts_of(
 ) -> Mounts:
     """The applications that the settings enable; `troubles`: what the server does without, as sentences. Raises
     StoreUnavailable."""
-    origins = wiring.origins_of(config)
-    mounts = metrics_mounts(engine, origins) if config.monitoring.is_metrics else {}
+    origins = wiring.build_origins(config)
+    mounts = build_metrics_apps(engine, origins) if config.monitoring.is_metrics else {}
     if lately:
         console = make_console(
             engine, accounts, await store.secret(), _about(engine, config, cache, troubles), lately=lately[0]
@@ -104,7 +104,7 @@ async def mounts_of(
 
 
 def _about(engine: Engine, config: Config, cache: CacheServers, troubles: Callable[[], Sequence[str]]) -> About:
-    folder = folder_of(config.storage)
+    folder = resolve_data_dir(config.storage)
     build = engine.metrics.build
     return About(
         version=__version__,

@@ -1,12 +1,10 @@
-"""Checks every few seconds whether all that a server depends on is in order, for /ready, the console and the log.
+"""Checks a server's dependencies every few seconds, for /ready, the console and the log.
 
-    fatal      nothing can be served: /ready answers 503                    the data file vanished, Cassandra is cut off
-                                                                            another node has this one's name
-    troubles   degraded service: /ready answers 200, `degraded`, and why    a full disk, a Redis that is away, unfit or
-               the console shows them                                       persistent, clocks that differ, lost beats,
-                                                                            a journal that can't be written
+    fatal      /ready answers 503               the data file vanished, Cassandra is unreachable, a duplicate node name
+    degraded   /ready answers 200, `degraded`   a full disk, a Redis that is unreachable, unhealthy or persistent,
+               and the reasons (`troubles`)     clock skew, lost heartbeats, a journal that can't be written
 
-Each trouble is logged once when it begins and once when it ends, even if numbers in its text change meanwhile.
+Each degradation is logged once when it begins and once when it ends, even if numbers in its text change meanwhile.
 """
 
 from __future__ import annotations
@@ -21,33 +19,33 @@ import structlog
 from cqs.config import Config
 from cqs.errors import CqsError
 from cqs.journal.journal import Journal
-from cqs.runtime.backends import CacheServers, folder_of
+from cqs.runtime.backends import CacheServers, resolve_data_dir
 from cqs.service.membership import Membership
 from cqs.store.interface import Store
 from cqs.store.sqlite.health import trouble
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 
-LOOK_S = 2.0
-CLOCKS_APART_MS = 2_000
-"""More than delayed beats can explain."""
+CHECK_S = 2.0
+CLOCK_SKEW_MS_MAX = 2_000
+"""More than delayed heartbeats can explain."""
 _NUMBERS = re.compile(r"\d+(\.\d+)?")
-_log = structlog.get_logger("cqs.surroundings")
+_log = structlog.get_logger("cqs.readiness")
 
 
-class Trouble(NamedTuple):
-    """What is not in order, as a sentence; two with the same kind are the same trouble."""
+class Degradation(NamedTuple):
+    """A problem, as a sentence; two of the same kind are the same problem."""
 
     kind: str
     text: str
 
 
-def trouble_of(subject: str, text: str) -> Trouble:
-    """A trouble whose kind is its subject and text, without numbers."""
-    return Trouble(f"{subject}: {_NUMBERS.sub('#', text)}", text)
+def make_degradation(subject: str, text: str) -> Degradation:
+    """A degradation whose kind is its subject and text, without numbers."""
+    return Degradation(f"{subject}: {_NUMBERS.sub('#', text)}", text)
 
 
-class Surroundings:
+class Readiness:
     """Belongs to the event loop; shows the state of the last check."""
 
     def __init__(
@@ -58,13 +56,13 @@ class Surroundings:
         membership: Membership,
         journal: Journal | None = None,
     ) -> None:
-        self._file = folder_of(config.storage) / FILE_NAME
+        self._file = resolve_data_dir(config.storage) / FILE_NAME
         self._store = store
         self._cache = cache
         self._membership = membership
         self._journal = journal
         self.fatal = ""
-        self._troubles: dict[str, Trouble] = {}
+        self._troubles: dict[str, Degradation] = {}
 
     @property
     def troubles(self) -> tuple[str, ...]:
@@ -74,24 +72,24 @@ class Surroundings:
     async def run(self) -> None:
         """Checks for ever."""
         while True:
-            await self.look()
-            await asyncio.sleep(LOOK_S)
+            await self.check()
+            await asyncio.sleep(CHECK_S)
 
-    async def look(self) -> None:
-        """Checks once. Whatever does not answer is a trouble, never an error."""
-        found = [*await self._redis(), *clocks_apart(self._membership)]
+    async def check(self) -> None:
+        """Checks once. Whatever does not answer is a degradation, never an error."""
+        found = [*await self._redis(), *find_clock_skew(self._membership)]
         if self._journal is not None and self._journal.trouble:
-            found.append(trouble_of("journal", self._journal.trouble))
+            found.append(make_degradation("journal", self._journal.trouble))
         if problem := self._membership.clock_problem():
-            found.append(Trouble("clock", problem))
+            found.append(Degradation("clock", problem))
         self.fatal = self._membership.name_problem()
         if problem := self.fatal or self._membership.name_trouble():
-            found.append(Trouble("name", problem))
+            found.append(Degradation("name", problem))
         if problem := self._membership.store_problem:
             text = f"The store is unreachable: sends and receives may fail. {problem}"
             if self._membership.is_cut_off:
                 text = self.fatal = f"The store is unreachable: nothing is served. {problem}"
-            found.append(Trouble("store", text))
+            found.append(Degradation("store", text))
         if isinstance(self._store, SqliteStore):
             try:
                 text, is_fatal = trouble(self._file, self._store.hands)
@@ -100,10 +98,10 @@ class Surroundings:
             if is_fatal:
                 self.fatal = text
             if text:
-                found.insert(0, trouble_of("file", text))
-        self._tell({one.kind: one for one in found})
+                found.insert(0, make_degradation("file", text))
+        self._log_changes({one.kind: one for one in found})
 
-    def _tell(self, found: dict[str, Trouble]) -> None:
+    def _log_changes(self, found: dict[str, Degradation]) -> None:
         before, self._troubles = self._troubles, found
         for kind, one in found.items():
             if kind not in before:
@@ -112,20 +110,20 @@ class Surroundings:
             if kind not in found:
                 _log.info("trouble_over", reason=one.text)
 
-    async def _redis(self) -> list[Trouble]:
+    async def _redis(self) -> list[Degradation]:
         reports = await self._cache.reports()
         return [
-            trouble_of(f"Redis {name}", f"Redis {name}: {problem}")
+            make_degradation(f"Redis {name}", f"Redis {name}: {problem}")
             for name, report in reports.items()
             for problem in report.problems
         ]
 
 
-def clocks_apart(membership: Membership) -> Iterator[Trouble]:
-    """Nodes whose beats prove that their clocks differ from this one's."""
+def find_clock_skew(membership: Membership) -> Iterator[Degradation]:
+    """Nodes whose heartbeats prove that their clocks differ from this one's."""
     for node in membership.others:
         off_ms = membership.clocks.off_ms(node.name)
-        if abs(off_ms) > CLOCKS_APART_MS:
+        if abs(off_ms) > CLOCK_SKEW_MS_MAX:
             side = "ahead of" if off_ms > 0 else "behind"
             text = f"The clock of node {node.name} is at least {abs(off_ms) // 1_000} s {side} this one's."
-            yield Trouble(f"clock of {node.name}", text)
+            yield Degradation(f"clock of {node.name}", text)

@@ -1,8 +1,8 @@
 """A private Redis server: a child process on a unix socket in its own folder, without persistence.
 
 It ends with this process, even if that is killed (on Linux the kernel signals it). It holds only a cache, so nothing is
-lost with it. If it dies by itself (out of memory, say), `look_after` starts another one. Otherwise its queues would be
-served from the store for ever, and FIFO queues not at all.
+lost with it. If it dies by itself (out of memory, say), `restart_if_dead` starts another one. Otherwise its queues
+would be served from the store for ever, and FIFO queues not at all.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from urllib.parse import quote
 import structlog
 
 from cqs.errors import CannotStart
-from cqs.util.files import Scratch
+from cqs.util.scratch import Scratch
 
 PROGRAMS = ("redis-server", "valkey-server")
 START_S_MAX = 10.0
 STOP_S_MAX = 5.0
 RESTART_S = 1.0
 _PR_SET_PDEATHSIG = 1
-_log = structlog.get_logger("cqs.spawn")
+_log = structlog.get_logger("cqs.redis_process")
 
 
 class PrivateRedis:
@@ -35,7 +35,7 @@ class PrivateRedis:
 
     def __init__(self) -> None:
         """Raises CannotStart if the program is not installed or does not start."""
-        program = program_of()
+        program = find_program()
         if not program:
             raise CannotStart(
                 "--redis spawn needs redis-server or valkey-server on the PATH: apt-get install redis-server"
@@ -62,7 +62,7 @@ class PrivateRedis:
     def pid(self) -> int:
         return self._process.pid
 
-    def look_after(self) -> None:
+    def restart_if_dead(self) -> None:
         """Restarts the server if it has exited, at the earliest RESTART_S after its last start, without waiting until
         it listens. A failed restart, for want of memory, say, is retried. Call it repeatedly, in the thread that
         created this."""
@@ -78,13 +78,13 @@ class PrivateRedis:
 
     def watched(self) -> PrivateRedis:
         """Returns itself, with a task in the running event loop that looks after it until it is stopped."""
-        self._watch = asyncio.create_task(self._look_after())
+        self._watch = asyncio.create_task(self._watch_process())
         return self
 
-    async def _look_after(self) -> None:
+    async def _watch_process(self) -> None:
         while True:
             await asyncio.sleep(RESTART_S)
-            self.look_after()
+            self.restart_if_dead()
 
     def stop(self) -> None:
         """Idempotent."""
@@ -113,7 +113,7 @@ class PrivateRedis:
         return socket.exists()
 
 
-def program_of() -> str:
+def find_program() -> str:
     """The path of the program, "" if it is not installed."""
     return next((found for name in PROGRAMS if (found := shutil.which(name))), "")
 

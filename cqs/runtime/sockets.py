@@ -30,7 +30,7 @@ def open_sockets(listening: Listening, *, is_checked: bool = False) -> list[sock
     has another: in a container, `localhost` often has an IPv6 address although IPv6 is off. `is_checked`: requests are
     authenticated. Raises ConfigError for an unknown host, or one open to the network without permission; CannotStart
     if the port is in use, or if the machine has none of the addresses."""
-    addresses = addresses_of(listening, is_checked=is_checked)
+    addresses = resolve_addresses(listening, is_checked=is_checked)
     sockets: list[socket.socket] = []
     absent: list[_NoSuchAddress] = []
     port = listening.port
@@ -51,9 +51,9 @@ def open_sockets(listening: Listening, *, is_checked: bool = False) -> list[sock
     return sockets
 
 
-def addresses_of(listening: Listening, *, is_checked: bool) -> list[tuple[int, str]]:
+def resolve_addresses(listening: Listening, *, is_checked: bool) -> list[tuple[int, str]]:
     """Family and address of each. Raises ConfigError like `open_sockets`."""
-    addresses = _addresses_of(listening.host)
+    addresses = _resolve(listening.host)
     is_open_allowed = is_checked or listening.is_open_to_network
     if not is_open_allowed and not all(_is_loopback(address) for _, address in addresses):
         raise ConfigError(
@@ -64,22 +64,22 @@ def addresses_of(listening: Listening, *, is_checked: bool) -> list[tuple[int, s
     return addresses
 
 
-def endpoint_of(listening: Listening, port: int | None = None) -> str:
+def local_url(listening: Listening, port: int | None = None) -> str:
     """The server's URL for clients on this machine; `port` is the actual port if 0 was configured."""
     host = listening.host
     reachable = _ANY.get(host) or (f"[{host}]" if ":" in host else host)
     return f"{'https' if listening.tls_cert else 'http'}://{reachable}:{port or listening.port}"
 
 
-def url_elsewhere(listening: Listening) -> str:
+def advertised_url(listening: Listening) -> str:
     """The server's URL for other machines, as far as this one can tell; "" if the port is not known yet."""
     if not listening.port:
         return ""
     is_any = listening.host in _ANY
-    return endpoint_of(replace(listening, host=socket.gethostname()) if is_any else listening)
+    return local_url(replace(listening, host=socket.gethostname()) if is_any else listening)
 
 
-def _addresses_of(host: str) -> list[tuple[int, str]]:
+def _resolve(host: str) -> list[tuple[int, str]]:
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     except (OSError, UnicodeError) as error:

@@ -8,8 +8,6 @@
 A worker that stops resets no connections: those not yet accepted wait in the parent's sockets, and another worker
 accepts them. The first worker starts alone, so that a failure to start is reported once. When the parent is gone, the
 kernel tells the workers to stop. The parent has one thread and no event loop, so forking is safe.
-
-A worker's place among the processes of one server: its number, and how it reports that it serves.
 """
 
 from __future__ import annotations
@@ -30,16 +28,16 @@ import structlog
 
 from cqs.config import Config, Loaded
 from cqs.errors import CannotStart, ConfigError, CqsError
-from cqs.runtime import process_tuning
-from cqs.runtime.banner import Start
-from cqs.runtime.signals import SAME_SIGNAL_S, end_signals
-from cqs.util.files import Scratch
+from cqs.runtime import gc_tuning
+from cqs.runtime.banner import Banner
+from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals
+from cqs.util.scratch import Scratch
 
 
 @dataclass(frozen=True, slots=True)
-class Slot:
-    """`number` counts from 1. `folder` is shared by all workers and exists as long as their parent; `ready` is the
-    write end of a pipe to the parent, `parent` its pid."""
+class Worker:
+    """What a worker process knows about itself. `number` counts from 1. `folder` is shared by all workers and exists as
+    long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid."""
 
     number: int
     folder: Path
@@ -55,24 +53,24 @@ class Slot:
         clustering = replace(config.clustering, node_name=f"{node}-{self.number}")
         return replace(loaded, config=replace(config, journaling=journaling, clustering=clustering))
 
-    def tell(self, start: Start) -> None:
+    def report_ready(self, banner: Banner) -> None:
         """Tells the parent that this worker accepts connections."""
-        os.write(self.ready, json.dumps(asdict(start)).encode() + b"\n")
+        os.write(self.ready, json.dumps(asdict(banner)).encode() + b"\n")
         os.close(self.ready)
         if os.getppid() == self.parent:
             os.kill(self.parent, signal.SIGUSR1)
 
 
-PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 10.0
-SOUND_S = 10.0
+BACKOFF_S_MIN, BACKOFF_S_MAX = 0.1, 10.0
+HEALTHY_S = 10.0
 """A worker that lived this long did not fail at startup."""
 GRACE_S = 10.0
 """Added to the time that a worker has for its requests before it is killed."""
-LOOK_S = 1.0
+TICK_S = 1.0
 _PR_SET_PDEATHSIG = 1
 _log = structlog.get_logger("cqs.workers")
 
-Told = Callable[[Start], None]
+OnReady = Callable[[Banner], None]
 
 
 def check_workers(config: Config) -> None:
@@ -85,8 +83,8 @@ def check_workers(config: Config) -> None:
         )
 
 
-class _Place:
-    """One worker's place, whichever process fills it."""
+class _Slot:
+    """One worker's slot, whichever process fills it."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -94,50 +92,50 @@ class _Place:
         self.began_s = 0.0
         self.due_s: float | None = None
         """When the next one starts; None while one runs."""
-        self.pause_s = PAUSE_S_MIN
+        self.backoff_s = BACKOFF_S_MIN
         self.ready: int | None = None
 
-    def put_off(self, now_s: float) -> float:
+    def back_off(self, now_s: float) -> float:
         """Schedules the next one after a failure; returns after how long."""
-        pause_s, self.pause_s = self.pause_s, min(self.pause_s * 2, PAUSE_S_MAX)
-        self.due_s = now_s + pause_s
-        return pause_s
+        backoff_s, self.backoff_s = self.backoff_s, min(self.backoff_s * 2, BACKOFF_S_MAX)
+        self.due_s = now_s + backoff_s
+        return backoff_s
 
 
-class Workers:
-    """`serve` runs in each worker: it gets the worker's slot and returns its exit code. `told` is called once, when all
-    serve, with the first worker's facts. `reread` is called on SIGHUP, for the sake of workers that start later; a
-    starting worker handles SIGHUP as this process did before. `beside` is called each LOOK_S for other duties of the
+class Supervisor:
+    """`serve` runs in each worker: it gets the worker's slot and returns its exit code. `on_ready` is called once, when
+    all serve, with the first worker's facts. `reload` is called on SIGHUP, for the sake of workers that start later; a
+    starting worker handles SIGHUP as this process did before. `tick` is called each TICK_S for other duties of the
     parent."""
 
     def __init__(
         self,
-        serve: Callable[[Slot], int],
+        serve: Callable[[Worker], int],
         count: int,
         stop_s_max: float,
-        told: Told,
+        on_ready: OnReady,
         *,
-        reread: Callable[[], None] | None = None,
-        beside: Callable[[], None] | None = None,
+        reload: Callable[[], None] | None = None,
+        tick: Callable[[], None] | None = None,
     ) -> None:
         self._serve = serve
-        self._reread = reread
-        self._rereads = {signal.SIGHUP} if reread is not None else set()
-        self._ends = set(end_signals()) - self._rereads
-        self._heard = {signal.SIGCHLD, signal.SIGUSR1, *self._ends, *self._rereads}
-        self._told = told
-        self._beside = beside
+        self._reload = reload
+        self._reload_signals = {signal.SIGHUP} if reload is not None else set()
+        self._stop_signals = set(stop_signals()) - self._reload_signals
+        self._signals = {signal.SIGCHLD, signal.SIGUSR1, *self._stop_signals, *self._reload_signals}
+        self._on_ready = on_ready
+        self._tick = tick
         self._stop_s_max = stop_s_max + GRACE_S
-        self._places = [_Place(number) for number in range(1, count + 1)]
+        self._slots = [_Slot(number) for number in range(1, count + 1)]
         self._parent = os.getpid()
         self._waiting = count
-        self._start_of_first: Start | None = None
+        self._banner: Banner | None = None
         self._scratch = Scratch("cqs-siblings-")
 
     def run(self) -> int:
         """Runs until told to stop. Returns 0, or the first worker's exit code if it fails to start."""
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, self._heard)
-        process_tuning.set_aside()
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, self._signals)
+        gc_tuning.freeze_survivors()
         try:
             return self._run()
         finally:
@@ -145,32 +143,32 @@ class Workers:
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
     def _run(self) -> int:
-        self._start(self._places[0])
+        self._start(self._slots[0])
         while True:
-            heard = signal.sigtimedwait(self._heard, self._until_due_s())
-            number = heard.si_signo if heard is not None else 0
-            if number in self._ends:
+            received = signal.sigtimedwait(self._signals, self._until_due_s())
+            number = received.si_signo if received is not None else 0
+            if number in self._stop_signals:
                 return self._stop()
-            if self._reread is not None and number in self._rereads:
-                self._reread()
-                self._pass_on(number)
-            self._hear_ready()
-            if self._beside is not None:
-                self._beside()
-            for place, status in self._ended():
-                if self._start_of_first is None:
+            if self._reload is not None and number in self._reload_signals:
+                self._reload()
+                self._signal_workers(number)
+            self._read_reports()
+            if self._tick is not None:
+                self._tick()
+            for slot, status in self._reap():
+                if self._banner is None:
                     return os.waitstatus_to_exitcode(status) or 1
-                self._plan(place, status)
-            for place in self._places:
-                if place.due_s is not None and place.due_s <= time.monotonic():
-                    self._start(place)
+                self._schedule_restart(slot, status)
+            for slot in self._slots:
+                if slot.due_s is not None and slot.due_s <= time.monotonic():
+                    self._start(slot)
 
     def _until_due_s(self) -> float:
-        due = [place.due_s for place in self._places if place.due_s is not None]
-        longest_s = LOOK_S if self._beside is not None else 3_600.0
+        due = [slot.due_s for slot in self._slots if slot.due_s is not None]
+        longest_s = TICK_S if self._tick is not None else 3_600.0
         return min(longest_s, max(0.0, min(due) - time.monotonic())) if due else longest_s
 
-    def _start(self, place: _Place) -> None:
+    def _start(self, slot: _Slot) -> None:
         """For want of memory or of processes, schedules another attempt. Raises CannotStart for the first worker."""
         reading, writing = os.pipe()
         os.set_blocking(reading, False)
@@ -179,26 +177,26 @@ class Workers:
         except OSError as error:
             os.close(reading)
             os.close(writing)
-            if self._start_of_first is None:
+            if self._banner is None:
                 raise CannotStart(f"no worker can be started: {error.strerror}") from error
-            pause_s = place.put_off(time.monotonic())
-            _log.error("worker_not_started", worker=place.number, reason=error.strerror, next_s=pause_s)
+            backoff_s = slot.back_off(time.monotonic())
+            _log.error("worker_not_started", worker=slot.number, reason=error.strerror, next_s=backoff_s)
             return
         if pid == 0:
             os.close(reading)
-            os._exit(self._live(Slot(place.number, self._scratch.path, writing, self._parent)))
+            os._exit(self._run_worker(Worker(slot.number, self._scratch.path, writing, self._parent)))
         os.close(writing)
-        place.pid, place.ready, place.due_s, place.began_s = pid, reading, None, time.monotonic()
+        slot.pid, slot.ready, slot.due_s, slot.began_s = pid, reading, None, time.monotonic()
 
-    def _live(self, slot: Slot) -> int:
+    def _run_worker(self, worker: Worker) -> int:
         """Runs in the new process. If the parent was killed, the workers remove its folder."""
-        for number in self._heard - self._rereads:
+        for number in self._signals - self._reload_signals:
             signal.signal(number, signal.SIG_DFL)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, self._heard)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, self._signals)
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
         code = 1
         try:
-            code = self._serve(slot) if os.getppid() == self._parent else 0
+            code = self._serve(worker) if os.getppid() == self._parent else 0
         except CqsError as error:
             sys.stderr.write(f"cqs: {error}\n")
             code = 2 if isinstance(error, ConfigError) else 1
@@ -210,67 +208,67 @@ class Workers:
             self._scratch.remove()
         return code
 
-    def _hear_ready(self) -> None:
+    def _read_reports(self) -> None:
         """Reads the workers' reports; the first worker's report starts the others."""
-        for place in self._places:
-            if place.ready is None:
+        for slot in self._slots:
+            if slot.ready is None:
                 continue
             try:
-                text = os.read(place.ready, 65_536)
+                text = os.read(slot.ready, 65_536)
             except BlockingIOError:
                 continue
-            os.close(place.ready)
-            place.ready = None
+            os.close(slot.ready)
+            slot.ready = None
             if not text:
                 continue
-            if self._start_of_first is None:
-                self._start_of_first = Start(**json.loads(text))
-                for other in self._places[1:]:
+            if self._banner is None:
+                self._banner = Banner(**json.loads(text))
+                for other in self._slots[1:]:
                     other.due_s = 0.0
             self._waiting -= 1
             if self._waiting == 0:
-                self._told(self._start_of_first)
+                self._on_ready(self._banner)
 
-    def _ended(self) -> list[tuple[_Place, int]]:
-        ended: list[tuple[_Place, int]] = []
-        for place in self._places:
-            if place.pid:
-                pid, status = os.waitpid(place.pid, os.WNOHANG)
+    def _reap(self) -> list[tuple[_Slot, int]]:
+        ended: list[tuple[_Slot, int]] = []
+        for slot in self._slots:
+            if slot.pid:
+                pid, status = os.waitpid(slot.pid, os.WNOHANG)
                 if pid:
-                    place.pid = 0
-                    ended.append((place, status))
+                    slot.pid = 0
+                    ended.append((slot, status))
         return ended
 
-    def _plan(self, place: _Place, status: int) -> None:
+    def _schedule_restart(self, slot: _Slot, status: int) -> None:
         """Schedules another one in its place."""
         now_s = time.monotonic()
         code = os.waitstatus_to_exitcode(status)
-        if code == 0 or now_s - place.began_s >= SOUND_S:
-            place.pause_s = PAUSE_S_MIN
-        pause_s = place.put_off(now_s)
+        if code == 0 or now_s - slot.began_s >= HEALTHY_S:
+            slot.backoff_s = BACKOFF_S_MIN
+        backoff_s = slot.back_off(now_s)
         if code == 0:
-            place.due_s, pause_s = now_s, 0.0
-        told = _log.info if code == 0 else _log.error
-        told("worker_ended", worker=place.number, code=code, next_s=pause_s)
+            slot.due_s, backoff_s = now_s, 0.0
+        log = _log.info if code == 0 else _log.error
+        log("worker_ended", worker=slot.number, code=code, next_s=backoff_s)
 
     def _stop(self) -> int:
         """Stops all at once. Those that do not exit in time are killed; a second request kills all."""
         began_s = time.monotonic()
-        self._pass_on(signal.SIGTERM)
-        while any(place.pid for place in self._places):
-            heard = signal.sigtimedwait(self._heard, max(0.0, began_s + self._stop_s_max - time.monotonic()))
+        self._signal_workers(signal.SIGTERM)
+        while any(slot.pid for slot in self._slots):
+            received = signal.sigtimedwait(self._signals, max(0.0, began_s + self._stop_s_max - time.monotonic()))
             passed_s = time.monotonic() - began_s
-            is_asked = heard is not None and heard.si_signo in self._ends
-            if heard is None or (is_asked and passed_s > SAME_SIGNAL_S):
-                self._pass_on(signal.SIGKILL)
-                for place in self._places:
-                    if place.pid:
-                        os.waitpid(place.pid, 0)
-                return 128 + (heard.si_signo if heard is not None else signal.SIGKILL)
-            self._ended()
+            is_asked = received is not None and received.si_signo in self._stop_signals
+            if received is None or (is_asked and passed_s > SAME_SIGNAL_S):
+                self._signal_workers(signal.SIGKILL)
+                for slot in self._slots:
+                    if slot.pid:
+                        os.waitpid(slot.pid, 0)
+                return 128 + (received.si_signo if received is not None else signal.SIGKILL)
+            self._reap()
         return 0
 
-    def _pass_on(self, number: int) -> None:
-        for place in self._places:
-            if place.pid:
-                os.kill(place.pid, number)
+    def _signal_workers(self, number: int) -> None:
+        for slot in self._slots:
+            if slot.pid:
+                os.kill(slot.pid, number)

@@ -61,7 +61,7 @@ class Certificate:
         return context
 
 
-def certificate_of(listening: Listening) -> Certificate | None:
+def load_certificate(listening: Listening) -> Certificate | None:
     """The configured certificate; None for plain HTTP. Raises ConfigError."""
     given = {"tls_cert": listening.tls_cert, "tls_key": listening.tls_key}
     missing = [name for name, path in given.items() if not path]

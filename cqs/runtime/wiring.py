@@ -1,7 +1,5 @@
-"""Builds the parts of a server from the settings. Backends are chosen in `cqs.runtime.backends`.
-
-Builds the journal, metrics and traces from the settings.
-"""
+"""Builds the parts of a server from the settings: journal, metrics, tracing, engine and dispatcher. The store and the
+cache are chosen in `cqs.runtime.backends`."""
 
 from __future__ import annotations
 
@@ -17,10 +15,10 @@ from typing import TYPE_CHECKING
 import structlog
 
 from cqs import __version__
-from cqs.api.auth.authenticator import Mode, access_of
+from cqs.api.auth.authenticator import Mode, build_access
 from cqs.api.auth.cors import Origins, Unsigned
-from cqs.api.dispatch import Dispatcher, Rates
-from cqs.api.http.limits import Bounds
+from cqs.api.dispatch import Dispatcher, RateLimiter
+from cqs.api.http.limits import HttpLimits
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import Credentials
@@ -40,8 +38,8 @@ from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
 from cqs.receipt import Receipts
 from cqs.runtime import backends
-from cqs.runtime.backends import CacheServers, folder_of, store_name
-from cqs.runtime.process_tuning import connections_within
+from cqs.runtime.backends import CacheServers, resolve_data_dir, store_name
+from cqs.runtime.open_files import cap_connections
 from cqs.service.cluster import Cluster
 from cqs.service.engine import Engine, Tuning
 from cqs.service.fellows import Fellows, NoFellows
@@ -49,7 +47,7 @@ from cqs.service.homed_cache import HomedCache
 from cqs.service.registry import Registry
 from cqs.service.sleepers import LocalWaiters
 from cqs.store.interface import Store
-from cqs.store.sqlite.schema import FILE_NAME as DATABASE
+from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 
 if TYPE_CHECKING:
@@ -61,19 +59,19 @@ _log = structlog.get_logger("cqs.journal")
 
 def journal_folder(config: Config) -> Path | None:
     """The journal's folder; None if it is off."""
-    return None if config.journaling.journal == "off" else _rules_of(config).folder
+    return None if config.journaling.journal == "off" else _journal_options(config).folder
 
 
-def journal_of(config: Config, clock: Clock) -> Journal | None:
+def build_journal(config: Config, clock: Clock) -> Journal | None:
     """The journal, not opened yet; None if it is off. Raises ConfigError."""
     if config.journaling.journal == "off":
         return None
     if config.storage.is_in_memory and not config.journaling.journal_dir:
         raise ConfigError("journal: a server in memory has no data directory to keep it in; give journal_dir")
-    return Journal(_rules_of(config), clock)
+    return Journal(_journal_options(config), clock)
 
 
-async def begin(journal: Journal | None, config: Config, clock: Clock, rng: random.Random) -> None:
+async def open_journal(journal: Journal | None, config: Config, clock: Clock, rng: random.Random) -> None:
     """Opens the journal. If it is off, marks an existing journal in the folder as unended for its readers; not if this
     server is in memory, since the folder is then another server's. Raises CannotStart."""
     if journal is not None:
@@ -81,16 +79,18 @@ async def begin(journal: Journal | None, config: Config, clock: Clock, rng: rand
         return
     if config.storage.is_in_memory:
         return
-    rules = _rules_of(config)
+    rules = _journal_options(config)
     try:
         recorder.leave_unended(rules, clock, rng)
     except OSError as error:
         _log.warning("journal_not_marked", folder=str(rules.folder), reason=error.strerror or str(error))
 
 
-def _rules_of(config: Config) -> JournalRules:
+def _journal_options(config: Config) -> JournalRules:
     wanted = config.journaling
-    folder = with_home(wanted.journal_dir).absolute() if wanted.journal_dir else folder_of(config.storage) / "journal"
+    folder = (
+        with_home(wanted.journal_dir).absolute() if wanted.journal_dir else resolve_data_dir(config.storage) / "journal"
+    )
     return JournalRules(
         folder=folder,
         node=wanted.journal_node or socket.gethostname(),
@@ -101,7 +101,7 @@ def _rules_of(config: Config) -> JournalRules:
     )
 
 
-def metrics_of(config: Config, clock: Clock, store: Store) -> NodeMetrics:
+def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
     """The node's metrics, all zero; with an open SQLite store they include its commits and size."""
     wanted = config.monitoring
     metrics = NodeMetrics(
@@ -117,22 +117,22 @@ def metrics_of(config: Config, clock: Clock, store: Store) -> NodeMetrics:
     )
     if isinstance(store, SqliteStore):
         store.hands.commits.observers.append(metrics.commit_done)
-        folder = folder_of(config.storage)
-        metrics.watch(STORE_SIZE, lambda: _size_of(folder))
+        folder = resolve_data_dir(config.storage)
+        metrics.watch(STORE_SIZE, lambda: _database_size(folder))
     return metrics
 
 
-def tracing_of(config: Config) -> Tracing | None:
+def build_tracing(config: Config) -> Tracing | None:
     """Tracing, exported as the environment says; None if it is off. Raises CannotStart if OpenTelemetry is not
     installed."""
     if config.monitoring.traces == "off":
         return None
     check_tracing(config)
     from cqs.tracing import Tracing
-    from cqs.tracing.provider import provider_of
+    from cqs.tracing.provider import build_provider
 
     try:
-        return Tracing(provider_of())
+        return Tracing(build_provider())
     except ValueError as error:
         raise ConfigError(f"traces: a variable OTEL_* of the environment can't be used: {error}") from error
 
@@ -147,17 +147,13 @@ def check_tracing(config: Config) -> None:
             raise CannotStart("OpenTelemetry is not installed: pip install 'cqs-server[otel]'") from error
 
 
-def _size_of(folder: Path) -> int:
+def _database_size(folder: Path) -> int:
     """Total size of the database's files, in bytes. One may vanish meanwhile, as the log does when the writer ends."""
     sizes = []
-    for path in folder.glob(f"{DATABASE}*"):
+    for path in folder.glob(f"{FILE_NAME}*"):
         with suppress(FileNotFoundError):
             sizes.append(path.stat().st_size)
     return sum(sizes)
-
-
-if TYPE_CHECKING:
-    from cqs.tracing import Tracing
 
 
 async def engine_of(
@@ -176,7 +172,7 @@ async def engine_of(
     registry, waiters = Registry(), Waiters(config.bounds.polls_max)
     servers.wakeups.attach(LocalWaiters(registry, waiters))
     cluster = backends.cluster_of(config, store, servers, clock, rng)
-    metrics = _metrics_of(config, clock, store, journal, cluster)
+    metrics = _build_node_metrics(config, clock, store, journal, cluster)
     cache = servers.cache
     if tracing is not None:
         cache, store = tracing.cache(cache), tracing.store(store)
@@ -192,16 +188,18 @@ async def engine_of(
         registry=registry,
         waiters=waiters,
         receipts=Receipts(await store.secret()),
-        listener=_all_of([metrics.listener, *([journal] if journal is not None else []), *listeners]),
+        listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners]),
         metrics=metrics,
         cluster=cluster,
         fellows=fellows or NoFellows(),
-        tuning=_tuning_of(config),
+        tuning=_build_tuning(config),
     )
 
 
-def _metrics_of(config: Config, clock: Clock, store: Store, journal: Journal | None, cluster: Cluster) -> NodeMetrics:
-    metrics = metrics_of(config, clock, store)
+def _build_node_metrics(
+    config: Config, clock: Clock, store: Store, journal: Journal | None, cluster: Cluster
+) -> NodeMetrics:
+    metrics = build_metrics(config, clock, store)
     if journal is not None:
         metrics.watch(JOURNAL_MISSING, lambda: journal.dropped)
     metrics.is_leader = lambda: cluster.leadership.is_held
@@ -209,7 +207,7 @@ def _metrics_of(config: Config, clock: Clock, store: Store, journal: Journal | N
     return metrics
 
 
-def _tuning_of(config: Config) -> Tuning:
+def _build_tuning(config: Config) -> Tuning:
     behaviour = config.behaviour
     return Tuning(
         region=behaviour.region,
@@ -220,11 +218,11 @@ def _tuning_of(config: Config) -> Tuning:
     )
 
 
-def _all_of(listeners: list[EventListener]) -> EventListener:
+def _combine(listeners: list[EventListener]) -> EventListener:
     return listeners[0] if len(listeners) == 1 else CompositeListener(*listeners)
 
 
-def origins_of(config: Config) -> Origins:
+def build_origins(config: Config) -> Origins:
     """The web origins that may call the server."""
     listening, unsigned = config.listening, Unsigned.NOWHERE
     if config.security.auth == "open":
@@ -232,12 +230,12 @@ def origins_of(config: Config) -> Origins:
     return Origins(listening.origins, unsigned)
 
 
-def dispatcher_of(
+def build_dispatcher(
     engine: Engine, credentials: Credentials, config: Config, tracing: Tracing | None = None
 ) -> Dispatcher:
     """The API, in the configured mode."""
     listening, security, bounds = config.listening, config.security, config.bounds
-    access = access_of(
+    access = build_access(
         Mode(security.auth),
         credentials,
         engine.clock,
@@ -250,23 +248,25 @@ def dispatcher_of(
         engine,
         access,
         RequestIds(engine.rng),
-        origins=origins_of(config),
+        origins=build_origins(config),
         base_urls=BaseUrls(
             listening.public_url,
             is_forwarded_trusted=listening.is_forwarded_trusted,
             scheme="https" if listening.tls_cert else "http",
         ),
         catch_up=credentials.catch_up,
-        rates=Rates(engine.clock, bounds.request_rate, bounds.request_burst) if bounds.request_rate else None,
+        rate_limiter=RateLimiter(engine.clock, bounds.request_rate, bounds.request_burst)
+        if bounds.request_rate
+        else None,
         is_logging_requests=config.logging.log_level == "debug",
         is_strict=config.behaviour.is_strict,
     )
 
 
-def bounds_of(config: Config) -> Bounds:
+def build_http_limits(config: Config) -> HttpLimits:
     """The limits per client, within what the machine allows."""
     bounds = config.bounds
-    return Bounds(
+    return HttpLimits(
         body_bytes_max=bounds.body_max,
         headers_max=bounds.header_fields_max,
         header_bytes_max=bounds.header_max,
@@ -274,8 +274,8 @@ def bounds_of(config: Config) -> Bounds:
         body_s_max=bounds.body_timeout_ms / 1_000,
         idle_s_max=bounds.keep_alive_ms / 1_000,
         requests_bytes_max=max(bounds.request_memory, bounds.body_max),
-        answers_bytes_max=bounds.answer_memory,
+        responses_bytes_max=bounds.answer_memory,
         unread_s_max=bounds.body_timeout_ms / 1_000,
-        connections_max=connections_within(bounds.connections_max),
+        connections_max=cap_connections(bounds.connections_max),
         connections_per_address_max=bounds.connections_per_address_max,
     )

@@ -9,8 +9,8 @@ from opentelemetry.trace import NonRecordingSpan, SpanKind, Tracer, get_current_
 from opentelemetry.trace.status import StatusCode
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.request import Head, Reply, Request, head_of
-from cqs.tracing.origins import of_traceparent, of_xray
+from cqs.api.request import Head, Reply, Request, index_headers
+from cqs.tracing.origins import parse_traceparent, parse_xray
 
 SERVER_ERROR_MIN = 500
 
@@ -23,15 +23,15 @@ class TracedDispatcher(Dispatcher):
     def trace_by(self, tracer: Tracer) -> None:
         """Call once, before the first request."""
         self._tracer = tracer
-        self._record = self._note
+        self._record = self._record_call
 
     async def dispatch(self, request: Request) -> Reply:
-        """Runs in its own task: the current span is a context variable, and a lane may have no context of its own."""
+        """Runs in its own task: the current span is a context variable, and the fast path may have no context."""
         return await asyncio.ensure_future(self._traced(request))
 
     async def _traced(self, request: Request) -> Reply:
-        head = head_of(request.headers) if request.head is None else request.head
-        parent = parent_of(head)
+        head = index_headers(request.headers) if request.head is None else request.head
+        parent = find_parent(head)
         with self._tracer.start_as_current_span("sqs", parent, SpanKind.SERVER) as span:
             reply = await super().dispatch(request)
             if span.is_recording():
@@ -40,7 +40,7 @@ class TracedDispatcher(Dispatcher):
                     span.set_status(StatusCode.ERROR)
             return reply
 
-    def _note(self, action: str, code: str, took_ns: int) -> None:
+    def _record_call(self, action: str, code: str, took_ns: int) -> None:
         self._engine.metrics.calls.record(action, code, took_ns)
         span = get_current_span()
         if span.is_recording():
@@ -50,9 +50,9 @@ class TracedDispatcher(Dispatcher):
                 span.set_attribute("error.type", code)
 
 
-def parent_of(head: Head) -> Context:
+def find_parent(head: Head) -> Context:
     """The caller's span, if the request names one."""
-    found = of_traceparent(_text(head, b"traceparent")) or of_xray(_text(head, b"x-amzn-trace-id"))
+    found = parse_traceparent(_text(head, b"traceparent")) or parse_xray(_text(head, b"x-amzn-trace-id"))
     return Context() if found is None else set_span_in_context(NonRecordingSpan(found), Context())
 
 

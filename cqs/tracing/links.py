@@ -11,22 +11,22 @@ from cqs.cache.interface import Received
 from cqs.event_listener import NullListener
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.tracing.origins import of_traceparent, of_xray
+from cqs.tracing.origins import parse_traceparent, parse_xray
 
 
 class TracingListener(NullListener):
-    """Is told of messages while the span of the call that sends or receives them is current."""
+    """Is called while the span of the call that sends or receives them is current."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        _tell(queue, messages)
+        _link(queue, messages)
 
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
-        _tell(queue, [one.message for one in received if one.message is not None])
+        _link(queue, [one.message for one in received if one.message is not None])
 
 
-def _tell(queue: Queue, messages: Sequence[Message]) -> None:
+def _link(queue: Queue, messages: Sequence[Message]) -> None:
     span = get_current_span()
     if not span.is_recording():
         return
@@ -38,10 +38,10 @@ def _tell(queue: Queue, messages: Sequence[Message]) -> None:
 def _origins(messages: Iterable[Message]) -> Iterable[SpanContext]:
     for message in messages:
         found = next((_w3c(one.value) for one in message.attributes if one.name == "traceparent"), None)
-        found = found or (of_xray(message.trace_header) if message.trace_header else None)
+        found = found or (parse_xray(message.trace_header) if message.trace_header else None)
         if found is not None:
             yield found
 
 
 def _w3c(value: bytes) -> SpanContext | None:
-    return of_traceparent(value.decode("utf-8", "replace"))
+    return parse_traceparent(value.decode("utf-8", "replace"))

@@ -19,7 +19,7 @@ _ROOT = re.compile(r"1-([0-9a-f]{8})-([0-9a-f]{24})", re.ASCII)
 _PARENT = re.compile(r"[0-9a-f]{16}", re.ASCII)
 
 
-def of_traceparent(text: str) -> SpanContext | None:
+def parse_traceparent(text: str) -> SpanContext | None:
     """W3C Trace Context, version 00; later versions as far as they are compatible."""
     found = _W3C.fullmatch(text[:TEXT_LENGTH_MAX].strip())
     if found is None or found[1] == "ff" or (found[1] == "00" and found[5]):
@@ -27,7 +27,7 @@ def of_traceparent(text: str) -> SpanContext | None:
     return _valid(found[2], found[3], is_sampled=bool(int(found[4], 16) & 1))
 
 
-def of_xray(text: str) -> SpanContext | None:
+def parse_xray(text: str) -> SpanContext | None:
     """AWS X-Ray's, if it names a parent."""
     fields = dict(part.strip().split("=", 1) for part in text[:TEXT_LENGTH_MAX].split(";") if "=" in part)
     root = _ROOT.fullmatch(fields.get("Root", ""))

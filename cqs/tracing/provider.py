@@ -10,7 +10,7 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from cqs import __version__
 
 
-def provider_of() -> TracerProvider:
+def build_provider() -> TracerProvider:
     """Configured by the OTEL_* environment variables. Raises ValueError for one that can't be used. The caller shuts it
     down: the exit of the process does not."""
     ours = Resource({SERVICE_NAME: "cqs", SERVICE_VERSION: __version__})

@@ -1,0 +1,1 @@
+"""Helpers that know nothing about queues: asyncio, files, network addresses, child processes, retries."""

@@ -1,12 +1,9 @@
-"""Nodes of a cluster as commands take them: HOST[:PORT], separated by commas. An IPv6 address with a port is in
-brackets.
+"""Network addresses: the HOST[:PORT] lists that commands take, and the client's address behind trusted proxies.
 
-Where a request came from: directly, or through trusted proxies, each of which appends the address that called it.
+Each proxy appends the address that called it. Only what a trusted proxy appended proves anything:
 
     X-Forwarded-For: 6.6.6.6, 192.0.2.7, 10.0.0.2      peer 10.0.0.1      trusted: 10.0.0.0/8
                      forged   the client ◄── proxy ◄───────── proxy
-
-What was said by an address that is not trusted, or that is missing, proves nothing.
 """
 
 from __future__ import annotations
@@ -19,10 +16,10 @@ _NAME = re.compile(r"(?P<name>[^][:\s]+)(?::(?P<port>[0-9]+))?")
 _BRACKETS = re.compile(r"\[(?P<name>[^][]+)\](?::(?P<port>[0-9]+))?")
 
 
-def hosts_of(text: str) -> tuple[tuple[str, ...], int | None]:
-    """The hosts, without brackets, and their port, None if none is given. Raises ValueError, whose text says what is
-    wrong."""
-    found = [_host_of(one.strip()) for one in text.split(",")]
+def parse_hosts(text: str) -> tuple[tuple[str, ...], int | None]:
+    """Parses HOST[:PORT], separated by commas; an IPv6 address with a port is in brackets. Returns the hosts, without
+    brackets, and their port, None if none is given. Raises ValueError, whose text says what is wrong."""
+    found = [_parse_host(one.strip()) for one in text.split(",")]
     ports = {port for _, port in found}
     if len(ports) > 1:
         raise ValueError("all nodes of a cluster must use the same port")
@@ -30,11 +27,11 @@ def hosts_of(text: str) -> tuple[tuple[str, ...], int | None]:
 
 
 def with_port(host: str, port: int) -> str:
-    """What `hosts_of` reads."""
+    """What `parse_hosts` reads."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _host_of(text: str) -> tuple[str, int | None]:
+def _parse_host(text: str) -> tuple[str, int | None]:
     if _is_ipv6(text):
         return text, None
     found = _NAME.fullmatch(text) or _BRACKETS.fullmatch(text)
@@ -58,7 +55,7 @@ _WITH_PORT = re.compile(r"\s*(?:\[([^][]*)\](?::[0-9]+)?|([^][:]*):[0-9]+)\s*")
 """As some load balancers append: 192.0.2.7:4711, [2001:db8::7]:4711, [2001:db8::7]."""
 
 
-def address_of(text: str) -> Address | None:
+def parse_address(text: str) -> Address | None:
     """The address, without its zone; an IPv4-mapped IPv6 address as IPv4. None if the text is not an address."""
     try:
         found = ip_address(text.strip().partition("%")[0])
@@ -67,22 +64,22 @@ def address_of(text: str) -> Address | None:
     return (found.ipv4_mapped or found) if isinstance(found, IPv6Address) else found
 
 
-def is_listed(address: Address | None, proxies: Sequence[Network]) -> bool:
+def is_trusted(address: Address | None, proxies: Sequence[Network]) -> bool:
     """Whether it is a trusted proxy's."""
     return address is not None and any(address in network for network in proxies)
 
 
-def client_of(peer: str, hops: str, proxies: Sequence[Network]) -> Address | None:
+def find_client(peer: str, hops: str, proxies: Sequence[Network]) -> Address | None:
     """The last address that is not a trusted proxy's, or the first of HOPS_MAX; None when it is unknown. `hops`: all
     lines of X-Forwarded-For, joined by commas; "" = there are none."""
-    source = address_of(peer)
+    source = parse_address(peer)
     for hop in reversed(hops.split(",")[-HOPS_MAX:] if hops.strip() else []):
-        if not is_listed(source, proxies):
+        if not is_trusted(source, proxies):
             break
-        source = _address_of_hop(hop)
+        source = _parse_hop(hop)
     return source
 
 
-def _address_of_hop(text: str) -> Address | None:
+def _parse_hop(text: str) -> Address | None:
     found = _WITH_PORT.fullmatch(text)
-    return address_of((found[1] or found[2] or "") if found else text)
+    return parse_address((found[1] or found[2] or "") if found else text)

@@ -26,7 +26,7 @@ from pyspark.errors import PySparkException
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from cqs.util.net import hosts_of
+from cqs.util.net import parse_hosts
 from spark_jobs.common.errors import JobError
 from spark_jobs.stores.sqlite import GENERATION_BITS, NoStore
 
@@ -101,7 +101,7 @@ class Keyspace:
     def hosts_and_port(self) -> tuple[tuple[str, ...], int]:
         """Raises NoStore; also for an IPv6 address, which Spark's connector does not read."""
         try:
-            hosts, port = hosts_of(self.place)
+            hosts, port = parse_hosts(self.place)
         except ValueError as error:
             raise NoStore(f"--cassandra: {error}.") from error
         for host in hosts:

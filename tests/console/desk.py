@@ -26,7 +26,7 @@ from admin.console import About, Console, Skin, make_console
 from admin.state.pending import Grace
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
-from cqs.auth.encryption import Sealer
+from cqs.auth.encryption import Cipher
 from cqs.auth.passwords import Passwords
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.runtime.mounts import FormUpload
@@ -147,9 +147,9 @@ async def make_desk(
     """Makes a console where nobody has a password yet. Without `grace`, all changes take effect at once."""
     bench = bench or await make_bench()
     engine = bench.engine
-    identities, sealer = MemoryIdentities(), Sealer([b"k" * 32])
-    credentials = Credentials(identities, sealer, engine.clock)
-    accounts = Accounts(identities, sealer, Passwords(_QUICK), engine.clock, credentials)
+    identities, cipher = MemoryIdentities(), Cipher([b"k" * 32])
+    credentials = Credentials(identities, cipher, engine.clock)
+    accounts = Accounts(identities, cipher, Passwords(_QUICK), engine.clock, credentials)
     told = about or About(version="1", data=str(folder or ""))
     console = make_console(engine, accounts, SECRET, told, skin=_skin(), grace=grace or Grace(engine.clock, 0))
     server = TestServer(make_application(console, FormUpload))

@@ -9,7 +9,7 @@ import pytest
 
 from admin.app import make_application
 from admin.forms.message import FORM_BYTES_MAX
-from cqs.api.http.limits import Bounds
+from cqs.api.http.limits import HttpLimits
 from cqs.identity import Role
 from cqs.runtime.mounts import FormUpload
 from tests.console.desk import Desk
@@ -63,20 +63,20 @@ async def begin(door: Door) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 async def test_the_slowest_form_makes_way_and_is_told_to_come_again(desk: Desk) -> None:
     world = await make_world()
-    bounds = Bounds(requests_bytes_max=2 * PART)
+    bounds = HttpLimits(requests_bytes_max=2 * PART)
     async with world.listening(bounds, mounts={"/ADMIN": make_application(desk.console, FormUpload)}) as door:
-        room = door.app.room
+        budget = door.app.budget
         first = await begin(door)
-        await eventually(lambda: room.held >= PART)
+        await eventually(lambda: budget.held >= PART)
         second = await begin(door)
-        await eventually(lambda: room.held >= 2 * PART)
+        await eventually(lambda: budget.held >= 2 * PART)
 
         third = await begin(door)
         answer = await read_answer(first[0])
 
         assert answer.status == 503
         assert b"Send the request again" in answer.body
-        assert room.held <= room.bytes_max
+        assert budget.held <= budget.bytes_max
         for _, writer in (first, second, third):
             writer.close()
-        await eventually(lambda: not room.held)
+        await eventually(lambda: not budget.held)

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cqs.api.http.eager import Drive
+from cqs.api.http.eager import EagerRun
 from cqs.cache.redis.connection import PENDING_MAX, Link
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
 from cqs.cache.redis.script import Script
@@ -129,7 +129,7 @@ class TestLosses:
             heard.append(await link.connected(0))
 
         link.give_up("cut by the test")
-        Drive(request(), asyncio.get_running_loop()).step()
+        EagerRun(request(), asyncio.get_running_loop()).step()
         assert heard == []
         await until(lambda: len(heard) == 2)
 

@@ -66,7 +66,7 @@ class TestRequests(OnCassandra):
         self, store: CassandraStore, queue: Queue, make: Maker
     ) -> None:
         """Otherwise the collector would run all the time, and objects it has frozen meanwhile would stay
-        (`cqs.runtime.process_tuning`)."""
+        (`cqs.runtime.gc_tuning`)."""
         messages = make.messages(64)
         await store.append(queue, messages[:1])
 

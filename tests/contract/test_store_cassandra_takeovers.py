@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from cqs.api.http.eager import Drive
+from cqs.api.http.eager import EagerRun
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
@@ -233,7 +233,7 @@ class TestTakeovers(OnTwoNodes):
             except Exception as error:
                 answer.put_nowait(error)
 
-        asyncio.get_running_loop().call_soon(Drive(request(), asyncio.get_running_loop()).step)
+        asyncio.get_running_loop().call_soon(EagerRun(request(), asyncio.get_running_loop()).step)
         assert await answer.get() == [message]
 
     async def test_messages_that_nobody_doubts_are_certain_and_young_ones_are_sought_on_all_replicas_for_a_while(

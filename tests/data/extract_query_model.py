@@ -1,4 +1,4 @@
-"""Extracts what `tests/unit/test_shapes_match_aws.py` needs of the last botocore model that speaks the Query protocol:
+"""Extracts what `tests/unit/api/test_shapes.py` needs of the last botocore model that speaks the Query protocol:
 
     <python with botocore 1.31.80> tests/data/extract_query_model.py > tests/data/sqs_query_model.json
 

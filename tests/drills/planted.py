@@ -24,8 +24,8 @@ import msgspec
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.limits import Bounds
-from cqs.api.http.server import App
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.server import HttpServer
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.cache.interface import Entry, Residency, Revealed, Taken, TakeRequest
@@ -195,7 +195,7 @@ async def serving(
         listener=RecordingListener(),
     )
     dispatcher = Dispatcher(engine, OpenAccess(), RequestIds(rng), origins=Origins(), base_urls=BaseUrls())
-    app = App(dispatcher, bounds=Bounds())
+    app = HttpServer(dispatcher, limits=HttpLimits())
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.setblocking(False)
         await app.start([listener], stop_s_max=5.0)

@@ -69,17 +69,17 @@ async def test_one_that_can_not_be_started_for_want_of_memory_is_started_later(
     os.kill(killed, signal.SIGKILL)
     with monkeypatch.context() as patched:
         patched.setattr(subprocess, "Popen", without_memory)
-        await until(lambda: bool(refused), private.look_after)
+        await until(lambda: bool(refused), private.restart_if_dead)
         with pytest.raises(CannotStart, match=r"can't be started: .* Cannot allocate memory"):
             PrivateRedis()
 
-    await until(lambda: private.pid != killed and is_answering(private), private.look_after)
+    await until(lambda: private.pid != killed and is_answering(private), private.restart_if_dead)
 
 
 async def test_one_that_runs_is_left_alone(private: PrivateRedis) -> None:
     first = private.pid
 
-    private.look_after()
+    private.restart_if_dead()
 
     assert private.pid == first
 
@@ -87,7 +87,7 @@ async def test_one_that_runs_is_left_alone(private: PrivateRedis) -> None:
 async def test_one_that_was_stopped_stays_so(private: PrivateRedis) -> None:
     private.stop()
 
-    private.look_after()
+    private.restart_if_dead()
 
     assert not is_answering(private)
 
@@ -97,7 +97,7 @@ async def test_it_can_be_told_to_end_though_its_parent_blocks_the_signals(privat
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     try:
         os.kill(killed, signal.SIGKILL)
-        await until(lambda: private.pid != killed, private.look_after)
+        await until(lambda: private.pid != killed, private.restart_if_dead)
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 

@@ -20,13 +20,13 @@ from functools import partial
 from types import FrameType
 
 from cqs.errors import CannotStart
-from cqs.runtime.banner import Start
-from cqs.runtime.supervisor import Slot, Workers
+from cqs.runtime.banner import Banner
+from cqs.runtime.supervisor import Supervisor, Worker
 
 listening = socket.create_server(("127.0.0.1", 0))
 listening.setblocking(False)
 IS_REREAD = sys.argv[2:] == ["reread"]
-reread: list[bool] = []
+reload: list[bool] = []
 
 
 class Asked:
@@ -62,11 +62,11 @@ class Poor:
         return self._fork()
 
 
-def serve(slot: Slot) -> int:
+def serve(slot: Worker) -> int:
     if sys.argv[2:] == ["fail"]:
         raise CannotStart("there is nothing to serve")
     asked = Asked()
-    slot.tell(Start("", "", "open", "", "", 0))
+    slot.report_ready(Banner("", "", "open", "", "", 0))
     while True:
         asked.is_idle = True
         if asked.is_over:
@@ -76,13 +76,13 @@ def serve(slot: Slot) -> int:
         with contextlib.suppress(BlockingIOError):
             connection, _ = listening.accept()
             with connection:
-                connection.sendall(str(len(reread) if IS_REREAD else os.getpid()).encode())
+                connection.sendall(str(len(reload) if IS_REREAD else os.getpid()).encode())
 
 
 if __name__ == "__main__":
     if sys.argv[2:] == ["poor"]:
         os.fork = Poor(int(sys.argv[1]))
     print(listening.getsockname()[1], flush=True)
-    rereads = partial(reread.append, True) if IS_REREAD else None
-    workers = Workers(serve, int(sys.argv[1]), 1.0, lambda start: print("serving", flush=True), reread=rereads)
+    rereads = partial(reload.append, True) if IS_REREAD else None
+    workers = Supervisor(serve, int(sys.argv[1]), 1.0, lambda start: print("serving", flush=True), reload=rereads)
     sys.exit(workers.run())

@@ -12,7 +12,7 @@ from prometheus_client.openmetrics import parser as openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
 from cqs.api.auth.cors import Origins
-from cqs.api.http.metrics_page import metrics_mounts
+from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.event_listener import CompositeListener
 from cqs.metrics.node import NodeMetrics
 from cqs.service.statistics import Sampler
@@ -62,7 +62,7 @@ class Measured:
 @asynccontextmanager
 async def measured(metrics: NodeMetrics | None = None, **parts: Any) -> AsyncIterator[Measured]:
     world = await make_world(bench=await measured_bench(metrics, **parts))
-    async with world.listening(mounts=metrics_mounts(world.bench.engine, Origins())) as door:
+    async with world.listening(mounts=build_metrics_apps(world.bench.engine, Origins())) as door:
         yield Measured(world, door)
 
 

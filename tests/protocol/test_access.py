@@ -6,15 +6,15 @@ import json
 
 import pytest
 
-from cqs.api.auth.access import CALLERS_KEPT_MAX, OpenAccess
-from cqs.api.request import Request, head_of
+from cqs.api.auth.access import CALLERS_CACHED_MAX, OpenAccess
+from cqs.api.request import Request, index_headers
 from tests.protocol.world import FORM, HOST, json_request, make_world
 
 SIGNED = "AWS4-HMAC-SHA256 Credential={}/20261127/eu-west-1/sqs/aws4_request, SignedHeaders=host, Signature=0"
 
 
 def account_of(request: Request) -> str:
-    return OpenAccess().authenticate(request, head_of(request.headers)).account
+    return OpenAccess().authenticate(request, index_headers(request.headers)).account
 
 
 def signed(key: str) -> Request:
@@ -58,18 +58,18 @@ def test_sender_is_stable_for_an_account_and_its_own() -> None:
     first, again = OpenAccess(), OpenAccess()
     one, two = signed("111122223333"), signed("444455556666")
 
-    sender = first.authenticate(one, head_of(one.headers)).sender_id
+    sender = first.authenticate(one, index_headers(one.headers)).sender_id
 
-    assert sender == again.authenticate(one, head_of(one.headers)).sender_id
-    assert sender != first.authenticate(two, head_of(two.headers)).sender_id
+    assert sender == again.authenticate(one, index_headers(one.headers)).sender_id
+    assert sender != first.authenticate(two, index_headers(two.headers)).sender_id
     assert sender.startswith("AIDA")
 
 
 def test_unknown_keys_are_not_kept_without_bound() -> None:
     access = OpenAccess()
-    for number in range(CALLERS_KEPT_MAX + 100):
+    for number in range(CALLERS_CACHED_MAX + 100):
         request = signed(f"{number:012d}")
-        assert access.authenticate(request, head_of(request.headers)).account == f"{number:012d}"
+        assert access.authenticate(request, index_headers(request.headers)).account == f"{number:012d}"
 
 
 async def test_accounts_have_queues_of_their_own() -> None:

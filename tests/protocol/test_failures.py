@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
-from cqs.api.dispatch import LINES_A_SECOND, Dispatcher
+from cqs.api.dispatch import LINES_PER_SECOND, Dispatcher
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.errors import OutcomeUnknown, StoreUnavailable
@@ -52,17 +52,17 @@ async def test_our_failure_is_a_503_that_tells_nothing(failure: Exception, proto
 
 async def test_failures_of_one_kind_are_logged_a_few_times_a_second_and_counted() -> None:
     world = await make_world()
-    world.bench.store.fail("append", StoreUnavailable("full"), times=LINES_A_SECOND + 6)
+    world.bench.store.fail("append", StoreUnavailable("full"), times=LINES_PER_SECOND + 6)
     logs: list[dict[str, object]] = []
-    for calls in (LINES_A_SECOND + 5, 1):
+    for calls in (LINES_PER_SECOND + 5, 1):
         with capture_logs() as lines:
             for _ in range(calls):
                 await world.json("SendMessage", QueueUrl=STANDARD, MessageBody="x")
         logs += [dict(line) for line in lines if line["event"] == "request_failed"]
         world.bench.clock.advance_ms(1_000)
 
-    assert len(logs) == LINES_A_SECOND + 1
-    assert [line.get("untold") for line in logs] == [None] * LINES_A_SECOND + [5]
+    assert len(logs) == LINES_PER_SECOND + 1
+    assert [line.get("untold") for line in logs] == [None] * LINES_PER_SECOND + [5]
 
 
 async def test_call_after_a_failure_is_served() -> None:

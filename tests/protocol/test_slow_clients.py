@@ -8,8 +8,8 @@ from contextlib import suppress
 import pytest
 
 from cqs.api.http.connection import Connection
-from cqs.api.http.fast_path import Lane
-from cqs.api.http.limits import Bounds
+from cqs.api.http.fast_path import FastConnection
+from cqs.api.http.limits import HttpLimits
 from tests.protocol.world import ANSWER_S_MAX, Door, eventually, make_world, read_answer
 
 pytestmark = pytest.mark.usefixtures("looks_often")
@@ -41,15 +41,15 @@ async def long_after(door: Door, reader: asyncio.StreamReader) -> bytes:
 
 def has_begun(guest: object) -> bool:
     """Whether a part of a request has arrived."""
-    if isinstance(guest, Lane):
+    if isinstance(guest, FastConnection):
         return guest._size > 0
     assert isinstance(guest, Connection)
-    return guest._has_heard
+    return guest._has_input
 
 
 async def test_silent_connection_is_closed_without_a_word() -> None:
     world = await make_world()
-    async with world.listening(Bounds(header_s_max=SHORT_S)) as door:
+    async with world.listening(HttpLimits(header_s_max=SHORT_S)) as door:
         reader, writer = await door.connect()
 
         assert await everything(reader) == b""
@@ -60,7 +60,7 @@ async def test_silent_connection_is_closed_without_a_word() -> None:
 @pytest.mark.parametrize("part", [b"P", b"POST / HTTP/1.1\r\nHost: a\r\nX-", HEAD])
 async def test_half_a_head_is_answered_with_408(part: bytes) -> None:
     world = await make_world()
-    async with world.listening(Bounds(header_s_max=HEAD_S)) as door:
+    async with world.listening(HttpLimits(header_s_max=HEAD_S)) as door:
         reader, writer = await door.connect()
 
         writer.write(part)
@@ -72,7 +72,7 @@ async def test_half_a_head_is_answered_with_408(part: bytes) -> None:
 
 async def test_dripping_head_does_not_move_the_deadline() -> None:
     world = await make_world()
-    async with world.listening(Bounds(header_s_max=1.0)) as door:
+    async with world.listening(HttpLimits(header_s_max=1.0)) as door:
         reader, writer = await door.connect()
         end = asyncio.ensure_future(everything(reader))
 
@@ -89,7 +89,7 @@ async def test_dripping_head_does_not_move_the_deadline() -> None:
 
 async def test_second_request_of_a_connection_has_the_same_deadline() -> None:
     world = await make_world()
-    async with world.listening(Bounds(header_s_max=HEAD_S)) as door:
+    async with world.listening(HttpLimits(header_s_max=HEAD_S)) as door:
         reader, writer = await door.connect()
         writer.write(HEALTH)
         assert (await read_answer(reader)).status == 200
@@ -103,14 +103,14 @@ async def test_second_request_of_a_connection_has_the_same_deadline() -> None:
 @pytest.mark.parametrize(
     ("sent", "bounds"),
     [
-        (b"Content-Length: 20\r\n\r\n{}", Bounds(body_grace_s=SHORT_S)),
-        (b"Content-Length: 20\r\n\r\n", Bounds(body_grace_s=SHORT_S)),
-        (b"Transfer-Encoding: chunked\r\n\r\n5\r\n{}", Bounds(body_grace_s=SHORT_S)),
-        (b"Transfer-Encoding: chunked\r\n\r\n2;" + b"a" * 9_000, Bounds(body_grace_s=SHORT_S)),
-        (b"Content-Length: 90000\r\n\r\n" + b" " * 80_000, Bounds(body_s_max=SHORT_S, body_grace_s=60)),
+        (b"Content-Length: 20\r\n\r\n{}", HttpLimits(body_grace_s=SHORT_S)),
+        (b"Content-Length: 20\r\n\r\n", HttpLimits(body_grace_s=SHORT_S)),
+        (b"Transfer-Encoding: chunked\r\n\r\n5\r\n{}", HttpLimits(body_grace_s=SHORT_S)),
+        (b"Transfer-Encoding: chunked\r\n\r\n2;" + b"a" * 9_000, HttpLimits(body_grace_s=SHORT_S)),
+        (b"Content-Length: 90000\r\n\r\n" + b" " * 80_000, HttpLimits(body_s_max=SHORT_S, body_grace_s=60)),
     ],
 )
-async def test_body_that_does_not_come_is_answered_with_408(sent: bytes, bounds: Bounds) -> None:
+async def test_body_that_does_not_come_is_answered_with_408(sent: bytes, bounds: HttpLimits) -> None:
     world = await make_world()
     async with world.listening(bounds) as door:
         reader, writer = await door.connect()
@@ -124,7 +124,7 @@ async def test_body_that_does_not_come_is_answered_with_408(sent: bytes, bounds:
 
 async def test_idle_connection_is_closed_after_a_while() -> None:
     world = await make_world()
-    async with world.listening(Bounds(idle_s_max=SHORT_S)) as door:
+    async with world.listening(HttpLimits(idle_s_max=SHORT_S)) as door:
         reader, writer = await door.connect()
         writer.write(HEALTH)
         assert (await read_answer(reader)).status == 200
@@ -133,8 +133,8 @@ async def test_idle_connection_is_closed_after_a_while() -> None:
         writer.close()
 
 
-@pytest.mark.parametrize("bounds", [Bounds(connections_max=2), Bounds(connections_per_address_max=2)])
-async def test_connection_beyond_the_bound_is_turned_away_until_another_leaves(bounds: Bounds) -> None:
+@pytest.mark.parametrize("bounds", [HttpLimits(connections_max=2), HttpLimits(connections_per_address_max=2)])
+async def test_connection_beyond_the_bound_is_turned_away_until_another_leaves(bounds: HttpLimits) -> None:
     world = await make_world()
     async with world.listening(bounds) as door:
         first, second = await door.connect(), await door.connect()
@@ -154,7 +154,7 @@ async def test_connection_beyond_the_bound_is_turned_away_until_another_leaves(b
 @pytest.mark.parametrize("length", [b"Content-Length: 1001", b"Content-Length: 99999999999"])
 async def test_too_large_body_is_refused_before_it_is_sent(length: bytes) -> None:
     world = await make_world()
-    async with world.listening(Bounds(body_bytes_max=1_000, linger_s_max=SHORT_S)) as door:
+    async with world.listening(HttpLimits(body_bytes_max=1_000, linger_s_max=SHORT_S)) as door:
         answer = await door.exchange(HEAD + length + b"\r\nExpect: 100-continue\r\n\r\n")
 
     assert (answer.status, answer.code) == (413, "RequestEntityTooLarge")
@@ -162,7 +162,7 @@ async def test_too_large_body_is_refused_before_it_is_sent(length: bytes) -> Non
 
 async def test_too_large_chunked_body_is_refused_while_it_comes() -> None:
     world = await make_world()
-    async with world.listening(Bounds(body_bytes_max=1_000, linger_s_max=SHORT_S)) as door:
+    async with world.listening(HttpLimits(body_bytes_max=1_000, linger_s_max=SHORT_S)) as door:
         chunk = b"190\r\n" + b" " * 400 + b"\r\n"
         answer = await door.exchange(HEAD + b"Transfer-Encoding: chunked\r\n\r\n" + chunk * 3)
 
@@ -171,7 +171,7 @@ async def test_too_large_chunked_body_is_refused_while_it_comes() -> None:
 
 async def test_body_of_exactly_the_bound_is_read() -> None:
     world = await make_world()
-    async with world.listening(Bounds(body_bytes_max=1_000)) as door:
+    async with world.listening(HttpLimits(body_bytes_max=1_000)) as door:
         plain = await door.exchange(HEAD + b"Content-Length: 1000\r\n\r\n{" + b" " * 998 + b"}")
         chunked = await door.exchange(
             HEAD + b"Transfer-Encoding: chunked\r\n\r\n3e8\r\n{" + b" " * 998 + b"}\r\n0\r\n\r\n"

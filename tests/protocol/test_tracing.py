@@ -27,8 +27,8 @@ from cqs.errors import CannotStart, ConfigError, StoreUnavailable
 from cqs.event_listener import CompositeListener
 from cqs.runtime import wiring
 from cqs.tracing import Tracing
-from cqs.tracing.origins import of_traceparent, of_xray
-from cqs.tracing.provider import provider_of
+from cqs.tracing.origins import parse_traceparent, parse_xray
+from cqs.tracing.provider import build_provider
 from tests.protocol.world import STANDARD, World, json_request, make_world, wire_of
 
 TRACE, SPAN = "5759e988bd862e3fe1be46a994272793", "53995c3f42cd8ad8"
@@ -173,18 +173,18 @@ async def test_calls_of_one_connection_are_traces_of_their_own(traced: Traced) -
      f"{TRACEPARENT}-more", TRACEPARENT.upper(), TRACEPARENT.replace("5", "٥"), "é" * 9_000],
 )  # fmt: skip
 def test_what_is_no_traceparent_is_no_trace(text: str) -> None:
-    assert of_traceparent(text) is None
+    assert parse_traceparent(text) is None
 
 
 @pytest.mark.parametrize(
     "text", ["", ";;==", f"Root=1-{TRACE};Parent={SPAN}", f"Root=1-{TRACE[:8]}-{TRACE[8:]}", f"Root=1-{'0' * 8}-x"]
 )
 def test_what_is_no_xray_header_is_no_trace(text: str) -> None:
-    assert of_xray(text) is None
+    assert parse_xray(text) is None
 
 
 def test_a_later_version_of_traceparent_is_read_as_far_as_it_is_alike() -> None:
-    found = of_traceparent(f"01-{TRACE}-{SPAN}-00-more")
+    found = parse_traceparent(f"01-{TRACE}-{SPAN}-00-more")
 
     assert found is not None and not found.trace_flags.sampled
 
@@ -193,21 +193,21 @@ def test_off_costs_nothing_and_loads_nothing() -> None:
     loaded = "import cqs.server, sys; sys.exit(any(name.startswith('opentelemetry') for name in sys.modules))"
 
     assert subprocess.run([sys.executable, "-c", loaded]).returncode == 0
-    assert wiring.tracing_of(load({}, {}).config) is None
+    assert wiring.build_tracing(load({}, {}).config) is None
 
 
 def test_without_the_extra_one_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "cqs.tracing", None)
 
     with pytest.raises(CannotStart, match="otel"):
-        wiring.tracing_of(load({"traces": "otlp"}, {}).config)
+        wiring.build_tracing(load({"traces": "otlp"}, {}).config)
 
 
 def test_a_variable_that_can_not_be_used_stops_the_start_by_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTEL_BSP_MAX_QUEUE_SIZE", "0")
 
     with pytest.raises(ConfigError, match=r"^traces: a variable OTEL_\* .* max_queue_size"):
-        wiring.tracing_of(load({"traces": "otlp"}, {}).config)
+        wiring.build_tracing(load({"traces": "otlp"}, {}).config)
 
 
 async def test_a_collector_that_hangs_does_not_keep_the_server_from_ending(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -226,4 +226,4 @@ async def test_a_collector_that_hangs_does_not_keep_the_server_from_ending(monke
 
 
 def test_exits_wait_for_no_collector() -> None:
-    assert provider_of()._atexit_handler is None
+    assert build_provider()._atexit_handler is None

@@ -9,9 +9,9 @@ from collections.abc import Sized
 
 import pytest
 
-from cqs.api.http.connection import Answer, Connection
-from cqs.api.http.limits import Bounds
-from cqs.api.http.memory_budget import PLACE_FREE
+from cqs.api.http.connection import ApiResponse, Connection
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, PROBE, answer, wire
 from tests.protocol.world import ANSWER_S_MAX, Door, World, eventually, json_request, make_world, until_waiting
@@ -51,14 +51,14 @@ def is_stuck(door: Door, count: int) -> bool:
 @BOTH_LANES
 async def test_deaf_clients_are_cut_off_when_too_much_lies_there(is_fast: bool) -> None:
     world = await large()
-    async with world.listening(Bounds(answers_bytes_max=0, header_s_max=60.0), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(responses_bytes_max=0, header_s_max=60.0), is_fast=is_fast) as door:
         clients = [await deaf_client(door) for _ in range(3)]
         await eventually(lambda: is_stuck(door, 3))
 
         door.app.connections.sweep(asyncio.get_running_loop().time() + 2)
         await eventually(lambda: len(door.app.connections) == 0)
 
-        assert door.app.connections.unread.count_cut_off == 3
+        assert door.app.connections.unread.aborted_count == 3
         for client in clients:
             client.close()
 
@@ -66,7 +66,7 @@ async def test_deaf_clients_are_cut_off_when_too_much_lies_there(is_fast: bool) 
 @BOTH_LANES
 async def test_client_that_reads_slowly_outlasts_the_deadline_of_idle_connections(is_fast: bool) -> None:
     world = await large()
-    async with world.listening(Bounds(idle_s_max=75.0, unread_s_max=100.0), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(idle_s_max=75.0, unread_s_max=100.0), is_fast=is_fast) as door:
         client = await deaf_client(door)
         await eventually(lambda: is_stuck(door, 1))
 
@@ -104,7 +104,7 @@ async def test_answer_to_a_client_that_reset_its_connection_is_let_go_of_without
             client.close()
             await eventually(lambda: len(door.app.connections) == 0)
 
-            await eventually(lambda: not lives(Answer))
+            await eventually(lambda: not lives(ApiResponse))
 
 
 async def test_requests_that_wait_behind_another_take_room_in_aiohttps_lane_too() -> None:
@@ -116,23 +116,23 @@ async def test_requests_that_wait_behind_another_take_room_in_aiohttps_lane_too(
         await until_waiting(world)
         writer.write(behind * 5)
 
-        await eventually(lambda: door.app.room.held > 5 * 60_000)
+        await eventually(lambda: door.app.budget.held > 5 * 60_000)
         world.bench.engine.waiters.end_all()
         answers = [await answer(reader) for _ in range(6)]
         writer.close()
         await eventually(lambda: len(door.app.connections) == 0)
 
     assert [b"200 OK" in one for one in answers] == [True] * 6
-    assert door.app.room.held == 0
+    assert door.app.budget.held == 0
 
 
 async def test_client_whose_waiting_requests_have_no_room_is_cut_off() -> None:
     world = await make_world(waits=True)
-    async with world.listening(Bounds(requests_bytes_max=0), is_fast=False) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=0), is_fast=False) as door:
         reader, writer = await door.connect()
         writer.write(POLL)
         await until_waiting(world)
-        writer.write(wire(json_request("ListQueues", b'{"Pad":"%b"}' % (b"." * 2 * PLACE_FREE))))
+        writer.write(wire(json_request("ListQueues", b'{"Pad":"%b"}' % (b"." * 2 * UNCOUNTED_BYTES))))
 
         async with asyncio.timeout(ANSWER_S_MAX):
             assert await answer(reader) == b""
@@ -140,12 +140,12 @@ async def test_client_whose_waiting_requests_have_no_room_is_cut_off() -> None:
         await eventually(lambda: len(door.app.connections) == 0)
         world.bench.engine.waiters.end_all()
 
-    assert door.app.room.held == 0
+    assert door.app.budget.held == 0
 
 
 async def test_small_pipelined_requests_are_served_when_there_is_no_room() -> None:
     world = await make_world()
-    async with world.listening(Bounds(requests_bytes_max=0), is_fast=False) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=0), is_fast=False) as door:
         reader, writer = await door.connect()
         writer.write(PROBE * 40)
         answers = [await answer(reader) for _ in range(40)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cqs.api import urls
-from cqs.api.urls import URL_LENGTH_MAX, BaseUrls, name_of_url, path_of
+from cqs.api.urls import URL_LENGTH_MAX, BaseUrls, parse_path, parse_queue_url
 from cqs.queue import QueueName
 from tests.engine import make_bench
 
@@ -29,7 +29,7 @@ ORDERS = QueueName("000000000000", "orders")
     ],
 )
 def test_queue_is_found_whatever_host_its_url_names(url: str) -> None:
-    assert name_of_url(url) == ORDERS
+    assert parse_queue_url(url) == ORDERS
 
 
 @pytest.mark.parametrize(
@@ -58,22 +58,22 @@ def test_queue_is_found_whatever_host_its_url_names(url: str) -> None:
     ],
 )
 def test_anything_else_names_no_queue(url: str) -> None:
-    assert name_of_url(url) is None
+    assert parse_queue_url(url) is None
 
 
 @pytest.mark.parametrize("public_url", ["https://h", "https://h:1/sqs", "https://h/a/b/"])
 async def test_queue_is_found_by_the_url_that_is_written_for_it(public_url: str) -> None:
     queue = await (await make_bench()).create("orders")
 
-    assert name_of_url(urls.url_of(BaseUrls(public_url).of({}), queue)) == queue.key
+    assert parse_queue_url(urls.build_queue_url(BaseUrls(public_url).of({}), queue)) == queue.key
 
 
 def test_long_url_is_not_kept_in_memory() -> None:
-    kept = urls._name_of_url.cache_info().currsize
+    kept = urls._parse_queue_url.cache_info().currsize
 
-    name_of_url("/000000000000/orders?" + "y" * URL_LENGTH_MAX)
+    parse_queue_url("/000000000000/orders?" + "y" * URL_LENGTH_MAX)
 
-    assert urls._name_of_url.cache_info().currsize == kept
+    assert urls._parse_queue_url.cache_info().currsize == kept
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_long_url_is_not_kept_in_memory() -> None:
     ],
 )
 def test_path_of_a_request_target(target: bytes, path: str) -> None:
-    assert path_of(target) == path
+    assert parse_path(target) == path
 
 
 @pytest.mark.parametrize(

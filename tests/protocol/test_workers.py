@@ -13,7 +13,7 @@ import pytest
 
 from cqs.api import siblings
 from cqs.api.auth.cors import Origins
-from cqs.api.http.metrics_page import metrics_mounts
+from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.api.siblings import Siblings
 from cqs.service import drain
 from cqs.service.receive import ReceiveRequest, receive
@@ -36,7 +36,7 @@ async def worker(folder: Path, number: int) -> AsyncIterator[Measured]:
     bench = await measured_bench()
     bench = replace(bench, engine=replace(bench.engine, fellows=fellows))
     world = await make_world(bench=bench, waits=True)
-    mounts = metrics_mounts(bench.engine, Origins())
+    mounts = build_metrics_apps(bench.engine, Origins())
     await fellows.start()
     await drain.join(bench.engine)
     async with world.listening(mounts=mounts) as door:

@@ -23,8 +23,8 @@ from urllib.parse import urlencode
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.limits import Bounds
-from cqs.api.http.server import App
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.server import HttpServer
 from cqs.api.request import Headers, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.queue import Queue
@@ -65,9 +65,9 @@ class World:
 
     @asynccontextmanager
     async def listening(
-        self, bounds: Bounds | None = None, *, stop_s_max: float = 5.0, **parts: Any
+        self, bounds: HttpLimits | None = None, *, stop_s_max: float = 5.0, **parts: Any
     ) -> AsyncIterator[Door]:
-        app = App(parts.pop("dispatcher", self.dispatcher), bounds=bounds or Bounds(), **parts)
+        app = HttpServer(parts.pop("dispatcher", self.dispatcher), limits=bounds or HttpLimits(), **parts)
         listener = socket.socket()
         listener.bind(("127.0.0.1", 0))
         listener.listen()
@@ -97,7 +97,7 @@ class Answer:
 class Door:
     """The listening socket, and clients without an HTTP library."""
 
-    app: App
+    app: HttpServer
     port: int
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from cqs.cluster.sightings import Sightings
-from cqs.runtime.readiness import CLOCKS_APART_MS, clocks_apart
+from cqs.runtime.readiness import CLOCK_SKEW_MS_MAX, find_clock_skew
 from cqs.service.membership import BEAT_MS, Membership
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.testing.clock import ManualClock
@@ -55,7 +55,7 @@ def test_a_clock_that_is_off_is_found_within_five_looks_and_stays_found(off_ms: 
     found = seen(off_ms, lambda: 20, phase_ms=phase_ms)[5:]
 
     assert all(abs(one - off_ms) <= 3 * BEAT_MS for one in found)
-    assert all(abs(one) > CLOCKS_APART_MS for one in found)
+    assert all(abs(one) > CLOCK_SKEW_MS_MAX for one in found)
 
 
 @pytest.mark.parametrize("off_ms", [-3_600_000, 3_600_000])
@@ -92,7 +92,7 @@ def test_a_stale_row_says_nothing() -> None:
 
 @pytest.mark.parametrize(
     ("off_ms", "words"),
-    [(10_000, "at least 10 s ahead of"), (-12_000, "at least 10 s behind"), (0, ""), (-CLOCKS_APART_MS, "")],
+    [(10_000, "at least 10 s ahead of"), (-12_000, "at least 10 s behind"), (0, ""), (-CLOCK_SKEW_MS_MAX, "")],
 )
 async def test_a_node_names_the_one_whose_clock_differs(off_ms: int, words: str) -> None:
     clock = ManualClock()
@@ -104,6 +104,6 @@ async def test_a_node_names_the_one_whose_clock_differs(off_ms: int, words: str)
         await here.beat()
         clock.advance_ms(BEAT_MS)
 
-    told = [one.text for one in clocks_apart(here)]
+    told = [one.text for one in find_clock_skew(here)]
 
     assert told == ([f"The clock of node there is {words} this one's."] if words else [])

@@ -1,0 +1,1 @@
+"""One function per API action, between the wire shapes and the service."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cqs.api.actions import parameters
-from cqs.api.actions.messages import draft_of, sequence_text
+from cqs.api.actions.messages import parse_message, sequence_text
 from cqs.api.context import Context
 from cqs.api.shapes.batches import (
     BatchResultErrorEntry,
@@ -37,7 +37,7 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
         if queue.settings.is_fifo:
             send.check_ids(queue, entry.message_group_id, entry.message_deduplication_id)
         try:
-            drafts.append(draft_of(entry))
+            drafts.append(parse_message(entry))
             ids.append(entry.id)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from cqs import digests, ids, limits
 from cqs.api.actions import parameters, queues
-from cqs.api.actions.message_attributes import attributes_of, wire_attributes
+from cqs.api.actions.message_attributes import parse_attributes, to_wire
 from cqs.api.actions.messages import sequence_text, system_attributes
 from cqs.api.actions.node_statistics import node_statistics
 from cqs.api.context import Context
@@ -46,8 +46,8 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
     page = await peek.peek(
         context.engine,
         queue,
-        _state_of(request.state),
-        after=_after(request.next_token),
+        _parse_state(request.state),
+        after=_parse_token(request.next_token),
         count_max=peek.COUNT_DEFAULT if request.max_results is None else request.max_results,
         scan_max=peek.SCAN_DEFAULT if request.scan_limit is None else request.scan_limit,
         wanted=Filter(
@@ -80,7 +80,7 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
     given = request.message_attributes
     edits = resend.Edits(
         body=request.message_body,
-        attributes=None if given is None else attributes_of(given),
+        attributes=None if given is None else parse_attributes(given),
         delay_ms=parameters.delay_ms(request.delay_seconds),
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,
@@ -106,7 +106,7 @@ async def change_messages(context: Context, request: ChangeMessagesRequest) -> C
     """Requires permission to do the same with a receipt handle, or (hasten) to resend. Raises what `chosen.change`
     raises."""
     queue = await context.queue(request.queue_url)
-    what = _change_of(request.change)
+    what = _parse_change(request.change)
     context.access.authorize(context.caller, chosen.PERMISSION_OF[what], queue)
     wanted = list(dict.fromkeys(request.message_ids))
     if not 1 <= len(wanted) <= chosen.CHOSEN_MAX:
@@ -144,22 +144,22 @@ async def list_queues(context: Context, request: ListQueuesExtendedRequest) -> L
     prefix = request.queue_name_prefix or ""
     found, is_more = await peek.with_messages(context.engine, context.caller.account, prefix, after, limit)
     token = page_token.write(found[-1].name) if is_more else ""
-    return ListQueuesResult(queue_urls=[context.url_of(queue) for queue in found], next_token=token)
+    return ListQueuesResult(queue_urls=[context.queue_url(queue) for queue in found], next_token=token)
 
 
 async def _destination(context: Context, url: str) -> Queue:
     """The queue of the URL, if the caller may send to it."""
-    return await lookup.find(context.engine, context.name_of(url))
+    return await lookup.find(context.engine, context.resolve_name(url))
 
 
-def _state_of(name: str) -> State:
+def _parse_state(name: str) -> State:
     try:
         return State(name)
     except ValueError as error:
         raise InvalidParameterValue.of(name[:100], "State", f"Must be one of {_STATES}.") from error
 
 
-def _change_of(name: str) -> chosen.Change:
+def _parse_change(name: str) -> chosen.Change:
     try:
         return chosen.Change(name)
     except ValueError as error:
@@ -174,7 +174,7 @@ def _hide_ms(timeout_s: int | None) -> int:
     return timeout_s * 1_000
 
 
-def _after(token: str | None) -> int | None:
+def _parse_token(token: str | None) -> int | None:
     if not token:
         return None
     address = ids.parse(token)
@@ -194,5 +194,5 @@ def _shown(peeked: Peeked) -> PeekedMessage:
         body=message.body,
         size=message.size,
         attributes=system_attributes(message, peeked.receive_count, peeked.first_receive_ms),
-        message_attributes=wire_attributes(message.attributes),
+        message_attributes=to_wire(message.attributes),
     )

@@ -17,12 +17,12 @@ TRACE_HEADER = "AWSTraceHeader"
 _ALL = frozenset({"All", "*", ".*"})
 
 
-def attributes_of(values: Mapping[str, MessageAttributeValue]) -> tuple[Attribute, ...]:
+def parse_attributes(values: Mapping[str, MessageAttributeValue]) -> tuple[Attribute, ...]:
     """Raises InvalidParameterValue when a value is not in the field of its type; the service checks all other rules."""
     return tuple(Attribute(name, value.data_type, _bytes_of(name, value)) for name, value in values.items())
 
 
-def trace_header_of(values: Mapping[str, MessageAttributeValue]) -> str:
+def parse_trace_header(values: Mapping[str, MessageAttributeValue]) -> str:
     """`values` is not empty. AWSTraceHeader is the only system attribute that can be sent."""
     for name in values:
         if name != TRACE_HEADER:
@@ -35,7 +35,7 @@ def trace_header_of(values: Mapping[str, MessageAttributeValue]) -> str:
     return value.string_value
 
 
-class Wanted:
+class AttributeFilter:
     """The message attributes that a receive requests."""
 
     __slots__ = ("_is_all", "_names", "_prefixes")
@@ -45,7 +45,7 @@ class Wanted:
         self._names = frozenset(asked)
         self._prefixes = frozenset(name[:-2] for name in asked if name.endswith(".*"))
 
-    def of(self, attributes: Sequence[Attribute]) -> tuple[Attribute, ...]:
+    def select(self, attributes: Sequence[Attribute]) -> tuple[Attribute, ...]:
         if self._is_all:
             return tuple(attributes)
         return tuple(
@@ -59,7 +59,7 @@ class Wanted:
         return bool(self._prefixes) and any(name[:length] in self._prefixes for length in range(len(name) + 1))
 
 
-def wire_attributes(attributes: Sequence[Attribute]) -> dict[str, MessageAttributeValue]:
+def to_wire(attributes: Sequence[Attribute]) -> dict[str, MessageAttributeValue]:
     return {
         attribute.name: MessageAttributeValue(data_type=attribute.data_type, binary_value=attribute.value)
         if attribute.is_binary

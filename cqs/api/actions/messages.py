@@ -1,16 +1,13 @@
-"""SendMessage, ReceiveMessage, DeleteMessage.
-
-ChangeMessageVisibility.
-"""
+"""SendMessage, ReceiveMessage, DeleteMessage, ChangeMessageVisibility."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from cqs import digests, ids
-from cqs.api import attributes as queue_attributes
+from cqs.api import attributes
 from cqs.api.actions import parameters
-from cqs.api.actions.message_attributes import Wanted, attributes_of, trace_header_of, wire_attributes
+from cqs.api.actions.message_attributes import AttributeFilter, parse_attributes, parse_trace_header, to_wire
 from cqs.api.context import Context
 from cqs.api.shapes.batches import SendMessageBatchRequestEntry
 from cqs.api.shapes.messages import (
@@ -42,7 +39,7 @@ SYSTEM_ATTRIBUTES = frozenset(
         "DeadLetterQueueSourceArn",
     }
 )
-_KNOWN_NAMES = SYSTEM_ATTRIBUTES | queue_attributes.NAMES
+_KNOWN_NAMES = SYSTEM_ATTRIBUTES | attributes.NAMES
 """AttributeNames also accepts names of queue attributes, which messages do not have."""
 _SEQUENCE_DIGITS = 20
 
@@ -50,7 +47,7 @@ _SEQUENCE_DIGITS = 20
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
     """Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
-    sent = await send.send(context.engine, queue, draft_of(request), context.caller.sender_id)
+    sent = await send.send(context.engine, queue, parse_message(request), context.caller.sender_id)
     return SendMessageResult(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
@@ -70,7 +67,7 @@ async def receive_message(context: Context, request: ReceiveMessageRequest) -> R
         return context.client.is_client_there()
 
     wanted_system = _wanted_system(request)
-    wanted = Wanted(request.message_attribute_names) if request.message_attribute_names else None
+    wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
     wish = ReceiveRequest(
         count_max=parameters.receive_count(request.max_number_of_messages),
         visibility_ms=parameters.optional_visibility_ms(request.visibility_timeout),
@@ -90,13 +87,15 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
     await delete.delete(context.engine, queue, request.receipt_handle)
 
 
-def draft_of(request: SendMessageRequest | SendMessageBatchRequestEntry) -> Draft:
+def parse_message(request: SendMessageRequest | SendMessageBatchRequestEntry) -> Draft:
     """Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
     return Draft(
         body=request.message_body,
-        attributes=attributes_of(request.message_attributes) if request.message_attributes else (),
+        attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
         delay_ms=None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),
-        trace_header=trace_header_of(request.message_system_attributes) if request.message_system_attributes else None,
+        trace_header=parse_trace_header(request.message_system_attributes)
+        if request.message_system_attributes
+        else None,
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,
     )
@@ -117,12 +116,14 @@ def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
     return SYSTEM_ATTRIBUTES if "All" in names else names
 
 
-def _messages(deliveries: list[Delivery], wanted_system: frozenset[str], wanted: Wanted | None) -> list[Message]:
+def _messages(
+    deliveries: list[Delivery], wanted_system: frozenset[str], wanted: AttributeFilter | None
+) -> list[Message]:
     address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
     messages = []
     for place, delivery in enumerate(deliveries):
         stored = delivery.message
-        chosen = wanted.of(stored.attributes) if wanted is not None and stored.attributes else ()
+        chosen = wanted.select(stored.attributes) if wanted is not None and stored.attributes else ()
         message = Message(
             message_id=stored.moved_id or address_texts[place],
             receipt_handle=delivery.handle,
@@ -130,7 +131,7 @@ def _messages(deliveries: list[Delivery], wanted_system: frozenset[str], wanted:
             body=stored.body,
             attributes=_wanted_attributes(delivery, wanted_system) if wanted_system else {},
             md5_of_message_attributes=digests.of_attributes(chosen) if chosen else "",
-            message_attributes=wire_attributes(chosen) if chosen else {},
+            message_attributes=to_wire(chosen) if chosen else {},
         )
         messages.append(message)
     return messages

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import ClassVar, Protocol
 
 from cqs import limits
-from cqs.api.errors import wire_error
+from cqs.api.errors import to_wire_error
 from cqs.api.shapes.batches import BatchResultErrorEntry
 from cqs.errors import (
     BatchEntryIdsNotDistinct,
@@ -89,7 +89,7 @@ def failed_entry(entry_id: str, error: SqsError) -> BatchResultErrorEntry:
         return BatchResultErrorEntry(
             id=entry_id, sender_fault=True, code=ReceiptHandleIsInvalid.__name__, message=error.REASON
         )
-    entry = wire_error(error)
+    entry = to_wire_error(error)
     return BatchResultErrorEntry(id=entry_id, sender_fault=entry.is_sender, code=entry.query_code, message=str(error))
 
 

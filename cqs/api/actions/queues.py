@@ -29,15 +29,15 @@ from cqs.service import counting, queues
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
     key = QueueName(context.caller.account, request.queue_name)
-    changes = attributes.changes_of(request.attributes or {})
+    changes = attributes.parse_changes(request.attributes or {})
     queue = await queues.create(context.engine, key, changes, request.tags or {})
-    return CreateQueueResult(queue_url=context.url_of(queue))
+    return CreateQueueResult(queue_url=context.queue_url(queue))
 
 
 async def get_queue_url(context: Context, request: GetQueueUrlRequest) -> GetQueueUrlResult:
     account = request.queue_owner_aws_account_id or context.caller.account
     queue = await context.queue_named(QueueName(account, request.queue_name))
-    return GetQueueUrlResult(queue_url=context.url_of(queue))
+    return GetQueueUrlResult(queue_url=context.queue_url(queue))
 
 
 async def list_queues(context: Context, request: ListQueuesRequest) -> ListQueuesResult:
@@ -49,7 +49,7 @@ async def list_queues(context: Context, request: ListQueuesRequest) -> ListQueue
         request.next_token or "",
         parameters.page_limit(request.max_results),
     )
-    return ListQueuesResult(queue_urls=[context.url_of(queue) for queue in found], next_token=token)
+    return ListQueuesResult(queue_urls=[context.queue_url(queue) for queue in found], next_token=token)
 
 
 async def list_dead_letter_source_queues(
@@ -59,12 +59,14 @@ async def list_dead_letter_source_queues(
     found, token = queues.dead_letter_sources(
         context.engine, queue, request.next_token or "", parameters.page_limit(request.max_results)
     )
-    return ListDeadLetterSourceQueuesResult(queue_urls=[context.url_of(source) for source in found], next_token=token)
+    return ListDeadLetterSourceQueuesResult(
+        queue_urls=[context.queue_url(source) for source in found], next_token=token
+    )
 
 
 async def get_queue_attributes(context: Context, request: GetQueueAttributesRequest) -> GetQueueAttributesResult:
     queue = await context.queue(request.queue_url)
-    names = attributes.names_of(request.attribute_names or ())
+    names = attributes.expand_names(request.attribute_names or ())
     counts = await counting.counts(context.engine, queue) if attributes.needs_counts(names) else Counts()
     return GetQueueAttributesResult(attributes=attributes.read(queue, names, counts))
 
@@ -73,7 +75,7 @@ async def set_queue_attributes(context: Context, request: SetQueueAttributesRequ
     queue = await context.queue(request.queue_url)
     if not request.attributes:
         raise MissingParameter.named("Attribute.Name")
-    await queues.change_settings(context.engine, queue, attributes.changes_of(request.attributes))
+    await queues.change_settings(context.engine, queue, attributes.parse_changes(request.attributes))
 
 
 async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:

@@ -16,7 +16,7 @@ from cqs.api.request import Head, Request
 from cqs.identity import DEFAULT_ACCOUNT, Caller
 from cqs.queue import Queue
 
-CALLERS_KEPT_MAX = 1_000
+CALLERS_CACHED_MAX = 1_000
 _KEY = re.compile(rb"Credential=([^/,\s]{1,128})/|[?&](?:X-Amz-Credential|AWSAccessKeyId)=([^/&%]{1,128})")
 _ACCOUNT = re.compile(rb"[0-9]{12}")
 
@@ -54,16 +54,16 @@ class OpenAccess:
         text = head.get(b"authorization")
         if text is None:
             text = request.target + b"&" + request.body if _is_form(head) else request.target
-            return self._caller_of(text)
+            return self._identify(text)
         start = text[: text.find(b"/") + 1]
         caller = self._starts.get(start)
         if caller is None:
-            caller = self._caller_of(text)
-            if len(self._starts) < CALLERS_KEPT_MAX and _KEY.search(start):
+            caller = self._identify(text)
+            if len(self._starts) < CALLERS_CACHED_MAX and _KEY.search(start):
                 self._starts[start] = caller
         return caller
 
-    def _caller_of(self, text: bytes) -> Caller:
+    def _identify(self, text: bytes) -> Caller:
         match = _KEY.search(text)
         if match is None:
             return self._default
@@ -73,7 +73,7 @@ class OpenAccess:
             if not _ACCOUNT.fullmatch(key):
                 return self._default
             caller = _caller(key.decode())
-            if len(self._callers) < CALLERS_KEPT_MAX:
+            if len(self._callers) < CALLERS_CACHED_MAX:
                 self._callers[key] = caller
         return caller
 

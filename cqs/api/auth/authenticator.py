@@ -1,4 +1,4 @@
-"""The modes that check who is calling.
+"""The authentication modes.
 
     mode        who is it                   own account            another account's queues
     open        not checked                 everything             everything
@@ -8,20 +8,6 @@
 Behind a proxy, the client signed the host that it called, but the connection comes from the proxy. X-Forwarded-*
 headers are trusted only from listed proxies, because authorization depends on them: otherwise anyone could claim an
 address that a policy allows.
-
-Caches the decisions of enforced mode for the current second, so that a client's thousandth call within it costs one
-lookup.
-
-    way     key, address, TLS, user agent, referer, what proxies say  →  the caller with its circumstances
-    ruling  that caller, action, the queue as it is now               →  allowed
-
-A ruling depends on nothing else, and on nothing that can change: callers and queues are immutable. Setting a policy
-creates a new `Queue`; changing a key or role creates a new `Caller`. Neither matches an entry of its predecessor, so
-the cache needs no invalidation and can't miss one. Policies measure time in whole seconds, so all entries are dropped
-when the second ends. Refusals are not cached: they are decided, and worded, each time.
-
-Keys are the objects' ids. This is sound because each entry references its objects, so an id can't be reused while its
-entry exists. Belongs to one event loop; bounded.
 """
 
 from __future__ import annotations
@@ -34,54 +20,66 @@ import msgspec
 from cqs.api.auth.access import Access, OpenAccess
 from cqs.api.auth.sigv4 import Credentials, Verifier
 from cqs.api.request import Head, Request
-from cqs.auth import authorize as rules
-from cqs.auth.policy.actions import OF_THE_SERVER
+from cqs.auth.authorize import authorize_account, authorize_queue, authorize_server
+from cqs.auth.policy.actions import SERVER_ACTIONS
 from cqs.clock import Clock
 from cqs.errors import InvalidClientTokenId, QueueDoesNotExist
 from cqs.identity import DEFAULT_ACCOUNT, Caller, Circumstances
 from cqs.queue import Queue
-from cqs.util.net import Network, address_of, client_of, is_listed
+from cqs.util.net import Network, find_client, is_trusted, parse_address
 
-KEPT_MAX = 4_096
-Way = tuple[object, ...]
+DECISIONS_MAX = 4_096
+Route = tuple[object, ...]
 
 
-class Rulings:
-    """The callers and the allowed calls of one second."""
+class DecisionCache:
+    """The decisions of enforced mode for the current second, so that a repeated call costs one lookup.
+
+        route     key, address, TLS, user agent, referer, X-Forwarded-*  →  the caller with its circumstances
+        decision  that caller, action, the queue as it is now            →  allowed
+
+    A decision depends on nothing else, and callers and queues are immutable: setting a policy creates a new `Queue`,
+    changing a key or role a new `Caller`. Neither matches an entry of its predecessor, so the cache needs no
+    invalidation. Policies measure time in whole seconds, so all entries are dropped when the second ends. Denials are
+    not cached.
+
+    Keys are the objects' ids. Each entry references its objects, so an id can't be reused while its entry exists.
+    Belongs to one event loop; bounded.
+    """
 
     def __init__(self) -> None:
         self._at_s = -1
-        self._callers: dict[Way, tuple[Caller, Caller]] = {}
+        self._callers: dict[Route, tuple[Caller, Caller]] = {}
         self._allowed: dict[tuple[int, str, int], tuple[Caller, Queue]] = {}
 
-    def turn(self, at_s: int) -> None:
+    def advance(self, at_s: int) -> None:
         """Sets the current second; drops the entries of any other."""
         if at_s != self._at_s:
             self._at_s = at_s
             self._callers.clear()
             self._allowed.clear()
 
-    def caller(self, plain: Caller, way: Way) -> Caller | None:
-        """`plain` with the circumstances of a way, if the same caller already came that way within this second."""
-        kept = self._callers.get(way)
-        return kept[1] if kept is not None and kept[0] is plain else None
+    def caller(self, base: Caller, route: Route) -> Caller | None:
+        """`base` with the circumstances of a route, if the same caller already used that route within this second."""
+        cached = self._callers.get(route)
+        return cached[1] if cached is not None and cached[0] is base else None
 
-    def keep_caller(self, plain: Caller, way: Way, full: Caller) -> None:
-        if len(self._callers) >= KEPT_MAX:
+    def add_caller(self, base: Caller, route: Route, full: Caller) -> None:
+        if len(self._callers) >= DECISIONS_MAX:
             self._callers.clear()
-        self._callers[way] = (plain, full)
+        self._callers[route] = (base, full)
 
     def is_allowed(self, caller: Caller, action: str, queue: Queue) -> bool:
         """Whether exactly this call was allowed within this second; False = unknown."""
         return (id(caller), action, id(queue)) in self._allowed
 
-    def keep_allowed(self, caller: Caller, action: str, queue: Queue) -> None:
-        if len(self._allowed) >= KEPT_MAX:
+    def add_allowed(self, caller: Caller, action: str, queue: Queue) -> None:
+        if len(self._allowed) >= DECISIONS_MAX:
             self._allowed.clear()
         self._allowed[id(caller), action, id(queue)] = (caller, queue)
 
 
-_WAY, _SCHEME = b"x-forwarded-for", b"x-forwarded-proto"
+_FORWARDED_FOR, _SCHEME = b"x-forwarded-for", b"x-forwarded-proto"
 
 
 class Mode(StrEnum):
@@ -108,8 +106,8 @@ class Proxies:
 
     def source_ip(self, request: Request, head: Head) -> str | None:
         """The client's address, None when it is unknown."""
-        way = _way_of(request, head) or b""
-        source = client_of(request.peer, way.decode("latin-1"), self._networks)
+        route = _forwarded_for(request, head) or b""
+        source = find_client(request.peer, route.decode("latin-1"), self._networks)
         return None if source is None else str(source)
 
     def is_secure(self, request: Request, head: Head) -> bool | None:
@@ -120,7 +118,7 @@ class Proxies:
         return None if scheme is None else scheme.partition(b",")[0].strip().lower() == b"https"
 
     def _is_listed(self, peer: str) -> bool:
-        return is_listed(address_of(peer), self._networks)
+        return is_trusted(parse_address(peer), self._networks)
 
 
 class SignedAccess:
@@ -146,17 +144,17 @@ class SignedAccess:
         return caller if present.role is caller.role else msgspec.structs.replace(caller, role=present.role)
 
     def authorize_call(self, caller: Caller, action: str) -> None:
-        rules.authorize_account(caller, action)
-        if action in OF_THE_SERVER:
+        authorize_account(caller, action)
+        if action in SERVER_ACTIONS:
             self.authorize_server(caller, action)
 
     def authorize_server(self, caller: Caller, action: str) -> None:
-        rules.authorize_server(caller, action, self._home)
+        authorize_server(caller, action, self._home)
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         if caller.account != queue.account:
             raise QueueDoesNotExist
-        rules.authorize_account(caller, action)
+        authorize_account(caller, action)
 
 
 class EnforcedAccess(SignedAccess):
@@ -167,18 +165,18 @@ class EnforcedAccess(SignedAccess):
     ) -> None:
         super().__init__(verifier, proxies, home)
         self._clock = clock
-        self._rulings = Rulings()
+        self._decisions = DecisionCache()
 
     def authenticate(self, request: Request, head: Head) -> Caller:
-        plain = super().authenticate(request, head)
+        base = super().authenticate(request, head)
         at_s = self._clock.now_ms() // 1_000
-        self._rulings.turn(at_s)
-        told = (_way_of(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
-        way = plain.key_id, request.peer, request.is_secure, head.get(b"user-agent"), head.get(b"referer"), told
-        caller = self._rulings.caller(plain, way)
+        self._decisions.advance(at_s)
+        forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
+        route = base.key_id, request.peer, request.is_secure, head.get(b"user-agent"), head.get(b"referer"), forwarded
+        caller = self._decisions.caller(base, route)
         if caller is None:
-            caller = msgspec.structs.replace(plain, circumstances=self._circumstances(request, head, at_s))
-            self._rulings.keep_caller(plain, way, caller)
+            caller = msgspec.structs.replace(base, circumstances=self._circumstances(request, head, at_s))
+            self._decisions.add_caller(base, route, caller)
         return caller
 
     def renewed(self, caller: Caller) -> Caller:
@@ -186,9 +184,9 @@ class EnforcedAccess(SignedAccess):
         return msgspec.structs.replace(super().renewed(caller), circumstances=now)
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
-        if not self._rulings.is_allowed(caller, action, queue):
-            rules.authorize_queue(caller, action, queue)
-            self._rulings.keep_allowed(caller, action, queue)
+        if not self._decisions.is_allowed(caller, action, queue):
+            authorize_queue(caller, action, queue)
+            self._decisions.add_allowed(caller, action, queue)
 
     def _circumstances(self, request: Request, head: Head, at_s: int) -> Circumstances:
         is_secure = self._proxies.is_secure(request, head)
@@ -201,7 +199,7 @@ class EnforcedAccess(SignedAccess):
         )
 
 
-def access_of(
+def build_access(
     mode: Mode,
     credentials: Credentials,
     clock: Clock,
@@ -221,10 +219,10 @@ def access_of(
     return EnforcedAccess(verifier, clock, Proxies(proxies), default_account)
 
 
-def _way_of(request: Request, head: Head) -> bytes | None:
+def _forwarded_for(request: Request, head: Head) -> bytes | None:
     """The addresses in X-Forwarded-For, in order. Each proxy may append a header line of its own to those before."""
-    lines = [value for name, value in request.headers if name.lower() == _WAY]
-    return b",".join(lines) if lines else head.get(_WAY)
+    lines = [value for name, value in request.headers if name.lower() == _FORWARDED_FOR]
+    return b",".join(lines) if lines else head.get(_FORWARDED_FOR)
 
 
 def _text(value: bytes | None) -> str | None:

@@ -1,10 +1,8 @@
-"""What a request claims about its own signature: whose key, for which day, region and service, over which headers,
-when.
+"""Parses what a request claims about its signature (key, scope, signed headers, time), and builds the canonical
+request, whose hash AWS Signature Version 4 signs.
 
 Nothing here is trusted yet; `cqs.api.auth.sigv4` verifies it. A client repeats its claim verbatim all day, so claims
 are parsed once and cached in a bounded cache.
-
-The canonical form of a request; AWS Signature Version 4 signs its hash.
 
     POST                                  method
     /111122223333/orders                  path: dots and double slashes resolved, then each segment encoded once more
@@ -76,14 +74,14 @@ def canonical_path(path: bytes) -> bytes:
     """Dots and double slashes are resolved; then each segment, already encoded by the client, is encoded once more."""
     if path == b"/" or _PLAIN_PATH.fullmatch(path):
         return path
-    kept: list[bytes] = []
+    cached: list[bytes] = []
     for segment in path.split(b"/"):
         if segment == b"..":
-            del kept[-1:]
+            del cached[-1:]
         elif segment not in (b"", b"."):
-            kept.append(segment)
-    plain = b"/" + b"/".join(kept)
-    return quote(plain + b"/" if kept and path.endswith(b"/") else plain, safe="/~").encode()
+            cached.append(segment)
+    plain = b"/" + b"/".join(cached)
+    return quote(plain + b"/" if cached and path.endswith(b"/") else plain, safe="/~").encode()
 
 
 class SignedHeaders:
@@ -112,17 +110,6 @@ class SignedHeaders:
             raise SignatureDoesNotMatch(f"The header '{error.args[0].decode()}' is signed but was not sent.") from None
         if b"\n".join(values).count(AMZ) != self._amz_count:
             self._find_unsigned(values)
-        return self._made(target_lines, signed, payload)
-
-    def canonical_of_known(self, method: bytes, path: bytes, query: bytes, values: Head, payload: bytes) -> bytes:
-        """Like `canonical`, for header names that were already checked."""
-        signed = self._pick(values)
-        canonical: bytes = self._template % (method, path, query, *signed, payload)
-        if b" " in canonical or b"\t" in canonical:
-            return self._made((method, path, query), signed, payload)
-        return canonical
-
-    def _made(self, target_lines: tuple[bytes, bytes, bytes], signed: tuple[bytes, ...], payload: bytes) -> bytes:
         canonical: bytes = self._template % (*target_lines, *signed, payload)
         if b" " in canonical or b"\t" in canonical:
             trimmed = [b" ".join(value.split()) for value in signed]
@@ -167,31 +154,31 @@ class Claim(NamedTuple):
     signed: SignedHeaders
 
 
-class Stamp(NamedTuple):
+class Timestamp(NamedTuple):
     """When a request was signed: the text that is signed, and milliseconds since the epoch."""
 
     text: bytes
     at_ms: int
 
 
-class Said(NamedTuple):
+class DatedClaim(NamedTuple):
     """A claim with its time: the same for all requests that a client signs within one second."""
 
     claim: Claim
-    stamp: Stamp
+    time: Timestamp
     preamble: bytes
     """The part of the string to sign that precedes the digest."""
-    is_of_day: bool
+    is_same_day: bool
     """Whether the scope's day matches the time."""
 
 
-def said_of(claim: Claim, stamp: Stamp) -> Said:
-    preamble = b"\n".join((ALGORITHM, stamp.text, claim.scope, b""))
-    return Said(claim, stamp, preamble, claim.day == stamp.text[:8])
+def date_claim(claim: Claim, time: Timestamp) -> DatedClaim:
+    preamble = b"\n".join((ALGORITHM, time.text, claim.scope, b""))
+    return DatedClaim(claim, time, preamble, claim.day == time.text[:8])
 
 
 @lru_cache(maxsize=1_024)
-def claim_of(credential: bytes, signed_text: bytes) -> Claim:
+def parse_claim(credential: bytes, signed_text: bytes) -> Claim:
     """Raises IncompleteSignature when either is malformed."""
     parts = credential.rsplit(b"/", 4)
     if len(parts) != 5 or not all(parts) or not _VISIBLE.fullmatch(credential):
@@ -207,7 +194,7 @@ def claim_of(credential: bytes, signed_text: bytes) -> Claim:
 
 
 @lru_cache(maxsize=1_024)
-def claim_of_header(head: bytes) -> Claim:
+def parse_authorization(head: bytes) -> Claim:
     """The claim in an Authorization header up to its signature."""
     algorithm, _, text = head.partition(b" ")
     members = {}
@@ -219,25 +206,25 @@ def claim_of_header(head: bytes) -> Claim:
     is_ended = members.pop(b"", None) is not None
     if not is_ended or algorithm != ALGORITHM or members.keys() != {b"Credential", b"SignedHeaders"}:
         raise malformed(head + b"Signature=")
-    return claim_of(members[b"Credential"], members[b"SignedHeaders"])
+    return parse_claim(members[b"Credential"], members[b"SignedHeaders"])
 
 
-def members_of_query(pairs: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
+def parse_presigned(pairs: list[tuple[bytes, bytes]]) -> dict[bytes, bytes]:
     """The X-Amz-* members of a presigned URL. Raises IncompleteSignature when one is missing or repeated."""
-    said: dict[bytes, bytes] = {}
+    members: dict[bytes, bytes] = {}
     for name, value in pairs:
         if name.startswith(b"X-Amz-"):
-            if name in said:
+            if name in members:
                 raise IncompleteSignature(f"The query has {name.decode('latin-1')} more than once.")
-            said[name] = value
-    missing = [name for name in _MEMBERS if name.encode() not in said]
+            members[name] = value
+    missing = [name for name in _MEMBERS if name.encode() not in members]
     if missing:
         raise IncompleteSignature(f"A presigned request requires {', '.join(missing)}.")
-    return said
+    return members
 
 
 @lru_cache(maxsize=256)
-def stamp_of_iso(text: bytes) -> Stamp:
+def parse_timestamp(text: bytes) -> Timestamp:
     """Raises IncompleteSignature unless it is a time like 20261127T120000Z."""
     try:
         if not _ISO_TIME.fullmatch(text):
@@ -245,28 +232,28 @@ def stamp_of_iso(text: bytes) -> Stamp:
         at = datetime.strptime(text.decode(), _TIME_FORMAT).replace(tzinfo=UTC)
     except ValueError:
         raise IncompleteSignature("Date must be in ISO-8601 'basic format', as in 20261127T120000Z.") from None
-    return Stamp(text, int(at.timestamp()) * 1_000)
+    return Timestamp(text, int(at.timestamp()) * 1_000)
 
 
-def said_in_headers(claim_text: bytes, values: Head) -> Said:
+def parse_dated_claim(claim_text: bytes, values: Head) -> DatedClaim:
     """The claim of an Authorization header up to its signature, at the time in X-Amz-Date, else in Date. Raises
     IncompleteSignature when it is malformed, or when the time is missing or not signed."""
     date = values.get(b"x-amz-date")
     if date is not None:
-        return _said_at(claim_text, date)
-    claim = claim_of_header(claim_text)
-    return said_of(claim, _stamp_of_date(values.get(b"date"), claim.signed.names))
+        return _parse_dated_claim(claim_text, date)
+    claim = parse_authorization(claim_text)
+    return date_claim(claim, _parse_date(values.get(b"date"), claim.signed.names))
 
 
 @lru_cache(maxsize=1_024)
-def _said_at(claim_text: bytes, date: bytes) -> Said:
-    claim = claim_of_header(claim_text)
+def _parse_dated_claim(claim_text: bytes, date: bytes) -> DatedClaim:
+    claim = parse_authorization(claim_text)
     if b"x-amz-date" not in claim.signed.names:
         raise IncompleteSignature("The date used, 'x-amz-date', must be a 'SignedHeader'.")
-    return said_of(claim, stamp_of_iso(date.strip()))
+    return date_claim(claim, parse_timestamp(date.strip()))
 
 
-def _stamp_of_date(text: bytes | None, signed: tuple[bytes, ...]) -> Stamp:
+def _parse_date(text: bytes | None, signed: tuple[bytes, ...]) -> Timestamp:
     if text is None:
         raise IncompleteSignature(
             "Authorization header requires existence of either a 'X-Amz-Date' or a 'Date' header."
@@ -274,15 +261,15 @@ def _stamp_of_date(text: bytes | None, signed: tuple[bytes, ...]) -> Stamp:
     if b"date" not in signed:
         raise IncompleteSignature("The date used, 'date', must be a 'SignedHeader'.")
     if _ISO_TIME.fullmatch(text.strip()):
-        return stamp_of_iso(text.strip())
+        return parse_timestamp(text.strip())
     try:
         at = parsedate_to_datetime(text.decode("ascii"))
-        return stamp_of_iso(iso_of(int(at.timestamp())).encode())
+        return parse_timestamp(format_timestamp(int(at.timestamp())).encode())
     except (ValueError, OverflowError, OSError):
         raise IncompleteSignature("The 'Date' header is not a date.") from None
 
 
-def iso_of(at_s: int) -> str:
+def format_timestamp(at_s: int) -> str:
     return datetime.fromtimestamp(at_s, UTC).strftime(_TIME_FORMAT)
 
 

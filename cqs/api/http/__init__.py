@@ -1,0 +1,1 @@
+"""The HTTP server, its fast path, and its limits on connections and memory."""

@@ -1,18 +1,15 @@
-"""Accepts connections from a socket that other processes accept from too, and leaves them their share.
+"""Accepts connections where `loop.create_server` is not enough: on a socket shared by workers, and with TLS.
 
-    a connection arrives ─► all idle workers wake ─► each accepts one, and pauses for REST_S
+    Acceptor      a connection arrives ─► all idle workers wake ─► each accepts one, then pauses for PAUSE_S
+    TlsAcceptor   accept ─► below the connection limits? ─► handshake within header_s_max ─► serve
+                            └ no: closed                    └ failed, or too slow: closed
 
 Without the pause, the worker that wakes first takes a whole burst, and clients with persistent connections stay on it:
 of 60 connections to 3 workers, one got 38 to 60; with the pause, each gets 19 to 22. A worker accepts at most 1,000
 connections per second; requests on open connections are not slowed down.
 
-Accepts TLS connections, and counts them from the TCP connect on, so that clients which never finish the handshake
-count too.
-
-    accept ─► room? ─► handshake within header_s_max ─► a lane, which is counted by itself
-                └ no: closed                     └ failed, or too slow: closed
-
-`loop.create_server` with TLS reports a connection only after its handshake, which a client can delay.
+A TLS connection counts from the TCP connect on. `loop.create_server` reports it only after its handshake, which a
+client can delay.
 """
 
 from __future__ import annotations
@@ -25,53 +22,53 @@ from collections import Counter
 from collections.abc import Callable
 
 from cqs.api.http.connections import Connections
-from cqs.api.http.limits import Bounds
+from cqs.api.http.limits import HttpLimits
 
-REST_S = 0.001
-_FAILED_REST_S = 0.1
+PAUSE_S = 0.001
+_FAILURE_PAUSE_S = 0.1
 """The pause after a failed accept, for example when file descriptors run out."""
 SETTLE_S_MAX = 1.0
 _log = logging.getLogger("cqs.http")
 
 
-class SharedDoor:
+class Acceptor:
     """Serves one listening socket from construction to `close`. `factory` creates a connection's protocol."""
 
     def __init__(
-        self, listening: socket.socket, factory: Callable[[], asyncio.BaseProtocol], *, rest_s: float = REST_S
+        self, listening: socket.socket, factory: Callable[[], asyncio.BaseProtocol], *, pause_s: float = PAUSE_S
     ) -> None:
-        """`rest_s`: the pause after each connection; 0 if no other process accepts from the socket."""
+        """`pause_s`: the pause after each connection; 0 if no other process accepts from the socket."""
         self._listening = listening
         self._factory = factory
-        self._rest_s = rest_s
+        self._pause_s = pause_s
         self._loop = asyncio.get_running_loop()
-        self._coming: set[asyncio.Task[object]] = set()
-        self._resting: asyncio.TimerHandle | None = None
+        self._pending: set[asyncio.Task[object]] = set()
+        self._timer: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._loop.add_reader(listening, self._accept)
 
     @property
-    def coming(self) -> int:
+    def pending(self) -> int:
         """How many accepted connections do not have their protocol yet."""
-        return len(self._coming)
+        return len(self._pending)
 
     def close(self) -> None:
         """Stops accepting; leaves pending connections to the other processes. Idempotent."""
         if not self._is_closed:
             self._is_closed = True
-            if self._resting is not None:
-                self._resting.cancel()
+            if self._timer is not None:
+                self._timer.cancel()
             self._loop.remove_reader(self._listening)
             self._listening.close()
 
     async def settle(self) -> None:
         """Returns when every accepted connection has its protocol; drops those that have none after a second."""
-        if self._coming:
-            await asyncio.wait(self._coming, timeout=SETTLE_S_MAX)
-        for task in self._coming:
+        if self._pending:
+            await asyncio.wait(self._pending, timeout=SETTLE_S_MAX)
+        for task in self._pending:
             task.cancel()
 
-    async def take(self, accepted: socket.socket, address: str) -> None:
+    async def connect(self, accepted: socket.socket, address: str) -> None:
         """Gives an accepted connection from that address its protocol. Raises OSError."""
         await self._loop.connect_accepted_socket(self._factory, accepted)
 
@@ -82,34 +79,34 @@ class SharedDoor:
             return
         except OSError as error:
             _log.warning("a connection could not be accepted: %s", error)
-            self._rest(_FAILED_REST_S)
+            self._pause(_FAILURE_PAUSE_S)
             return
         accepted.setblocking(False)
-        task: asyncio.Task[object] = self._loop.create_task(self.take(accepted, str(peer[0])))
-        self._coming.add(task)
-        task.add_done_callback(self._came)
-        if self._rest_s:
-            self._rest(self._rest_s)
+        task: asyncio.Task[object] = self._loop.create_task(self.connect(accepted, str(peer[0])))
+        self._pending.add(task)
+        task.add_done_callback(self._on_connected)
+        if self._pause_s:
+            self._pause(self._pause_s)
 
-    def _came(self, task: asyncio.Task[object]) -> None:
-        self._coming.discard(task)
+    def _on_connected(self, task: asyncio.Task[object]) -> None:
+        self._pending.discard(task)
         if not task.cancelled() and task.exception() is not None:
             _log.warning("a connection could not be taken: %s", task.exception())
 
-    def _rest(self, seconds: float) -> None:
+    def _pause(self, seconds: float) -> None:
         self._loop.remove_reader(self._listening)
-        self._resting = self._loop.call_later(seconds, self._wake)
+        self._timer = self._loop.call_later(seconds, self._resume)
 
-    def _wake(self) -> None:
+    def _resume(self) -> None:
         if not self._is_closed:
             self._loop.add_reader(self._listening, self._accept)
 
 
-GOODBYE_S = 1.0
+TLS_SHUTDOWN_S = 1.0
 """How long a closing connection waits for the peer's TLS close_notify."""
 
 
-class TlsDoor(SharedDoor):
+class TlsAcceptor(Acceptor):
     """Serves one listening socket. `factory` creates the protocol of a connection whose handshake is complete."""
 
     def __init__(
@@ -118,19 +115,19 @@ class TlsDoor(SharedDoor):
         factory: Callable[[], asyncio.BaseProtocol],
         tls: ssl.SSLContext,
         connections: Connections,
-        bounds: Bounds,
+        limits: HttpLimits,
         *,
         is_shared: bool = False,
     ) -> None:
         """`is_shared`: other processes accept from the same socket."""
-        super().__init__(listening, factory, rest_s=REST_S if is_shared else 0.0)
+        super().__init__(listening, factory, pause_s=PAUSE_S if is_shared else 0.0)
         self._tls = tls
         self._connections = connections
-        self._bounds = bounds
+        self._limits = limits
         self._handshakes: Counter[str] = Counter()
 
-    async def take(self, accepted: socket.socket, address: str) -> None:
-        if not self._connections.has_room(address, self._handshakes.total(), self._handshakes[address]):
+    async def connect(self, accepted: socket.socket, address: str) -> None:
+        if not self._connections.can_admit(address, self._handshakes.total(), self._handshakes[address]):
             accepted.close()
             return
         self._handshakes[address] += 1
@@ -139,8 +136,8 @@ class TlsDoor(SharedDoor):
                 self._factory,
                 accepted,
                 ssl=self._tls,
-                ssl_handshake_timeout=self._bounds.header_s_max,
-                ssl_shutdown_timeout=GOODBYE_S,
+                ssl_handshake_timeout=self._limits.header_s_max,
+                ssl_shutdown_timeout=TLS_SHUTDOWN_S,
             )
         except (OSError, TimeoutError) as error:
             _log.debug("no TLS with %s: %s", address, error)

@@ -1,5 +1,5 @@
-"""Reads a body within its bounds: no more bytes than allowed, not from a client that sends too slowly, and only while
-there is room for it.
+"""Reads a body within its limits: no more bytes than allowed, not from a client that sends too slowly, and only while
+the memory budget lasts.
 
 bytes due │                      ______ body_s_max: the end
           │                 ____/
@@ -15,22 +15,22 @@ import asyncio
 
 from aiohttp import StreamReader, web
 
-from cqs.api.errors import BadRequest, CrowdedOut, RequestEntityTooLarge, RequestTimeout
+from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
 from cqs.api.http.connection import Connection
-from cqs.api.http.limits import Bounds
-from cqs.api.http.memory_budget import Room
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.memory_budget import MemoryBudget
 
 
 class Body:
-    """A body being received. It occupies a place in the room until `leave`."""
+    """A body being received. It holds a reservation in the memory budget until `release`."""
 
-    __slots__ = ("_bounds", "_content", "_due", "_is_crowded_out", "_place")
+    __slots__ = ("_content", "_due", "_is_shed", "_limits", "_reservation")
 
-    def __init__(self, content: StreamReader, bounds: Bounds, room: Room) -> None:
+    def __init__(self, content: StreamReader, limits: HttpLimits, budget: MemoryBudget) -> None:
         self._content = content
-        self._bounds = bounds
-        self._place = room.place(self._crowd_out)
-        self._is_crowded_out = False
+        self._limits = limits
+        self._reservation = budget.reserve(self._shed)
+        self._is_shed = False
         self._due: asyncio.Timeout | None = None
 
     async def read(self) -> bytes:
@@ -44,25 +44,25 @@ class Body:
             else:
                 body = await self._read_slowly()
         except TimeoutError as error:
-            raise (CrowdedOut() if self._is_crowded_out else RequestTimeout()) from error
+            raise (RequestShed() if self._is_shed else RequestTimeout()) from error
         except (web.RequestPayloadError, ConnectionError, ValueError, RuntimeError) as error:
             raise BadRequest("The body is incomplete or not well-formed.") from error
-        self._place.keep()
+        self._reservation.pin()
         return body
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """Idempotent."""
-        self._place.leave()
+        self._reservation.release()
 
     async def _read_slowly(self) -> bytes:
         """On failure, the content keeps the error, whose traceback references this frame, in a cycle. The frame
         therefore drops the bytes; otherwise they would stay until a full garbage collection."""
-        bounds = self._bounds
+        limits = self._limits
         start_s = asyncio.get_running_loop().time()
         body, chunk = bytearray(), b""
         try:
             while True:
-                due_s = min(max(bounds.body_grace_s, len(body) / bounds.body_rate_min), bounds.body_s_max)
+                due_s = min(max(limits.body_grace_s, len(body) / limits.body_rate_min), limits.body_s_max)
                 async with asyncio.timeout_at(start_s + due_s) as self._due:
                     chunk = await self._content.readany()
                 if not chunk:
@@ -73,21 +73,21 @@ class Body:
             del body, chunk
 
     def _check(self, size: int) -> None:
-        if size > self._bounds.body_bytes_max:
-            raise RequestEntityTooLarge(self._bounds.body_bytes_max)
-        if not self._place.grow_to(size):
-            raise CrowdedOut
+        if size > self._limits.body_bytes_max:
+            raise RequestEntityTooLarge(self._limits.body_bytes_max)
+        if not self._reservation.grow_to(size):
+            raise RequestShed
 
-    def _crowd_out(self) -> None:
-        """Another request needs the room: moves the deadline to now."""
-        self._is_crowded_out = True
+    def _shed(self) -> None:
+        """Another request needs the memory: moves the deadline to now."""
+        self._is_shed = True
         if self._due is not None and not self._due.expired():
             self._due.reschedule(0)
 
 
-def body_of(request: web.BaseRequest, bounds: Bounds) -> Body:
-    """The body of a request to an application mounted beside the API, in the room of its connection; outside of `App`,
-    which happens only in tests, in a room of its own."""
+def open_body(request: web.BaseRequest, limits: HttpLimits) -> Body:
+    """The body of a request to an application mounted beside the API, on the budget of its connection; outside of
+    `HttpServer`, which happens only in tests, on a budget of its own."""
     connection = request.protocol
-    room = connection.room if isinstance(connection, Connection) else Room(bounds.requests_bytes_max)
-    return Body(request.content, bounds, room)
+    budget = connection.budget if isinstance(connection, Connection) else MemoryBudget(limits.requests_bytes_max)
+    return Body(request.content, limits, budget)

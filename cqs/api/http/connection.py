@@ -1,12 +1,12 @@
-"""aiohttp's connection with deadlines and with bounds on buffered data, both of which aiohttp lacks.
+"""aiohttp's connection with deadlines and with limits on buffered data, both of which aiohttp lacks.
 
     connect ──► head awaited ──► request served ──► idle ──► head awaited ──► …
                  header_s_max     body: see body.py   idle_s_max
-                 then 408, or     the answer: as long as it
-                 silence if silent  takes; unread: unread.py
+                 then 408, or     the response: as long as it
+                 silence if silent  takes; unread: connections.py
 
 There is no timer per request: a connection only records since when it has been waiting for a head, and one sweep checks
-all connections. If an answer could not be written, whoever asked to know is told (`Answer.undelivered`).
+all connections. A response that could not be written is reported (`ApiResponse.undelivered`).
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from aiohttp.web_protocol import _ErrInfo
 
 from cqs.api.errors import BadRequest, HttpError, RequestHeaderFieldsTooLarge
 from cqs.api.http.connections import Connections
-from cqs.api.http.limits import Bounds
-from cqs.api.http.memory_budget import PLACE_FREE, Room
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget
 
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
@@ -33,7 +33,7 @@ _QUOTED_MAX = 200
 _log = logging.getLogger("cqs.http")
 
 
-class Answer(web.Response):
+class ApiResponse(web.Response):
     """A response with a callback for when it could not be delivered."""
 
     undelivered: Callable[[], Awaitable[None]] | None = None
@@ -43,18 +43,18 @@ class Connection(web.RequestHandler):
     """One client's connection."""
 
     __slots__ = (
-        "_behind",
         "_connections",
         "_gone",
-        "_has_heard",
+        "_has_input",
         "_header_s_max",
         "_is_busy",
         "_is_over",
-        "_refuse",
+        "_pipelined",
+        "_reject",
         "address",
-        "is_crowded_out",
+        "budget",
         "is_secure",
-        "room",
+        "is_shed",
         "waiting_since_s",
     )
 
@@ -62,37 +62,37 @@ class Connection(web.RequestHandler):
         self,
         server: web.Server,
         connections: Connections,
-        refuse: Callable[[HttpError], Answer],
+        reject: Callable[[HttpError], ApiResponse],
         *,
         loop: asyncio.AbstractEventLoop,
-        bounds: Bounds,
-        room: Room,
+        limits: HttpLimits,
+        budget: MemoryBudget,
     ) -> None:
         super().__init__(
             server,
             loop=loop,
-            keepalive_timeout=bounds.idle_s_max,
+            keepalive_timeout=limits.idle_s_max,
             logger=_log,
             access_log=None,  # type: ignore[arg-type]
-            max_line_size=bounds.header_bytes_max,
-            max_field_size=bounds.header_bytes_max,
-            max_headers=bounds.headers_max,
-            lingering_time=bounds.linger_s_max,
+            max_line_size=limits.header_bytes_max,
+            max_field_size=limits.header_bytes_max,
+            max_headers=limits.headers_max,
+            lingering_time=limits.linger_s_max,
             auto_decompress=False,
         )
         self._connections = connections
-        self._header_s_max = bounds.header_s_max
-        self._refuse = refuse
-        self.room = room
-        self._behind = room.place(self.cut_off)
+        self._header_s_max = limits.header_s_max
+        self._reject = reject
+        self.budget = budget
+        self._pipelined = budget.reserve(self.abort)
         self._is_busy = False
-        self._has_heard = False
+        self._has_input = False
         self._is_over = False
         self._gone: Callable[[], None] | None = None
         self.address = ""
         self.is_secure = False
-        self.is_crowded_out = False
-        """All received bytes of its request but the head were dropped, because the room was needed."""
+        self.is_shed = False
+        """All received bytes of its request but the head were dropped, because the request was shed."""
         self.waiting_since_s: float | None = None
 
     def is_client_there(self) -> bool:
@@ -108,15 +108,15 @@ class Connection(web.RequestHandler):
         """A head is complete; its request is now being served."""
         self._is_busy = True
         self.waiting_since_s = None
-        self._count_behind()
+        self._reserve_pipelined()
 
     def sweep(self, now_s: float) -> None:
         if self.waiting_since_s is not None and self.waiting_since_s < now_s - self._header_s_max:
-            self.cut()
+            self.time_out()
 
-    def cut(self) -> None:
+    def time_out(self) -> None:
         """Closes a connection whose head is overdue."""
-        if self.transport is not None and self._has_heard:
+        if self.transport is not None and self._has_input:
             self.transport.write(_TIMED_OUT)
         self.force_close()
 
@@ -140,21 +140,21 @@ class Connection(web.RequestHandler):
         super().connection_lost(None)
         if self._waiter is None:
             self._messages.clear()
-        self._count_behind()
+        self._reserve_pipelined()
         if self._gone is not None:
             self._gone()
 
     def data_received(self, data: bytes) -> None:
         if self._is_over:
             return
-        self._has_heard = True
+        self._has_input = True
         if self.waiting_since_s is None and not self._is_busy:
             self.waiting_since_s = self._loop.time()
         super().data_received(data)
         last = self._messages[-1][0] if self._messages else None
         if isinstance(last, _ErrInfo):
             self._end_with(last)
-        self._count_behind()
+        self._reserve_pipelined()
 
     def pause_writing(self) -> None:
         super().pause_writing()
@@ -167,7 +167,7 @@ class Connection(web.RequestHandler):
     def unread(self) -> int:
         return 0 if self.transport is None else self.transport.get_write_buffer_size()
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         if self.transport is not None:
             self.transport.abort()
 
@@ -181,29 +181,29 @@ class Connection(web.RequestHandler):
             error.message = text
         self._messages[-1] = (_ErrInfo(status=problem.status, exc=error, message=text), EMPTY_PAYLOAD)
 
-    def _count_behind(self) -> None:
-        """Requests that wait behind the one being served count towards the room; if they are crowded out, the
+    def _reserve_pipelined(self) -> None:
+        """Requests that wait behind the one being served count towards the memory budget; if they are shed, the
         connection is aborted."""
         size = 0
         if self._is_busy and self.transport is not None:
             size = sum(body.total_raw_bytes for _, body in self._messages if body is not EMPTY_PAYLOAD)
-        if size <= PLACE_FREE:
-            self._behind.leave()
-        elif not self._behind.grow_to(size):
-            self.cut_off()
+        if size <= UNCOUNTED_BYTES:
+            self._pipelined.release()
+        elif not self._pipelined.grow_to(size):
+            self.abort()
 
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
-        undelivered = resp.undelivered if isinstance(resp, Answer) else None
+        undelivered = resp.undelivered if isinstance(resp, ApiResponse) else None
         is_lost = True
         try:
             finished, is_lost = await super().finish_response(request, resp, start_time)
             return finished, is_lost
         finally:
             if undelivered is not None and (is_lost or not self.is_client_there()):
-                await asyncio.shield(asyncio.ensure_future(told(undelivered)))
-            self._is_busy = self._has_heard = False
+                await asyncio.shield(asyncio.ensure_future(report_undelivered(undelivered)))
+            self._is_busy = self._has_input = False
 
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
@@ -214,12 +214,12 @@ class Connection(web.RequestHandler):
         else:
             _log.debug("bad request from %s: %s", self.address, message)
         is_too_large = isinstance(exc, LineTooLong) or _TOO_MANY in (message or "")
-        return self._refuse(RequestHeaderFieldsTooLarge() if is_too_large else BadRequest("Not a valid HTTP request."))
+        return self._reject(RequestHeaderFieldsTooLarge() if is_too_large else BadRequest("Not a valid HTTP request."))
 
 
-async def told(undelivered: Callable[[], Awaitable[None]]) -> None:
+async def report_undelivered(undelivered: Callable[[], Awaitable[None]]) -> None:
     """Reports that an answer was not delivered; logs a failure of doing so."""
     try:
         await undelivered()
     except Exception as error:
-        _log.warning("an undelivered answer could not be taken back: %s", error)
+        _log.warning("the messages of an undelivered response could not be released: %s", error)

@@ -1,6 +1,6 @@
-"""All open connections of a process: their limits, and the task that checks their deadlines.
+"""All open connections of a process: their limits, their deadlines, and the responses buffered for them.
 
-Answers buffered because their clients do not read them: bounded in bytes and in time.
+Responses that clients do not read are limited in bytes and in time:
 
     written ─► the kernel took all of it: nothing is buffered
             └► pause_writing ─► enter ─► … ─► resume_writing ─► leave
@@ -10,8 +10,8 @@ Answers buffered because their clients do not read them: bounded in bytes and in
                               else, while more than bytes_max are buffered:    aborted, the longest stalled first
 
 A client that reads is never cut off, so a burst of large answers gets through; a client that has stopped reading holds
-no memory that others need. At most one answer per connection is buffered: both lanes serve no further request until it
-is read.
+no memory that others need. At most one answer per connection is buffered: no further request is served until it is
+read.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Protocol
 
-from cqs.api.http.limits import Bounds
+from cqs.api.http.limits import HttpLimits
 
 READ_MIN = 65_536
 """Bytes that a client must read between two sweeps to count as reading."""
@@ -35,12 +35,12 @@ class Reader(Protocol):
     def unread(self) -> int:
         """Bytes buffered here."""
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         """Aborts the connection and frees the bytes."""
 
 
-class Unread:
-    """Belongs to one event loop. `held`: bytes at the last sweep; `count_cut_off`: connections aborted since the
+class UnreadResponses:
+    """Belongs to one event loop. `held`: bytes at the last sweep; `aborted_count`: connections aborted since the
     start."""
 
     def __init__(self, bytes_max: int, stalled_s_max: float) -> None:
@@ -48,7 +48,7 @@ class Unread:
         self._stalled_s_max = stalled_s_max
         self._left: dict[Reader, tuple[int, float]] = {}
         self.held = 0
-        self.count_cut_off = 0
+        self.aborted_count = 0
 
     def enter(self, reader: Reader, now_s: float) -> None:
         self._left[reader] = (reader.unread(), now_s)
@@ -71,30 +71,30 @@ class Unread:
                 self.held -= reader.unread()
                 self._end(reader)
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         """Aborts all connections that have a buffered answer."""
         for reader in list(self._left):
             self._end(reader)
 
     def _end(self, reader: Reader) -> None:
-        self.count_cut_off += 1
+        self.aborted_count += 1
         self.leave(reader)
-        reader.cut_off()
+        reader.abort()
 
 
 SWEEPS_PER_DEADLINE = 4
 SWEEP_S_MAX = 1.0
 
 
-class Guest(Protocol):
-    """A connection of either lane. `address` is the client's."""
+class OpenConnection(Protocol):
+    """A connection, on the fast path or served by aiohttp. `address` is the client's."""
 
     address: str
 
     def unread(self) -> int:
         """Bytes of its answer that its client has not read yet."""
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         """Aborts it at once."""
 
     def sweep(self, now_s: float) -> None:
@@ -104,36 +104,36 @@ class Guest(Protocol):
 class Connections:
     """All open connections of a process: how many, from which addresses, and which have waited too long."""
 
-    def __init__(self, bounds: Bounds) -> None:
-        self._bounds = bounds
-        self._open: set[Guest] = set()
+    def __init__(self, limits: HttpLimits) -> None:
+        self._limits = limits
+        self._open: set[OpenConnection] = set()
         self._by_address: Counter[str] = Counter()
-        self.unread = Unread(bounds.answers_bytes_max, bounds.unread_s_max)
+        self.unread = UnreadResponses(limits.responses_bytes_max, limits.unread_s_max)
 
     def __len__(self) -> int:
         return len(self._open)
 
-    def __iter__(self) -> Iterator[Guest]:
+    def __iter__(self) -> Iterator[OpenConnection]:
         return iter(list(self._open))
 
-    def has_room(self, address: str, coming: int = 0, coming_from_there: int = 0) -> bool:
+    def can_admit(self, address: str, pending: int = 0, pending_from_address: int = 0) -> bool:
         """Whether one more connection is allowed, in addition to others that are being accepted and not counted yet."""
-        bounds = self._bounds
+        limits = self._limits
         return (
-            len(self._open) + coming < bounds.connections_max
-            and self._by_address[address] + coming_from_there < bounds.connections_per_address_max
+            len(self._open) + pending < limits.connections_max
+            and self._by_address[address] + pending_from_address < limits.connections_per_address_max
         )
 
-    def admit(self, connection: Guest) -> bool:
+    def admit(self, connection: OpenConnection) -> bool:
         """Counts the connection. False, without counting it, when there are too many."""
         address = connection.address
-        if not self.has_room(address):
+        if not self.can_admit(address):
             return False
         self._open.add(connection)
         self._by_address[address] += 1
         return True
 
-    def leave(self, connection: Guest) -> None:
+    def leave(self, connection: OpenConnection) -> None:
         """Idempotent."""
         self.unread.leave(connection)
         if connection not in self._open:
@@ -145,7 +145,7 @@ class Connections:
 
     async def run(self) -> None:
         """Sweeps all connections periodically; never returns."""
-        period_s = min(SWEEP_S_MAX, self._bounds.header_s_max / SWEEPS_PER_DEADLINE)
+        period_s = min(SWEEP_S_MAX, self._limits.header_s_max / SWEEPS_PER_DEADLINE)
         loop = asyncio.get_running_loop()
         while True:
             await asyncio.sleep(period_s)

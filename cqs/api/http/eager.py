@@ -5,8 +5,9 @@ done.
     here               first step … done, or: await the future ─► next step
 
 Most requests need two or three steps, so this saves a whole iteration of the loop and part of a task's overhead. Python
-3.12 and later have eager tasks for this. On 3.11 a `Drive` steps the coroutine itself. The price: there is no current
-task, so `asyncio.timeout` and `TaskGroup` can't be used inside; futures, sleeps, `gather` and `with_timeout` can.
+3.12 and later have eager tasks for this. On 3.11 a `EagerRun` steps the coroutine itself. The price: there is no
+current task, so `asyncio.timeout` and `TaskGroup` can't be used inside; futures, sleeps, `gather` and `with_timeout`
+can.
 """
 
 from __future__ import annotations
@@ -24,16 +25,16 @@ class Run(Protocol):
         """Cancels what it awaits, and thereby the coroutine."""
 
 
-def run_at_once(coroutine: Coroutine[object, None, None], loop: asyncio.AbstractEventLoop) -> Run:
+def run_eagerly(coroutine: Coroutine[object, None, None], loop: asyncio.AbstractEventLoop) -> Run:
     """Runs it until it blocks or ends. An exception goes to the loop's exception handler; cancellation is silent."""
     if sys.version_info >= (3, 12):
         return asyncio.Task(coroutine, loop=loop, eager_start=True)
-    driven = Drive(coroutine, loop)
+    driven = EagerRun(coroutine, loop)
     driven.step()
     return driven
 
 
-class Drive:
+class EagerRun:
     """One run, on Python 3.11."""
 
     __slots__ = ("_awaited", "_coroutine", "_loop")

@@ -1,15 +1,13 @@
-"""The fast lane: serves plain SQS POSTs without aiohttp.
+"""The fast path: serves simple SQS POSTs without aiohttp.
 
-    socket ─► Lane ── plain? ──► dispatch ─► one write           plain = POST, HTTP/1.1, Host and Content-Length once,
-               │                                                 to "/" or a queue's path, no transfer options that need
-               └ anything else, every byte of it ─► aiohttp      special handling; one request at a time
+    socket ─► FastConnection ── simple? ──► dispatch ─► one write        simple: see `cqs.api.http.head_parser`;
+                   │                                                     one request at a time
+                   └ anything else, every byte of it ─► aiohttp
 
-A connection is handed over to aiohttp at most once, for good, and only when the lane owes it no answer. Requests that
-are slow (incomplete after SLOW_S), too large or invalid in any way are handed over too: aiohttp's lane is the reference
-implementation, and the only one that rejects requests. So this file produces no errors of its own, and both lanes give
-the same answers (`tests/protocol/test_lanes.py`).
-
-What the lanes of one process share, and how they are stopped together.
+A connection is handed over to aiohttp at most once, for good, and only when no response is outstanding. Requests that
+are slow (incomplete after SLOW_S), too large or invalid in any way are handed over too: the aiohttp path is the
+reference implementation, and the only one that rejects requests. So this file produces no errors of its own, and both
+paths give the same responses (`tests/protocol/test_fast_path.py`).
 """
 
 from __future__ import annotations
@@ -17,63 +15,52 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Protocol, cast
+from typing import cast
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.connection import FULL, Connection, told
-from cqs.api.http.connections import Connections, Guest
-from cqs.api.http.eager import Run, run_at_once
-from cqs.api.http.head_parser import PlainHead, read_plain_head
-from cqs.api.http.limits import Bounds
-from cqs.api.http.memory_budget import PLACE_FREE, Place, Room
+from cqs.api.http.connection import FULL, Connection, report_undelivered
+from cqs.api.http.connections import Connections
+from cqs.api.http.eager import Run, run_eagerly
+from cqs.api.http.head_parser import SimpleHead, parse_simple_head
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.responses import Outbox, ReplyWriter
 from cqs.api.request import Reply, Request
 from cqs.util.aio import with_timeout
 
 SLOW_S = 1.0
-"""A lane does not serve a request that is still incomplete after this."""
+"""The fast path does not serve a request that is still incomplete after this."""
 
 
-class Ending(Guest, Protocol):
-    """A lane, as `Lanes.stop` sees it."""
-
-    def stop(self, *, is_patient: bool = False) -> None:
-        """The server is stopping: closes the connection if idle (`is_patient`: only if it has served a request), else
-        after its answer."""
-
-    def cut(self) -> None:
-        """Cancels the request and aborts the connection."""
-
-
-class Lanes:
-    """The open lanes and their shared dependencies."""
+class FastPath:
+    """The connections on the fast path of one process, and what they share."""
 
     def __init__(
         self,
         dispatcher: Dispatcher,
         connections: Connections,
-        bounds: Bounds,
-        room: Room,
-        reference: Callable[[], Connection],
+        limits: HttpLimits,
+        budget: MemoryBudget,
+        fallback: Callable[[], Connection],
     ) -> None:
-        """`reference` creates aiohttp's protocol for a connection that is handed over."""
+        """`fallback` creates aiohttp's protocol for a connection that is handed over."""
         self.dispatcher = dispatcher
         self.connections = connections
-        self.bounds = bounds
-        self.room = room
-        self.reference = reference
+        self.limits = limits
+        self.budget = budget
+        self.fallback = fallback
         self.writer = ReplyWriter()
         self.outbox = Outbox(asyncio.get_running_loop())
         self.is_stopping = False
-        self._open: set[Ending] = set()
+        self._open: set[FastConnection] = set()
         self._emptied = asyncio.Event()
 
-    def entered(self, lane: Ending) -> None:
-        self._open.add(lane)
+    def add(self, connection: FastConnection) -> None:
+        self._open.add(connection)
 
-    def left(self, lane: Ending) -> None:
-        self._open.discard(lane)
-        self.connections.leave(lane)
+    def remove(self, connection: FastConnection) -> None:
+        self._open.discard(connection)
+        self.connections.leave(connection)
         if not self._open:
             self._emptied.set()
 
@@ -82,40 +69,57 @@ class Lanes:
         but no later than `stop_s_max`."""
         self.is_stopping = True
         self._emptied.clear()
-        for lane in list(self._open):
-            lane.stop(is_patient=True)
-            asyncio.get_running_loop().call_later(SLOW_S, lane.stop)
+        for connection in list(self._open):
+            connection.stop(is_patient=True)
+            asyncio.get_running_loop().call_later(SLOW_S, connection.stop)
         if self._open:
             with suppress(TimeoutError):
                 await with_timeout(stop_s_max, self._emptied.wait())
-        for lane in list(self._open):
-            lane.cut()
+        for connection in list(self._open):
+            connection.cancel()
 
 
 _HEAD_END = b"\r\n\r\n"
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
-class Lane(asyncio.Protocol):
-    """One connection, for as long as its requests are plain."""
+class FastConnection(asyncio.Protocol):
+    """One connection, for as long as its requests are simple."""
 
     __slots__ = (
-        "_behind", "_body_at", "_chunks", "_gone", "_has_served", "_head", "_is_busy", "_is_full", "_lanes", "_loop",
-        "_need", "_place", "_run", "_size", "_transport", "_waiting", "address", "is_secure", "since_s",
+        "_body_at",
+        "_chunks",
+        "_fast_path",
+        "_gone",
+        "_has_served",
+        "_head",
+        "_is_busy",
+        "_is_full",
+        "_loop",
+        "_need",
+        "_pipelined",
+        "_reservation",
+        "_run",
+        "_size",
+        "_transport",
+        "_waiting",
+        "address",
+        "is_secure",
+        "since_s",
     )  # fmt: skip
 
-    def __init__(self, lanes: Lanes) -> None:
-        self._lanes = lanes
+    def __init__(self, fast_path: FastPath) -> None:
+        self._fast_path = fast_path
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._run: Run | None = None
         self._gone: Callable[[], None] | None = None
-        self._place: Place | None = None
-        self._behind: Place | None = None
+        self._reservation: Reservation | None = None
+        self._pipelined: Reservation | None = None
         self._is_busy = self._is_full = self._has_served = False
         self._waiting: list[bytes] = []
         self._chunks: list[bytes] = []
-        self._head: PlainHead | None = None
+        self._head: SimpleHead | None = None
         self._size = self._need = self._body_at = 0
         self.address = ""
         self.is_secure = False
@@ -127,30 +131,30 @@ class Lane(asyncio.Protocol):
         peer = transport.get_extra_info("peername")
         self.address = peer[0] if isinstance(peer, tuple) else ""
         self.is_secure = transport.get_extra_info("sslcontext") is not None
-        if self._lanes.is_stopping or not self._lanes.connections.admit(self):
+        if self._fast_path.is_stopping or not self._fast_path.connections.admit(self):
             self._transport.write(FULL)
             self._transport.close()
             return
-        self._lanes.entered(self)
+        self._fast_path.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
-        self._lanes.left(self)
+        self._fast_path.remove(self)
         if not self._is_busy:
-            self._leave()
-        self._leave_behind()
+            self._release()
+        self._release_pipelined()
         if self._gone is not None:
             self._gone()
 
     def pause_writing(self) -> None:
         self._is_full = True
-        self._lanes.connections.unread.enter(self, self._loop.time())
+        self._fast_path.connections.unread.enter(self, self._loop.time())
 
     def resume_writing(self) -> None:
         self._is_full = False
-        self._lanes.connections.unread.leave(self)
+        self._fast_path.connections.unread.leave(self)
         self.since_s = self._loop.time()
-        self._go_on()
+        self._resume_pipelined()
 
     def unread(self) -> int:
         return 0 if self._transport is None else self._transport.get_write_buffer_size()
@@ -168,20 +172,23 @@ class Lane(asyncio.Protocol):
         connection."""
         if self._is_busy or self._is_full or self._transport is None:
             return
-        bounds = self._lanes.bounds
+        limits = self._fast_path.limits
         age_s = now_s - self.since_s
         if self._size:
             if age_s > SLOW_S:
                 self._hand_over()
-        elif age_s > (bounds.idle_s_max if self._has_served else bounds.header_s_max):
+        elif age_s > (limits.idle_s_max if self._has_served else limits.header_s_max):
             self._transport.abort()
 
     def stop(self, *, is_patient: bool = False) -> None:
+        """The server is stopping: closes the connection if idle (`is_patient`: only if it has served a request), else
+        after its response."""
         is_idle = not self._is_busy and not self._size
         if is_idle and (self._has_served or not is_patient) and self._transport is not None:
             self._transport.close()
 
-    def cut(self) -> None:
+    def cancel(self) -> None:
+        """Cancels the request and aborts the connection."""
         if self._is_busy and self._run is not None:
             self._run.cancel()
         if self._transport is not None:
@@ -189,13 +196,13 @@ class Lane(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._is_busy or self._is_full:
-            self._wait(data)
+            self._buffer_pipelined(data)
             return
         if not self._size:
             self.since_s = self._loop.time()
         self._chunks.append(data)
         self._size += len(data)
-        if self._size > PLACE_FREE and not self._has_room():
+        if self._size > UNCOUNTED_BYTES and not self._reserve():
             return
         if self._size >= self._need:
             self._advance(data if len(self._chunks) == 1 else b"".join(self._chunks))
@@ -211,14 +218,14 @@ class Lane(asyncio.Protocol):
             self._hand_over()
 
     def _read_head(self, raw: bytes) -> bool:
-        """False when the head is incomplete, or not one that the lane serves."""
+        """False when the head is incomplete, or not one that the fast path serves."""
         end = raw.find(_HEAD_END)
         if end < 0:
-            if len(raw) > self._lanes.bounds.header_bytes_max:
+            if len(raw) > self._fast_path.limits.header_bytes_max:
                 self._hand_over()
             return False
         self._body_at = end + len(_HEAD_END)
-        self._head = read_plain_head(raw[: self._body_at], self._lanes.bounds)
+        self._head = parse_simple_head(raw[: self._body_at], self._fast_path.limits)
         if self._head is None:
             self._hand_over()
             return False
@@ -235,84 +242,84 @@ class Lane(asyncio.Protocol):
         self._chunks, self._head = [], None
         self._size = self._need = 0
         self._has_served = self._is_busy = True
-        if self._place is not None:
-            self._place.keep()
-        self._run = run_at_once(self._answer(request), self._loop)
+        if self._reservation is not None:
+            self._reservation.pin()
+        self._run = run_eagerly(self._dispatch(request), self._loop)
 
-    async def _answer(self, request: Request) -> None:
-        self._lanes.outbox.put(self._reply, await self._lanes.dispatcher.dispatch(request))
+    async def _dispatch(self, request: Request) -> None:
+        self._fast_path.outbox.put(self._reply, await self._fast_path.dispatcher.dispatch(request))
 
     def _reply(self, reply: Reply) -> None:
         if self._transport is not None:
-            self._transport.write(self._lanes.writer.bytes_of(reply, self._loop.time()))
+            self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
         if reply.undelivered is not None and not self.is_client_there():
-            run_at_once(told(reply.undelivered), self._loop)
+            run_eagerly(report_undelivered(reply.undelivered), self._loop)
         self._is_busy = False
-        self._leave()
+        self._release()
         self.since_s = self._loop.time()
-        if self._lanes.is_stopping and self._transport is not None:
+        if self._fast_path.is_stopping and self._transport is not None:
             self._transport.close()
         elif self._waiting:
-            self._go_on()
+            self._resume_pipelined()
 
-    def _go_on(self) -> None:
+    def _resume_pipelined(self) -> None:
         """Bytes that arrived while an answer was outstanding were pipelined: aiohttp continues with them."""
         if self._waiting and not self._is_busy and not self._is_full and self.is_client_there():
             self._chunks, self._waiting = self._waiting, []
             self._hand_over()
 
-    def _wait(self, data: bytes) -> None:
+    def _buffer_pipelined(self, data: bytes) -> None:
         """Holds bytes that arrive behind an unfinished or unread answer. No SDK pipelines that much, so aborting is
         enough."""
         self._waiting.append(data)
         size = sum(map(len, self._waiting))
-        if self._transport is None or size <= PLACE_FREE:
+        if self._transport is None or size <= UNCOUNTED_BYTES:
             return
         self._transport.pause_reading()
-        if self._behind is None:
-            self._behind = self._lanes.room.place(self.cut_off)
-        if not self._behind.grow_to(size):
-            self.cut_off()
+        if self._pipelined is None:
+            self._pipelined = self._fast_path.budget.reserve(self.abort)
+        if not self._pipelined.grow_to(size):
+            self.abort()
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         self._waiting.clear()
         if self._transport is not None:
             self._transport.abort()
 
-    def _leave_behind(self) -> None:
-        if self._behind is not None:
-            self._behind.leave()
-            self._behind = None
+    def _release_pipelined(self) -> None:
+        if self._pipelined is not None:
+            self._pipelined.release()
+            self._pipelined = None
 
-    def _has_room(self) -> bool:
-        if self._place is None:
-            self._place = self._lanes.room.place(self._crowd_out)
-        if self._place.grow_to(self._size):
+    def _reserve(self) -> bool:
+        if self._reservation is None:
+            self._reservation = self._fast_path.budget.reserve(self._shed)
+        if self._reservation.grow_to(self._size):
             return True
-        self._crowd_out()
+        self._shed()
         return False
 
-    def _leave(self) -> None:
-        if self._place is not None:
-            self._place.leave()
-            self._place = None
+    def _release(self) -> None:
+        if self._reservation is not None:
+            self._reservation.release()
+            self._reservation = None
 
-    def _crowd_out(self) -> None:
-        """Keeps only the head, with which aiohttp's lane rejects the request."""
+    def _shed(self) -> None:
+        """Keeps only the head, with which the aiohttp path rejects the request."""
         head, end, _ = b"".join(self._chunks).partition(_HEAD_END)
         self._chunks = [head + end]
-        self._hand_over(is_crowded_out=True)
+        self._hand_over(is_shed=True)
 
-    def _hand_over(self, *, is_crowded_out: bool = False) -> None:
+    def _hand_over(self, *, is_shed: bool = False) -> None:
         transport = self._transport
         assert transport is not None
         self._transport = None
-        self._lanes.left(self)
-        self._leave()
-        self._leave_behind()
-        reference = self._lanes.reference()
-        reference.is_crowded_out = is_crowded_out
-        transport.set_protocol(reference)
+        self._fast_path.remove(self)
+        self._release()
+        self._release_pipelined()
+        fallback = self._fast_path.fallback()
+        fallback.is_shed = is_shed
+        transport.set_protocol(fallback)
         transport.resume_reading()
-        reference.connection_made(transport)
-        reference.data_received(b"".join(self._chunks))
+        fallback.connection_made(transport)
+        fallback.data_received(b"".join(self._chunks))

@@ -1,8 +1,8 @@
-"""Decides whether a request is plain: the fast lane's only decision about a request head.
+"""Decides whether a request is simple: the fast path's only decision about a request head.
 
-Plain is: POST, HTTP/1.1, to "/" or a queue's own path, no header field twice, one Host, one Content-Length of digits
-within bounds, and no transfer options that need special handling. httptools parses the head; anything that it accepts
-but a plain request may not contain makes the request one for the reference lane.
+Simple means: POST, HTTP/1.1, to "/" or a queue's own path, no header field twice, one Host, one Content-Length of
+digits within the limit, and no transfer options that need special handling. httptools parses the head; anything that it
+accepts but a simple request may not contain makes the request one for aiohttp.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ import re
 import httptools
 import msgspec
 
-from cqs.api.http.limits import Bounds
+from cqs.api.http.limits import HttpLimits
 
 _TARGET = re.compile(rb"/|/[0-9]{12}/[A-Za-z0-9_.-]{1,80}")
-_NEEDS_THOUGHT = frozenset(
+_SPECIAL_FIELDS = frozenset(
     {b"transfer-encoding", b"content-encoding", b"upgrade", b"te", b"trailer", b"proxy-connection"}
 )
 _EXPECTED = frozenset({b"", b"100-continue"})
 _LENGTH_DIGITS_MAX = 9
 
 
-class PlainHead(msgspec.Struct, frozen=True, gc=False):
-    """The head of a plain request. `fields`: values by lower-case name."""
+class SimpleHead(msgspec.Struct, frozen=True, gc=False):
+    """The head of a simple request. `fields`: values by lower-case name."""
 
     target: bytes
     fields: dict[bytes, bytes]
@@ -31,8 +31,8 @@ class PlainHead(msgspec.Struct, frozen=True, gc=False):
     is_continue_expected: bool
 
 
-def read_plain_head(head: bytes, bounds: Bounds) -> PlainHead | None:
-    """The parsed head, including its final empty line, or None when the request is not plain."""
+def parse_simple_head(head: bytes, limits: HttpLimits) -> SimpleHead | None:
+    """The parsed head, including its final empty line, or None when the request is not simple."""
     found = _Found()
     parser = httptools.HttpRequestParser(found)
     try:
@@ -46,19 +46,19 @@ def read_plain_head(head: bytes, bounds: Bounds) -> PlainHead | None:
     expected = fields.get(b"expect", b"").lower()
     if (
         len(fields) != found.count
-        or found.count > bounds.headers_max
-        or len(head) > bounds.header_bytes_max
+        or found.count > limits.headers_max
+        or len(head) > limits.header_bytes_max
         or b"host" not in fields
         or (found.target != b"/" and not _TARGET.fullmatch(found.target))
-        or not fields.keys().isdisjoint(_NEEDS_THOUGHT)
+        or not fields.keys().isdisjoint(_SPECIAL_FIELDS)
         or fields.get(b"connection", b"keep-alive").lower() != b"keep-alive"
         or expected not in _EXPECTED
         or not length.isdigit()
         or len(length) > _LENGTH_DIGITS_MAX
-        or int(length) > bounds.body_bytes_max
+        or int(length) > limits.body_bytes_max
     ):
         return None
-    return PlainHead(found.target, fields, int(length), bool(expected))
+    return SimpleHead(found.target, fields, int(length), bool(expected))
 
 
 class _Found:

@@ -1,15 +1,13 @@
-"""What a client may use: sizes, times and connections.
+"""Limits on a client's sizes, times and connections, and the checks that reject a request by its head alone.
 
-Which requests are refused because of their head, before any byte of the body is read. Pure, so that both lanes
-follow the same rules. The parser refuses most requests that two servers could interpret differently; this refuses the
-rest.
+The HTTP parser rejects most requests that two servers could interpret differently; `find_violation` rejects the rest,
+before any byte of the body is read.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cqs import limits
 from cqs.api.errors import (
     BadRequest,
     HttpError,
@@ -19,6 +17,7 @@ from cqs.api.errors import (
     UnsupportedContentEncoding,
 )
 from cqs.api.request import Headers
+from cqs.limits import MESSAGE_SIZE_MAX
 
 _ESCAPED_MAX = 6
 """Bytes of JSON that one byte of a message may take: `\\u0041`."""
@@ -26,10 +25,10 @@ _ENVELOPE_MAX = 65_536
 
 
 @dataclass(frozen=True, slots=True)
-class Bounds:
+class HttpLimits:
     """Times in seconds, sizes in bytes."""
 
-    body_bytes_max: int = _ESCAPED_MAX * limits.MESSAGE_SIZE_MAX + _ENVELOPE_MAX
+    body_bytes_max: int = _ESCAPED_MAX * MESSAGE_SIZE_MAX + _ENVELOPE_MAX
     headers_max: int = 64
     header_bytes_max: int = 16_384
     """For the request target and all header fields together."""
@@ -45,7 +44,7 @@ class Bounds:
     """How long the server keeps reading from a refused client, so that the client can read the refusal."""
     requests_bytes_max: int = 256_000_000
     """For all requests being received or served, over all connections (`cqs.api.http.memory_budget`)."""
-    answers_bytes_max: int = 256_000_000
+    responses_bytes_max: int = 256_000_000
     """For all answers that clients have not read, over all connections (`cqs.api.http.connections`)."""
     unread_s_max: float = 60.0
     """How long a client may go without reading any of its answer."""
@@ -53,7 +52,7 @@ class Bounds:
     connections_per_address_max: int = 10_000
 
 
-DEFAULT_BOUNDS = Bounds()
+DEFAULT_LIMITS = HttpLimits()
 
 
 METHODS = frozenset({b"GET", b"POST", b"OPTIONS"})
@@ -63,17 +62,17 @@ _ONCE = frozenset(
 _LENGTH_DIGITS_MAX = 18
 
 
-def refusal(
+def find_violation(
     method: bytes,
     target: bytes,
     is_http_11: bool,
     headers: Headers,
-    bounds: Bounds,
+    limits: HttpLimits,
     methods: frozenset[bytes] | None = METHODS,
 ) -> HttpError | None:
     """Why the request is refused; None when it is not. `methods` None = any."""
     size = len(target) + sum(len(name) + len(value) + 4 for name, value in headers)
-    if len(headers) > bounds.headers_max or size > bounds.header_bytes_max:
+    if len(headers) > limits.headers_max or size > limits.header_bytes_max:
         return RequestHeaderFieldsTooLarge()
     if methods is not None and method not in methods:
         return MethodNotAllowed()
@@ -83,10 +82,10 @@ def refusal(
         if lower in head and lower in _ONCE:
             return BadRequest(f"The header field {lower.decode('latin-1')} is given more than once.")
         head[lower] = value
-    return _of_head(head, is_http_11, bounds)
+    return _find_header_violation(head, is_http_11, limits)
 
 
-def _of_head(head: dict[bytes, bytes], is_http_11: bool, bounds: Bounds) -> HttpError | None:
+def _find_header_violation(head: dict[bytes, bytes], is_http_11: bool, limits: HttpLimits) -> HttpError | None:
     if is_http_11 and b"host" not in head:
         return BadRequest("The header field host is missing.")
     if b"upgrade" in head:
@@ -99,6 +98,6 @@ def _of_head(head: dict[bytes, bytes], is_http_11: bool, bounds: Bounds) -> Http
     length = head.get(b"content-length")
     if length is not None and not (length.isdigit() and len(length) <= _LENGTH_DIGITS_MAX):
         return BadRequest("Content-Length is not a number.")
-    if length is not None and int(length) > bounds.body_bytes_max:
-        return RequestEntityTooLarge(bounds.body_bytes_max)
+    if length is not None and int(length) > limits.body_bytes_max:
+        return RequestEntityTooLarge(limits.body_bytes_max)
     return None

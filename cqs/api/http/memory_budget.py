@@ -1,72 +1,72 @@
-"""Memory for requests: how many bytes of them a process holds, over all its connections.
+"""The memory budget for requests: how many bytes of them a process holds, over all its connections.
 
-    bytes come ─► grow_to ─► grow_to ─► complete: keep ─► answered: leave
-                    │
-                    └─ no room: crowds out the oldest of the incomplete requests, one after the other,
-                       until there is room or the oldest is the request that asks
+    bytes arrive ─► grow_to ─► grow_to ─► complete: pin ─► answered: release
+                      │
+                      └─ over budget: sheds the incomplete requests, oldest first,
+                         until the rest fit or the growing request is itself the oldest
 
-An incomplete request may never complete, so it gives way, the slowest first; a request being served completes by
-itself, so it stays. Nothing waits for room, so nothing can wait forever. Redis bounds its clients' buffers in a similar
-way (`maxmemory-clients`), but evicts by size: there, slow clients would outlive large ones.
+An incomplete request may never complete, so it is shed, the slowest first; a request being served completes by itself,
+so it stays. Nothing waits for memory, so nothing can wait forever. Redis limits its clients' buffers in a similar way
+(`maxmemory-clients`), but evicts by size: there, slow clients would outlive large ones.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-PLACE_FREE = 16_384
-"""This many bytes of each connection do not count: small calls need no place and are served even when there is no
-room."""
+UNCOUNTED_BYTES = 16_384
+"""This many bytes of each connection do not count: small calls need no reservation and are served even when
+the budget is used up."""
 
 
-class Room:
-    """Belongs to one event loop. `held`: bytes held now; `crowded_out`: requests since the start."""
+class MemoryBudget:
+    """Belongs to one event loop. `held`: bytes held now; `shed_count`: requests since the start."""
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
         self.held = 0
-        self.crowded_out = 0
-        self.coming: dict[Place, None] = {}
+        self.shed_count = 0
+        self.incomplete: dict[Reservation, None] = {}
 
-    def place(self, crowd_out: Callable[[], None]) -> Place:
-        """A new place, of no bytes. `crowd_out` is called after the place had to give way and was left."""
-        return Place(self, crowd_out)
+    def reserve(self, on_shed: Callable[[], None]) -> Reservation:
+        """An empty reservation. `on_shed` is called after it was shed and released."""
+        return Reservation(self, on_shed)
 
 
-class Place:
-    """The room that one request occupies."""
+class Reservation:
+    """One request's share of the budget."""
 
-    __slots__ = ("_crowd_out", "_room", "_size")
+    __slots__ = ("_budget", "_on_shed", "_size")
 
-    def __init__(self, room: Room, crowd_out: Callable[[], None]) -> None:
-        self._room = room
-        self._crowd_out = crowd_out
+    def __init__(self, budget: MemoryBudget, on_shed: Callable[[], None]) -> None:
+        self._budget = budget
+        self._on_shed = on_shed
         self._size = 0
 
     def grow_to(self, size: int) -> bool:
-        """Called when `size` bytes have arrived in all. False: there is no room for them, and the place has been
-        left."""
-        if size <= PLACE_FREE:
+        """Called when `size` bytes have arrived in all. False: they do not fit, and the reservation has been
+        released."""
+        if size <= UNCOUNTED_BYTES:
             return True
-        room = self._room
-        room.held += size - self._size
+        budget = self._budget
+        budget.held += size - self._size
         self._size = size
-        room.coming.setdefault(self)
-        while room.held > room.bytes_max:
-            oldest = next(iter(room.coming))
-            oldest.leave()
-            room.crowded_out += 1
+        budget.incomplete.setdefault(self)
+        while budget.held > budget.bytes_max:
+            oldest = next(iter(budget.incomplete))
+            oldest.release()
+            budget.shed_count += 1
             if oldest is self:
                 return False
-            oldest._crowd_out()
+            oldest._on_shed()
         return True
 
-    def keep(self) -> None:
-        """The request is complete and being served: from now on the place does not give way."""
-        self._room.coming.pop(self, None)
+    def pin(self) -> None:
+        """The request is complete and being served: from now on it is not shed."""
+        self._budget.incomplete.pop(self, None)
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """Idempotent."""
-        self._room.coming.pop(self, None)
-        self._room.held -= self._size
+        self._budget.incomplete.pop(self, None)
+        self._budget.held -= self._size
         self._size = 0

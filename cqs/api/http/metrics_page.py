@@ -31,16 +31,16 @@ from cqs.service.engine import Engine
 
 _NO_TRAFFIC = Ring(QUEUE_SUMS, QUEUE_PEAKS).recent(0)
 _METRICS, _SHARE = "metrics", "share"
-"""The questions that workers ask each other."""
+"""The queries that workers ask each other."""
 _decode = msgspec.msgpack.decode
 
 
-def metrics_mounts(engine: Engine, origins: Origins) -> dict[str, web.Application]:
-    """Applications by path prefix, for `App`. Web pages that may not call the API may not read these either."""
+def build_metrics_apps(engine: Engine, origins: Origins) -> dict[str, web.Application]:
+    """Applications by path prefix, for `HttpServer`. Web pages that may not call the API may not read these either."""
     pages = _Pages(engine)
     mounts: dict[str, web.Application] = {}
     for path, handler in (("/metrics", pages.metrics), ("/jmx", pages.jmx)):
-        mounts[path] = web.Application(middlewares=[_same_pages_as_api(origins)])
+        mounts[path] = web.Application(middlewares=[_check_origins(origins)])
         mounts[path].router.add_get(path, handler)
     return mounts
 
@@ -48,7 +48,7 @@ def metrics_mounts(engine: Engine, origins: Origins) -> dict[str, web.Applicatio
 class _Pages:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         engine.fellows.answer(_METRICS, self._own)
         engine.fellows.answer(_SHARE, self._own_share)
         engine.metrics.watch(WORKERS, engine.fellows.count)
@@ -60,14 +60,14 @@ class _Pages:
         if fellows.name:
             texts = {fellows.name: body, **await fellows.ask(_METRICS, accept)}
             body = await asyncio.to_thread(gathered, dict(sorted(texts.items())))
-        return _answer(body, content_type)
+        return _respond(body, content_type)
 
     async def _own(self, accept: str) -> bytes:
         """This worker's page, for another worker."""
         return (await self._scraped(accept))[0]
 
     async def _scraped(self, accept: str) -> tuple[bytes, str]:
-        async with self._turn:
+        async with self._lock:
             snapshot = await statistics.snapshot(self._engine)
             return await asyncio.to_thread(scraped, self._engine.metrics, snapshot, accept)
 
@@ -75,11 +75,11 @@ class _Pages:
         """Beans whose name matches `qry` (`*` for any text); `format=prometheus`: in the format of jmx_exporter."""
         fellows = self._engine.fellows
         shares = [_decode(text, type=Share) for text in (await fellows.ask(_SHARE)).values()] if fellows.name else []
-        async with self._turn:
+        async with self._lock:
             depths = await statistics.admitted_depths(self._engine)
             whole = together([await self._share(), *shares])
             body, content_type = await asyncio.to_thread(self._text_of_beans, request, depths, whole)
-        return _answer(body, content_type)
+        return _respond(body, content_type)
 
     async def _own_share(self, _: str) -> bytes:
         """What this worker contributes to the beans, for another worker."""
@@ -118,18 +118,18 @@ class _Pages:
             yield queue_bean(depth.name, facts)
 
 
-def _same_pages_as_api(origins: Origins) -> Middleware:
+def _check_origins(origins: Origins) -> Middleware:
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
         head = {name.lower(): value for name, value in request.raw_headers}
         try:
             origins.check(head, request.method.encode())
-        except OriginRefused as refused:
-            raise web.HTTPForbidden(text=str(refused), headers={hdrs.SERVER: SERVER}) from refused
+        except OriginRefused as rejected:
+            raise web.HTTPForbidden(text=str(rejected), headers={hdrs.SERVER: SERVER}) from rejected
         return await handler(request)
 
     return check
 
 
-def _answer(body: bytes, content_type: str) -> web.Response:
+def _respond(body: bytes, content_type: str) -> web.Response:
     return web.Response(body=body, headers={hdrs.CONTENT_TYPE: content_type, hdrs.SERVER: SERVER})

@@ -1,6 +1,5 @@
-"""Serializes replies, with the same header fields that aiohttp would write, in its order.
-
-Collects the replies of one event-loop iteration and writes them together at its end.
+"""Writes the fast path's responses: with the header fields that aiohttp would write, in its order, and all responses
+of one event-loop iteration together at its end.
 
     turn   read a ─ answer ─┐  read b ─ answer ─┐  read c ─ answer ─┐
                             └──────── put ──────┴───────────────────┴─► write a, b, c
@@ -24,13 +23,13 @@ _SERVER_FIELD = f"Server: {SERVER}\r\nContent-Length: ".encode()
 
 
 class ReplyWriter:
-    """Writes for all lanes of a process; the Date header is recomputed once per second."""
+    """Serializes for all connections of a process; the Date header is recomputed once per second."""
 
     def __init__(self) -> None:
         self._date_s = -1.0
         self._end = b""
 
-    def bytes_of(self, reply: Reply, now_s: float) -> bytes:
+    def serialize(self, reply: Reply, now_s: float) -> bytes:
         """`now_s`: any monotonic clock."""
         if now_s - self._date_s >= 1 or self._date_s < 0:
             self._date_s = float(int(now_s))

@@ -1,6 +1,6 @@
-"""Sends each request to what answers it.
+"""Routes the requests that aiohttp has parsed.
 
-    head rules ─┬► body within bounds ─► dispatch ─► answer
+    head rules ─┬► body within limits ─► dispatch ─► answer
                 └► /health /ready, mounted paths: other applications
 
 aiohttp's error pages and cancellation of handlers are off or replaced. No handler is cancelled because its client
@@ -20,17 +20,17 @@ from aiohttp.http_parser import RawRequestMessage
 from multidict import CIMultiDict
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.errors import BadRequest, CrowdedOut, HttpError
+from cqs.api.errors import BadRequest, HttpError, RequestShed
 from cqs.api.http.body import Body
-from cqs.api.http.connection import Answer, Connection
-from cqs.api.http.limits import METHODS, Bounds, refusal
-from cqs.api.http.memory_budget import Room
+from cqs.api.http.connection import ApiResponse, Connection
+from cqs.api.http.limits import METHODS, HttpLimits, find_violation
+from cqs.api.http.memory_budget import MemoryBudget
 from cqs.api.http.responses import SERVER
 from cqs.api.request import Reply, Request
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
-_OPERATORS_PATHS = HEALTH_PATHS | READY_PATHS
+_PROBE_PATHS = HEALTH_PATHS | READY_PATHS
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 _HTTP_10 = (1, 0)
 _HTTP_11 = (1, 1)
@@ -42,8 +42,8 @@ class Router:
     def __init__(
         self,
         dispatcher: Dispatcher,
-        bounds: Bounds,
-        room: Room,
+        limits: HttpLimits,
+        budget: MemoryBudget,
         *,
         why_not_ready: Callable[[], str],
         troubles: Callable[[], Sequence[str]],
@@ -51,10 +51,10 @@ class Router:
         facts: Mapping[str, str],
         front: str,
     ) -> None:
-        """As for `App`."""
+        """As for `HttpServer`."""
         self._dispatcher = dispatcher
-        self._bounds = bounds
-        self._room = room
+        self._limits = limits
+        self._budget = budget
         self._why_not_ready = why_not_ready
         self._troubles = troubles
         self._mounts = {prefix: web.AppRunner(application) for prefix, application in mounts.items()}
@@ -82,7 +82,7 @@ class Router:
         """The request object that the application serving it expects."""
         if isinstance(protocol, Connection):
             protocol.begin()
-        mount = self._mount_of(message.path)
+        mount = self._find_mount(message.path)
         if mount is not None and mount.server is not None:
             return mount.server.request_factory(message, payload, protocol, writer, task)
         return web.BaseRequest(message, payload, protocol, writer, task, asyncio.get_running_loop())
@@ -90,15 +90,17 @@ class Router:
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answers any request."""
         if request.version < _HTTP_10:
-            return self.refuse_unread(BadRequest("Only HTTP/1.1 and HTTP/1.0 are spoken here."))
-        if isinstance(request.protocol, Connection) and request.protocol.is_crowded_out:
-            return self._refuse(CrowdedOut(), _request_of(request))
-        mount = self._mount_of(request.raw_path) if self._mounts else None
-        methods = METHODS if mount is None and request.raw_path not in _OPERATORS_PATHS else None
-        raw = _request_of(request)
-        problem = refusal(raw.method, raw.target, request.version >= _HTTP_11, raw.headers, self._bounds, methods)
+            return self.reject_malformed(BadRequest("Only HTTP/1.1 and HTTP/1.0 are spoken here."))
+        if isinstance(request.protocol, Connection) and request.protocol.is_shed:
+            return self._reject(RequestShed(), _to_request(request))
+        mount = self._find_mount(request.raw_path) if self._mounts else None
+        methods = METHODS if mount is None and request.raw_path not in _PROBE_PATHS else None
+        raw = _to_request(request)
+        problem = find_violation(
+            raw.method, raw.target, request.version >= _HTTP_11, raw.headers, self._limits, methods
+        )
         if problem is not None:
-            return self._refuse(problem, raw)
+            return self._reject(problem, raw)
         if mount is not None and mount.server is not None:
             try:
                 return await mount.server.request_handler(request)
@@ -106,43 +108,43 @@ class Router:
                 error.headers.setdefault(hdrs.SERVER, SERVER)
                 raise
         if request.raw_path in HEALTH_PATHS:
-            return _operator_answer("", self._facts)
+            return _health_response("", self._facts)
         if request.raw_path in READY_PATHS:
-            return _operator_answer(self._why_not_ready(), self._facts, self._troubles())
-        if self._front and request.method == "GET" and request.raw_path == "/" and _is_for_people(request):
+            return _health_response(self._why_not_ready(), self._facts, self._troubles())
+        if self._front and request.method == "GET" and request.raw_path == "/" and _is_from_browser(request):
             return web.Response(status=302, headers={hdrs.LOCATION: self._front, hdrs.SERVER: SERVER})
         return await self._serve(request, raw)
 
-    async def _serve(self, request: web.BaseRequest, raw: Request) -> Answer:
+    async def _serve(self, request: web.BaseRequest, raw: Request) -> ApiResponse:
         if request.headers.get(hdrs.EXPECT, "").lower() == "100-continue" and request.transport is not None:
             request.transport.write(_CONTINUE)
-        body = Body(request.content, self._bounds, self._room)
+        body = Body(request.content, self._limits, self._budget)
         try:
             raw = msgspec.structs.replace(raw, body=await body.read())
-            return _answer_of(await self._dispatcher.dispatch(raw))
-        except HttpError as refused:
-            return self._refuse(refused, raw)
+            return _to_response(await self._dispatcher.dispatch(raw))
+        except HttpError as rejected:
+            return self._reject(rejected, raw)
         finally:
-            body.leave()
+            body.release()
 
-    def _refuse(self, error: HttpError, request: Request) -> Answer:
+    def _reject(self, error: HttpError, request: Request) -> ApiResponse:
         """Closes the connection: it is unknown where the next request would begin."""
-        answer = _answer_of(self._dispatcher.refuse(error, request))
-        answer.force_close()
-        return answer
+        response = _to_response(self._dispatcher.reject(error, request))
+        response.force_close()
+        return response
 
-    def refuse_unread(self, error: HttpError) -> Answer:
+    def reject_malformed(self, error: HttpError) -> ApiResponse:
         """The answer to what was not understood as a request."""
-        return self._refuse(error, Request(b"GET", b"/", []))
+        return self._reject(error, Request(b"GET", b"/", []))
 
-    def _mount_of(self, path: str) -> web.AppRunner | None:
+    def _find_mount(self, path: str) -> web.AppRunner | None:
         for prefix, mount in self._mounts.items():
             if path.startswith(prefix) and path[len(prefix) : len(prefix) + 1] in ("", "/", "?"):
                 return mount
         return None
 
 
-def _request_of(request: web.BaseRequest) -> Request:
+def _to_request(request: web.BaseRequest) -> Request:
     """The request, before its body is read."""
     connection = request.protocol
     assert isinstance(connection, Connection)
@@ -157,20 +159,20 @@ def _request_of(request: web.BaseRequest) -> Request:
     )
 
 
-def _answer_of(reply: Reply) -> Answer:
+def _to_response(reply: Reply) -> ApiResponse:
     headers = CIMultiDict((name.decode("latin-1"), value.decode("latin-1")) for name, value in reply.headers)
     headers[hdrs.SERVER] = SERVER
-    answer = Answer(body=reply.body, status=reply.status, headers=headers)
-    answer.undelivered = reply.undelivered
-    return answer
+    response = ApiResponse(body=reply.body, status=reply.status, headers=headers)
+    response.undelivered = reply.undelivered
+    return response
 
 
-def _is_for_people(request: web.BaseRequest) -> bool:
+def _is_from_browser(request: web.BaseRequest) -> bool:
     """Whether a browser sent it, rather than an SDK that calls an action by GET."""
     return "text/html" in request.headers.get(hdrs.ACCEPT, "")
 
 
-def _operator_answer(problem: str, facts: dict[str, str], troubles: Sequence[str] = ()) -> web.Response:
+def _health_response(problem: str, facts: dict[str, str], troubles: Sequence[str] = ()) -> web.Response:
     state: dict[str, object] = {"status": "unavailable", "reason": problem} if problem else {"status": "ok"}
     if troubles and not problem:
         state = {"status": "degraded", "troubles": list(troubles)}

@@ -1,7 +1,7 @@
 """The API's HTTP server, built on aiohttp: accepts connections and ends them.
 
-    socket ─► door ─► Lane: plain requests ─────────────────────► dispatch
-                      └► Connection (deadlines, caps): all others ─► Router
+    socket ─► acceptor ─► FastConnection: simple requests ───────────────► dispatch
+                          └► Connection (deadlines, limits): all others ─► Router
 
 aiohttp only parses HTTP: its limits and decompression are off or replaced.
 """
@@ -19,17 +19,17 @@ from aiohttp import web
 from aiohttp.http_parser import HttpRequestParser, HttpRequestParserPy
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.acceptors import SharedDoor, TlsDoor
+from cqs.api.http.acceptors import Acceptor, TlsAcceptor
 from cqs.api.http.connection import Connection
 from cqs.api.http.connections import Connections
-from cqs.api.http.fast_path import Lane, Lanes
-from cqs.api.http.limits import DEFAULT_BOUNDS, Bounds
-from cqs.api.http.memory_budget import Room
+from cqs.api.http.fast_path import FastConnection, FastPath
+from cqs.api.http.limits import DEFAULT_LIMITS, HttpLimits
+from cqs.api.http.memory_budget import MemoryBudget
 from cqs.api.http.router import Router
 from cqs.errors import CannotStart
 
 
-class App:
+class HttpServer:
     """Serves the API on sockets that are already bound."""
 
     def __init__(
@@ -38,7 +38,7 @@ class App:
         *,
         why_not_ready: Callable[[], str] = str,
         troubles: Callable[[], Sequence[str]] = tuple,
-        bounds: Bounds = DEFAULT_BOUNDS,
+        limits: HttpLimits = DEFAULT_LIMITS,
         mounts: Mapping[str, web.Application] | None = None,
         facts: Mapping[str, str] | None = None,
         front: str = "",
@@ -46,23 +46,23 @@ class App:
     ) -> None:
         """`why_not_ready` returns what is missing, "" when calls will be served; `troubles` what they are served
         without. `mounts`: applications by path prefix; they serve everything below it. `facts` appear in /health.
-        `front`: where a browser at / is redirected, relative to it. `is_fast`: plain requests use the fast lane."""
+        `front`: where a browser at / is redirected, relative to it. `is_fast`: simple requests use the fast path."""
         if HttpRequestParser is HttpRequestParserPy:
             raise CannotStart("aiohttp runs without its C parser, which is not safe: install one of its wheels")
         self._dispatcher = dispatcher
-        self._bounds = bounds
+        self._limits = limits
         self._runner: web.ServerRunner | None = None
         self._sweeping: asyncio.Task[None] | None = None
         self._is_fast = is_fast
-        self._lanes: Lanes | None = None
-        self._listening: list[asyncio.Server | SharedDoor] = []
+        self._fast_path: FastPath | None = None
+        self._listening: list[asyncio.Server | Acceptor] = []
         self._stop_s_max = 0.0
-        self.connections = Connections(bounds)
-        self.room = Room(bounds.requests_bytes_max)
+        self.connections = Connections(limits)
+        self.budget = MemoryBudget(limits.requests_bytes_max)
         self._router = Router(
             dispatcher,
-            bounds,
-            self.room,
+            limits,
+            self.budget,
             why_not_ready=why_not_ready,
             troubles=troubles,
             mounts=mounts or {},
@@ -86,24 +86,26 @@ class App:
         await self._runner.setup()
         server = self._runner.server
         assert server is not None
-        self._lanes = Lanes(
-            self._dispatcher, self.connections, self._bounds, self.room, functools.partial(self.connection, server)
+        self._fast_path = FastPath(
+            self._dispatcher, self.connections, self._limits, self.budget, functools.partial(self.connection, server)
         )
         loop = asyncio.get_running_loop()
-        factory: Callable[[], asyncio.BaseProtocol] = functools.partial(Lane, self._lanes) if self._is_fast else server
+        factory: Callable[[], asyncio.BaseProtocol] = (
+            functools.partial(FastConnection, self._fast_path) if self._is_fast else server
+        )
         for listening in sockets:
             if tls is not None:
-                door = TlsDoor(listening, factory, tls, self.connections, self._bounds, is_shared=is_shared)
-                self._listening.append(door)
+                acceptor = TlsAcceptor(listening, factory, tls, self.connections, self._limits, is_shared=is_shared)
+                self._listening.append(acceptor)
             elif is_shared:
-                self._listening.append(SharedDoor(listening, factory))
+                self._listening.append(Acceptor(listening, factory))
             else:
                 self._listening.append(await loop.create_server(factory, sock=listening, backlog=1_024))
         self._sweeping = asyncio.create_task(self.connections.run(), name="connections")
 
     async def stop(self) -> None:
         """Stops accepting, answers what was accepted, closes; aborts connections still unread by then. Idempotent."""
-        cutting = asyncio.get_running_loop().call_later(self._stop_s_max, self.connections.unread.cut_off)
+        aborting = asyncio.get_running_loop().call_later(self._stop_s_max, self.connections.unread.abort)
         if self._sweeping is not None:
             self._sweeping.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -111,30 +113,30 @@ class App:
             self._sweeping = None
         for listening in self._listening:
             listening.close()
-        await asyncio.gather(*(door.settle() for door in self._listening if isinstance(door, SharedDoor)))
+        await asyncio.gather(*(acceptor.settle() for acceptor in self._listening if isinstance(acceptor, Acceptor)))
         self._listening.clear()
-        if self._lanes is not None:
-            await self._lanes.stop(self._stop_s_max)
+        if self._fast_path is not None:
+            await self._fast_path.stop(self._stop_s_max)
         if self._runner is not None:
             await self._runner.cleanup()
             self._runner = None
         await self._router.stop()
-        cutting.cancel()
+        aborting.cancel()
 
     def connection(self, server: web.Server) -> Connection:
         """A protocol for one new connection."""
         loop = asyncio.get_running_loop()
         return Connection(
-            server, self.connections, self._router.refuse_unread, loop=loop, bounds=self._bounds, room=self.room
+            server, self.connections, self._router.reject_malformed, loop=loop, limits=self._limits, budget=self.budget
         )
 
 
 class _Server(web.Server):
     """aiohttp's server, creating our `Connection`s."""
 
-    def __init__(self, app: App, router: Router) -> None:
+    def __init__(self, http: HttpServer, router: Router) -> None:
         super().__init__(router.handle, request_factory=router.make_request)
-        self._app = app
+        self._http = http
 
     def __call__(self) -> web.RequestHandler:
-        return self._app.connection(self)
+        return self._http.connection(self)

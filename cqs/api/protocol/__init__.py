@@ -1,0 +1,1 @@
+"""Codecs for SQS's two wire protocols, JSON and Query."""

@@ -20,11 +20,13 @@ class Codec(Protocol):
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         """The action and its input. Raises SqsError."""
 
-    def action_of(self, request: Request, head: Head) -> str:
+    def find_action(self, request: Request, head: Head) -> str:
         """The action that the request names, found without decoding the request; "" = none, or an unknown one."""
 
-    def answer(self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered) -> Reply:
+    def write_result(
+        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
+    ) -> Reply:
         """A success; `output` None = the action has no output."""
 
-    def refuse(self, entry: WireError, text: str, request_id: str) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         """An error."""

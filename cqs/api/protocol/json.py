@@ -47,15 +47,17 @@ class JsonCodec:
             raise UnknownOperation
         return operation, _read_input(operation, request)
 
-    def action_of(self, request: Request, head: Head) -> str:
+    def find_action(self, request: Request, head: Head) -> str:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
         return "" if operation is None else operation.name
 
-    def answer(self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered) -> Reply:
+    def write_result(
+        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
+    ) -> Reply:
         body = b"" if output is None else _encoder.encode(output)
         return Reply(200, [(REQUEST_ID, request_id.encode()), (b"Content-Type", CONTENT_TYPE)], body, undelivered)
 
-    def refuse(self, entry: WireError, text: str, request_id: str) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         is_own_status = self._is_query_mode or entry.is_http or not entry.is_sender
         headers = [
             (REQUEST_ID, request_id.encode()),
@@ -71,8 +73,8 @@ def _read_input(operation: Operation, request: Request) -> Shape:
     try:
         return _decode(operation.decoder, body)
     except MissingParameter as error:
-        path = urls.path_of(request.target)
-        if str(error) != _NO_QUEUE_URL or urls.name_of_url(path) is None:
+        path = urls.parse_path(request.target)
+        if str(error) != _NO_QUEUE_URL or urls.parse_queue_url(path) is None:
             raise
     return _decode(operation.decoder, _with_queue_url(body, path))
 

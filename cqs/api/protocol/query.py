@@ -39,8 +39,8 @@ class QueryCodec:
         action = parameters.get("Action")
         if not action:
             raise UnknownOperation
-        path = urls.path_of(request.target)
-        is_queue_path = urls.name_of_url(path) is not None
+        path = urls.parse_path(request.target)
+        is_queue_path = urls.parse_queue_url(path) is not None
         operation = BY_NAME.get(action)
         if operation is None or (is_queue_path and not operation.is_on_queue):
             raise InvalidAction(action)
@@ -51,18 +51,20 @@ class QueryCodec:
             parameters.setdefault("QueueUrl", path)
         return operation, form.expand(operation.input, parameters)
 
-    def action_of(self, request: Request, head: Head) -> str:
+    def find_action(self, request: Request, head: Head) -> str:
         for part in (request.target.partition(b"?")[2], request.body):
             named = _ACTION.search(part, 0, _ACTION_WITHIN)
             if named is not None and (name := named[1].decode()) in BY_NAME:
                 return name
         return ""
 
-    def answer(self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered) -> Reply:
+    def write_result(
+        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
+    ) -> Reply:
         body = self._encode(operation.name, output, request_id)
         return Reply(200, _headers(request_id, self._content_type), body, undelivered)
 
-    def refuse(self, entry: WireError, text: str, request_id: str) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         if entry is _NO_QUEUE:
             text = text.removesuffix(".") + " for this wsdl version."
         if entry is _UNKNOWN:

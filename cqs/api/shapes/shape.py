@@ -8,7 +8,7 @@ elements have another name in the Query protocol:
     wire name   Attributes            Query  Attribute.1.Name=DelaySeconds & Attribute.1.Value=5
     query name  Attribute             XML    <Attribute><Name>DelaySeconds</Name><Value>5</Value></Attribute>
 
-A member is required if and only if it has no default. `tests/unit/test_shapes_match_aws.py` compares all this with
+A member is required if and only if it has no default. `tests/unit/api/test_shapes.py` compares all this with
 AWS's published model.
 """
 

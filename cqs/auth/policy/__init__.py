@@ -1,0 +1,1 @@
+"""Queue policies: their model, conditions and parser."""

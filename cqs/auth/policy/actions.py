@@ -30,7 +30,7 @@ OWNER_ONLY = frozenset(
     }
 )
 """Can't be granted to other accounts by any policy (on SQS, and actions on the server)."""
-OF_THE_SERVER = frozenset({"DrainNode"})
+SERVER_ACTIONS = frozenset({"DrainNode"})
 """Only for users of the server's own account."""
 GRANTABLE = frozenset(
     {
@@ -48,7 +48,7 @@ GRANTABLE = frozenset(
     }
 )
 ALL = OWNER_ONLY | GRANTABLE
-SHOWING = frozenset({"GetMessage", "PeekMessages", "ResendMessage"})
+READS_BODIES = frozenset({"GetMessage", "PeekMessages", "ResendMessage"})
 """Show a body without receiving it, or copy it to where it can be read: a policy must admit ReceiveMessage, too."""
 _READING = frozenset(
     {
@@ -66,14 +66,14 @@ _READING = frozenset(
 )
 
 
-def permission_of(action: str) -> str:
+def to_permission(action: str) -> str:
     """The permission that an action needs."""
     return PERMISSION_OF_BATCH.get(action, action)
 
 
-def asked_of_policy(permission: str) -> tuple[str, ...]:
-    """What a queue's policy must admit for it. The role need not: who may only read does not receive, but peeks."""
-    return (permission, "ReceiveMessage") if permission in SHOWING else (permission,)
+def required_permissions(permission: str) -> tuple[str, ...]:
+    """What a queue's policy must admit for it. The role need not: a read-only user may peek, but not receive."""
+    return (permission, "ReceiveMessage") if permission in READS_BODIES else (permission,)
 
 
 def is_in_role(role: Role, permission: str) -> bool:

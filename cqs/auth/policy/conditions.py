@@ -8,18 +8,11 @@ operator, if none does. When the request lacks the key:
 
 A value that can't be compared with its key is refused when the policy is set: a condition that can never hold is a
 mistake, and in a Deny a dangerous one.
-
-The condition keys of policies: the types each may be compared as, and its value for a caller.
-
-Patterns in policies: `*` matches any text, `?` one character.
-
-Split at the stars, a pattern is a list of pieces of fixed length. The first must match at the start and the last at the
-end, each of the others at the earliest position after the one before it. There is no backtracking, so a hostile pattern
-on a hostile text costs at most the product of their lengths, where a regular expression could take exponential time.
 """
 
 from __future__ import annotations
 
+import fnmatch
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -32,42 +25,19 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_add
 from cqs.identity import Caller
 
 
+@dataclass(frozen=True, slots=True)
 class Glob:
-    """One pattern. Patterns with equal text are equal."""
+    """A pattern in a policy: `*` matches any text, `?` one character, and brackets are literal. `fnmatch` translates it
+    into a regular expression that can't backtrack exponentially, whatever the pattern."""
 
-    __slots__ = ("_first", "_last", "_last_length", "_middle", "text")
+    text: str
+    _regex: re.Pattern[str] = field(init=False, compare=False, repr=False)
 
-    def __init__(self, text: str) -> None:
-        self.text = text
-        first, *others = text.split("*")
-        self._first = _piece(first)
-        self._middle = [_piece(piece) for piece in others[:-1] if piece]
-        self._last = _piece(others[-1]) if others else None
-        self._last_length = len(others[-1]) if others else 0
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_regex", re.compile(fnmatch.translate(self.text.replace("[", "[[]"))))
 
     def matches(self, text: str) -> bool:
-        if self._last is None:
-            return self._first.fullmatch(text) is not None
-        found = self._first.match(text)
-        for piece in self._middle:
-            if found is None:
-                return False
-            found = piece.search(text, found.end())
-        last_start = len(text) - self._last_length
-        return found is not None and found.end() <= last_start and self._last.match(text, last_start) is not None
-
-    def __repr__(self) -> str:
-        return f"Glob({self.text!r})"
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Glob) and other.text == self.text
-
-    def __hash__(self) -> int:
-        return hash(self.text)
-
-
-def _piece(text: str) -> re.Pattern[str]:
-    return re.compile("".join(["." if one == "?" else re.escape(one) for one in text]), re.DOTALL)
+        return self._regex.match(text) is not None
 
 
 class Kind(Enum):
@@ -133,7 +103,7 @@ KEYS = dict(
 """By lower-case name: keys are case-insensitive."""
 
 
-KNOWN_MAX, KNOWN_LENGTH_MAX = 64, 256
+RESULTS_CACHED_MAX, CACHED_LENGTH_MAX = 64, 256
 Value = str | bool | int | Decimal | Glob | IPv4Address | IPv6Address | IPv4Network | IPv6Network | tuple[Glob, ...]
 
 
@@ -166,9 +136,9 @@ class Condition:
         found = self._known.get(text)
         if found is None:
             found = self._holds(text)
-            if len(self._known) >= KNOWN_MAX:
+            if len(self._known) >= RESULTS_CACHED_MAX:
                 self._known.clear()
-            if len(text or "") <= KNOWN_LENGTH_MAX:
+            if len(text or "") <= CACHED_LENGTH_MAX:
                 self._known[text] = found
         return found
 
@@ -194,7 +164,7 @@ def condition(operator_text: str, key_text: str, values: list[str]) -> Condition
         )
     if not values:
         raise ValueError(f"{operator_text} on {key.name} has no value")
-    quantifier, name, is_if_exists = _parts_of(operator_text)
+    quantifier, name, is_if_exists = _split_operator(operator_text)
     if name == "Null":
         return Condition(key, None, tuple([_read_bool(value) for value in values]), holds_without=False)
     operator = OPERATORS.get(name)
@@ -207,7 +177,7 @@ def condition(operator_text: str, key_text: str, values: list[str]) -> Condition
     return Condition(key, operator, read, holds_without)
 
 
-def _parts_of(text: str) -> tuple[str, str, bool]:
+def _split_operator(text: str) -> tuple[str, str, bool]:
     quantifier, colon, name = text.rpartition(":")
     if colon and quantifier not in ("ForAllValues", "ForAnyValue"):
         raise ValueError(f"unknown condition operator {text!r}: the only prefixes are ForAllValues: and ForAnyValue:")

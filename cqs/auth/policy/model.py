@@ -16,7 +16,7 @@ from enum import Enum
 from cqs.auth.policy.conditions import Condition, Glob
 from cqs.identity import Caller
 
-SPEAKING_MAX = 256
+MATCHES_CACHED_MAX = 256
 _Call = tuple[str, str, str, str]
 """Permission, resource, account and user."""
 
@@ -58,7 +58,7 @@ class Statement:
     def names(self, caller: Caller) -> bool:
         return any([one.covers(caller) for one in self.principals]) is not self.is_not_principal
 
-    def speaks_of(self, caller: Caller, permission: str, resource: str) -> bool:
+    def matches(self, caller: Caller, permission: str, resource: str) -> bool:
         """Whether the statement applies, conditions aside."""
         action = permission.lower()
         return (
@@ -77,20 +77,20 @@ class Policy:
     """All statements of a queue's policy."""
 
     statements: tuple[Statement, ...]
-    _speaking: dict[_Call, tuple[Statement, ...]] = field(default_factory=dict, compare=False, repr=False)
+    _matching: dict[_Call, tuple[Statement, ...]] = field(default_factory=dict, compare=False, repr=False)
     """Cache of the statements that match a call, conditions aside: the same few users make the same few calls all
     day."""
 
     def verdict(self, caller: Caller, permission: str, resource: str) -> Verdict:
         """The verdict on the caller performing `permission` ("SendMessage") on the queue with the ARN `resource`."""
         call = permission, resource, caller.account, caller.user
-        speaking = self._speaking.get(call)
-        if speaking is None:
-            if len(self._speaking) >= SPEAKING_MAX:
-                self._speaking.clear()
-            speaking = tuple([one for one in self.statements if one.speaks_of(caller, permission, resource)])
-            self._speaking[call] = speaking
-        applying = [one.is_allow for one in speaking if one.is_met(caller)]
+        matching = self._matching.get(call)
+        if matching is None:
+            if len(self._matching) >= MATCHES_CACHED_MAX:
+                self._matching.clear()
+            matching = tuple([one for one in self.statements if one.matches(caller, permission, resource)])
+            self._matching[call] = matching
+        applying = [one.is_allow for one in matching if one.is_met(caller)]
         if not applying:
             return Verdict.SILENT
         return Verdict.ALLOWED if all(applying) else Verdict.DENIED
