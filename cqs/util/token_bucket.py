@@ -10,6 +10,8 @@ A full bucket need not be stored. When there are too many, the least recently us
 
 from __future__ import annotations
 
+import math
+
 
 class TokenBuckets:
     """Allows each key `rate` takes per second, and `burst` at once."""
@@ -31,7 +33,7 @@ class TokenBuckets:
         wait_ms = full_ms - now_ms - self._span_ms
         if wait_ms > _ROUNDING_MS:
             self._full_ms[key] = full_ms - self._period_ms
-            return max(1, -int(-wait_ms // 1))
+            return math.ceil(wait_ms - _ROUNDING_MS)
         if len(self._full_ms) >= self._keys_max:
             del self._full_ms[next(iter(self._full_ms))]
         self._full_ms[key] = full_ms

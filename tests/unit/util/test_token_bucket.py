@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cqs.util.token_bucket import TokenBuckets
@@ -66,6 +66,7 @@ def test_so_many_keys_are_kept_and_the_one_unused_for_longest_is_forgotten() -> 
     burst=st.integers(1, 50),
     steps_ms=st.lists(st.integers(0, 300), min_size=1, max_size=200),
 )
+@example(rate=3, burst=2, steps_ms=[0, 67, 300, 300, 0])
 def test_in_any_stretch_no_more_than_burst_and_rate_allow(rate: int, burst: int, steps_ms: list[int]) -> None:
     buckets = TokenBuckets(rate=rate, burst=burst)
     now_ms, taken_at = 1_000_000, []
