@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import secrets
 import subprocess
 import sys
-from collections.abc import Mapping
+import time
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from datetime import UTC, datetime
 from http.client import HTTPConnection, HTTPMessage
@@ -19,6 +21,7 @@ from botocore.credentials import Credentials
 
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
+from deploy.cluster.ring import Ring
 from deploy.cluster.started import Started
 from tests.needs import absent
 
@@ -119,3 +122,28 @@ class Server(Started):
         names = signer.signed_headers(signer.headers_to_sign(request))
         fields = f"Credential={signer.scope(request)}, SignedHeaders={names}, Signature={signature}"
         return headers | {"Authorization": f"AWS4-HMAC-SHA256 {fields}"}
+
+
+def create_keyspace(ring: Ring, source: Path, directory: Path) -> dict[str, object]:
+    """Creates a keyspace with the code in `source`, and returns the settings of a node that uses it."""
+    settings: dict[str, object] = {
+        "cassandra": ",".join(ring.contact_points),
+        "cassandra_port": ring.port,
+        "cassandra_keyspace": f"compat_{secrets.token_hex(4)}",
+        "master_key": "A" * 43 + "=",
+    }
+    Server(directory, settings, source).run("schema", "apply")
+    return settings
+
+
+def wait_until(condition: Callable[[], Any]) -> Any:
+    """Returns the condition's first true result. A rejected call counts as false."""
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            if result := condition():
+                return result
+        except Rejected as error:
+            result = error
+        assert time.monotonic() < deadline, f"still {result!r}"
+        time.sleep(0.05)

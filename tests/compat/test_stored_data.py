@@ -2,7 +2,6 @@
 
 Each release is tested with the data directory that it wrote (`tests.compat.record`), on a clock stopped just after the
 recording, so that no lease or retention period ever ends; and with a keyspace that its code writes during the test.
-The tests share a server, and each changes only its own queue.
 """
 
 from __future__ import annotations
@@ -17,8 +16,11 @@ from urllib.parse import urlencode
 
 import pytest
 
+from deploy.cluster.ring import Ring
 from tests.compat import record
-from tests.compat.server import Rejected, Server
+from tests.compat.server import Rejected, Server, create_keyspace, export, wait_until
+from tests.needs import needs
+from tests.redis_server import RedisProcess
 
 RELEASES = record.list_releases()
 
@@ -39,13 +41,6 @@ def copy_release(release: str, directory: Path, later_s: int = 1) -> tuple[Serve
     return Server(directory, record.file_settings(directory), now_ms=expected["stopped_ms"] + later_s * 1_000), expected
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
-    server, expected = copy_release(request.param, tmp_path_factory.mktemp("stored"))
-    with server:
-        yield Opened(server, expected, record.read_queues(server))
-
-
 def restrict(found: Any, expected: Any) -> Any:
     """Returns `found` without the members that `expected` lacks: a later version may add some."""
     if isinstance(found, dict) and isinstance(expected, dict) and expected:
@@ -60,84 +55,112 @@ def summarize(messages: list[Any]) -> list[tuple[str, int]]:
     return [(message["Body"], int(message["Attributes"]["ApproximateReceiveCount"])) for message in messages]
 
 
-def test_every_queue_has_its_attributes_tags_and_messages(opened: Opened) -> None:
-    expected = opened.expected["queues"]
+class StoredSample:
+    """The tests of both stores. They share a server, and each changes only its own queues."""
 
-    assert opened.queues.keys() == expected.keys()
-    assert restrict(opened.queues, expected) == expected
+    def test_every_queue_has_its_attributes_tags_and_messages(self, opened: Opened) -> None:
+        expected = opened.expected["queues"]
+
+        assert opened.queues.keys() == expected.keys()
+        assert restrict(opened.queues, expected) == expected
+
+    def test_receipt_handle_of_a_standard_queue_changes_visibility_and_deletes(self, opened: Opened) -> None:
+        server, handle = opened.server, opened.expected["standard"]["handle"]
+        (before,) = server.peek("orders", "in_flight")
+
+        server.call("ChangeMessageVisibility", "orders", ReceiptHandle=handle, VisibilityTimeout=7_200)
+        (after,) = server.peek("orders", "in_flight")
+        assert after["VisibleAt"] > before["VisibleAt"]
+
+        server.call("DeleteMessage", "orders", ReceiptHandle=handle)
+        assert server.peek("orders", "in_flight") == []
+        assert server.peek("orders", "ready") == opened.queues["orders"]["ready"]
+
+    def test_fifo_queue_keeps_its_deduplication_sequence_blocked_group_and_receipt_handle(self, opened: Opened) -> None:
+        server, queue = opened.server, "payments.fifo"
+        handle, sent = opened.expected["fifo"]["handle"], opened.expected["fifo"]["sent"]
+
+        def send(body: str, **members: Any) -> Any:
+            return server.call("SendMessage", queue, MessageBody=body, MessageGroupId=body[0], **members)
+
+        repeated = {body: send(body, MessageDeduplicationId=body) for body in ("a1", "a2", "a3")} | {"b1": send("b1")}
+        for body, result in repeated.items():
+            assert (result["MessageId"], result["SequenceNumber"]) == (
+                sent[body]["MessageId"],
+                sent[body]["SequenceNumber"],
+            )
+        assert int(send("a4")["SequenceNumber"]) > max(int(result["SequenceNumber"]) for result in sent.values())
+        (before,) = server.peek(queue, "in_flight")
+        server.call("ChangeMessageVisibility", queue, ReceiptHandle=handle, VisibilityTimeout=7_200)
+        assert server.peek(queue, "in_flight")[0]["VisibleAt"] > before["VisibleAt"]
+        assert summarize(server.receive(queue)) == [("b1", 1)]
+
+        server.call("DeleteMessage", queue, ReceiptHandle=handle)
+        assert summarize(server.receive(queue)) == [("a3", 1), ("a4", 1)]
+
+    def test_dead_letter_returns_to_its_source_queue(self, opened: Opened) -> None:
+        dead_letters = opened.expected["queues"]["jobs-dead"]
+
+        opened.server.call("StartMessageMoveTask", SourceArn=dead_letters["Attributes"]["QueueArn"])
+
+        (message,) = opened.server.receive("jobs", WaitTimeSeconds=20)
+        assert message["Body"] == "dead letter"
+        assert message["MessageAttributes"] == dead_letters["ready"][0]["MessageAttributes"]
+
+    def test_keys_roles_and_the_policy_still_apply(self, opened: Opened) -> None:
+        server = opened.server
+
+        assert server.call("GetQueueUrl", key=record.DECLARED_KEY, QueueName="orders")["QueueUrl"].endswith("/orders")
+        with pytest.raises(Rejected, match=r"^AccessDenied"):
+            server.call("SendMessage", "declared", record.DECLARED_KEY, MessageBody="by a read-only user")
+        with pytest.raises(Rejected, match=r"^AccessDenied"):
+            server.call("PurgeQueue", "orders")
+        with pytest.raises(Rejected, match=r"^InvalidClientTokenId"):
+            server.call("ListQueues", key=record.DISABLED_KEY)
+
+    @pytest.mark.parametrize(("password", "status"), [(record.PASSWORD, 303), ("another password", 401)])
+    def test_password_still_opens_the_console(self, opened: Opened, password: str, status: int) -> None:
+        server = opened.server
+        page = server.request("GET", "/ADMIN/login")
+        (token,) = re.findall(r'name="csrf" value="([^"]*)"', page.text)
+        headers = {
+            "Content-Type": "application/x-www-form-urlencoded",
+            "Cookie": "; ".join(cookie.partition(";")[0] for cookie in page.headers.get_all("Set-Cookie", [])),
+            "Origin": server.endpoint,
+        }
+        form = urlencode({"user": "alice", "password": password, "csrf": token})
+
+        assert server.request("POST", "/ADMIN/login", form, headers).status == status
 
 
-def test_receipt_handle_of_a_standard_queue_changes_visibility_and_deletes(opened: Opened) -> None:
-    server, handle = opened.server, opened.expected["standard"]["handle"]
-    (before,) = server.peek("orders", "in_flight")
-
-    server.call("ChangeMessageVisibility", "orders", ReceiptHandle=handle, VisibilityTimeout=7_200)
-    (after,) = server.peek("orders", "in_flight")
-    assert after["VisibleAt"] > before["VisibleAt"]
-
-    server.call("DeleteMessage", "orders", ReceiptHandle=handle)
-    assert server.peek("orders", "in_flight") == []
-    assert server.peek("orders", "ready") == opened.queues["orders"]["ready"]
+class TestDataDirectory(StoredSample):
+    @pytest.fixture(scope="class", params=RELEASES)
+    @staticmethod
+    def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
+        server, expected = copy_release(request.param, tmp_path_factory.mktemp("stored"))
+        with server:
+            yield Opened(server, expected, record.read_queues(server))
 
 
-def test_fifo_queue_keeps_its_deduplication_sequence_blocked_group_and_receipt_handle(opened: Opened) -> None:
-    server, queue = opened.server, "payments.fifo"
-    handle, sent = opened.expected["fifo"]["handle"], opened.expected["fifo"]["sent"]
-
-    def send(body: str, **members: Any) -> Any:
-        return server.call("SendMessage", queue, MessageBody=body, MessageGroupId=body[0], **members)
-
-    repeated = {body: send(body, MessageDeduplicationId=body) for body in ("a1", "a2", "a3")} | {"b1": send("b1")}
-    for body, result in repeated.items():
-        assert (result["MessageId"], result["SequenceNumber"]) == (
-            sent[body]["MessageId"],
-            sent[body]["SequenceNumber"],
-        )
-    assert int(send("a4")["SequenceNumber"]) > max(int(result["SequenceNumber"]) for result in sent.values())
-    (before,) = server.peek(queue, "in_flight")
-    server.call("ChangeMessageVisibility", queue, ReceiptHandle=handle, VisibilityTimeout=7_200)
-    assert server.peek(queue, "in_flight")[0]["VisibleAt"] > before["VisibleAt"]
-    assert summarize(server.receive(queue)) == [("b1", 1)]
-
-    server.call("DeleteMessage", queue, ReceiptHandle=handle)
-    assert summarize(server.receive(queue)) == [("a3", 1), ("a4", 1)]
-
-
-def test_dead_letter_returns_to_its_source_queue(opened: Opened) -> None:
-    dead_letters = opened.expected["queues"]["jobs-dead"]
-
-    opened.server.call("StartMessageMoveTask", SourceArn=dead_letters["Attributes"]["QueueArn"])
-
-    (message,) = opened.server.receive("jobs", WaitTimeSeconds=20)
-    assert message["Body"] == "dead letter"
-    assert message["MessageAttributes"] == dead_letters["ready"][0]["MessageAttributes"]
-
-
-def test_keys_roles_and_the_policy_still_apply(opened: Opened) -> None:
-    server = opened.server
-
-    assert server.call("GetQueueUrl", key=record.DECLARED_KEY, QueueName="orders")["QueueUrl"].endswith("/orders")
-    with pytest.raises(Rejected, match=r"^AccessDenied"):
-        server.call("SendMessage", "declared", record.DECLARED_KEY, MessageBody="by a read-only user")
-    with pytest.raises(Rejected, match=r"^AccessDenied"):
-        server.call("PurgeQueue", "orders")
-    with pytest.raises(Rejected, match=r"^InvalidClientTokenId"):
-        server.call("ListQueues", key=record.DISABLED_KEY)
-
-
-@pytest.mark.parametrize(("password", "status"), [(record.PASSWORD, 303), ("another password", 401)])
-def test_password_still_opens_the_console(opened: Opened, password: str, status: int) -> None:
-    server = opened.server
-    page = server.request("GET", "/ADMIN/login")
-    (token,) = re.findall(r'name="csrf" value="([^"]*)"', page.text)
-    headers = {
-        "Content-Type": "application/x-www-form-urlencoded",
-        "Cookie": "; ".join(cookie.partition(";")[0] for cookie in page.headers.get_all("Set-Cookie", [])),
-        "Origin": server.endpoint,
-    }
-    form = urlencode({"user": "alice", "password": password, "csrf": token})
-
-    assert server.request("POST", "/ADMIN/login", form, headers).status == status
+@pytest.mark.extended
+@needs("java", "mvn", "redis-server")
+class TestKeyspace(StoredSample):
+    @pytest.fixture(scope="class", params=RELEASES)
+    @staticmethod
+    def opened(
+        request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, cassandra_ring: Ring
+    ) -> Iterator[Opened]:
+        """Today's node gets an empty Redis, so all that it finds comes from Cassandra."""
+        source, directory = export(request.param, tmp_path_factory.mktemp("source")), tmp_path_factory.mktemp("stored")
+        keyspace = create_keyspace(cassandra_ring, source, directory)
+        with RedisProcess() as redis:
+            expected = record.write_sample(source, directory, keyspace | {"redis": redis.url})
+        with RedisProcess() as redis:
+            server = Server(directory, record.file_settings(directory) | keyspace | {"redis": redis.url})
+            server.run("schema", "apply")  # the documented first step of an upgrade
+            with server:
+                wait_until(lambda: all(server.peek(name, "ready") for name in expected["queues"] if name != "jobs"))
+                yield Opened(server, expected, record.read_queues(server))
 
 
 @pytest.mark.parametrize("release", RELEASES)

@@ -1,0 +1,176 @@
+"""A node of a released version and one of today serve the same queues, as during a rolling upgrade.
+
+Each test runs twice: `a` is the old node and `b` the new one, then the reverse.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+
+from tests.compat.record import list_releases
+from tests.compat.server import Rejected, Server, create_keyspace, export, wait_until
+from tests.needs import needs
+from tests.redis_server import RedisProcess
+
+pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
+both_kinds = pytest.mark.parametrize("suffix", ["", ".fifo"], ids=["standard", "fifo"])
+
+
+@pytest.fixture(scope="module")
+def cache():
+    with RedisProcess() as process:
+        yield process
+
+
+@pytest.fixture(scope="module", params=list_releases())
+def cluster(request, tmp_path_factory, cassandra_ring, cache):
+    source, directory = export(request.param, tmp_path_factory.mktemp("source")), tmp_path_factory.mktemp("cluster")
+    settings = create_keyspace(cassandra_ring, source, directory) | {"redis": cache.url}
+    old, new = Server(directory / "old", settings, source), Server(directory / "new", settings)
+    new.run("schema", "apply")  # the documented first step of an upgrade
+    with old, new:
+        yield old, new
+
+
+@pytest.fixture(params=["old-to-new", "new-to-old"])
+def nodes(request, cluster):
+    return cluster if request.param == "old-to-new" else cluster[::-1]
+
+
+def create_queue(a, b, suffix=""):
+    """Creates a queue through `a`, and returns its name once `b` lists it."""
+    name = f"q{secrets.token_hex(4)}{suffix}"
+    attributes = {"VisibilityTimeout": "600"} | ({"FifoQueue": "true"} if suffix else {})
+    a.call("CreateQueue", QueueName=name, Attributes=attributes)
+    wait_until(lambda: is_listed(b, name))
+    return name
+
+
+def is_listed(node, queue):
+    return bool(node.call("ListQueues", QueueNamePrefix=queue).get("QueueUrls"))
+
+
+def send(node, queue, body, **members):
+    fifo = {"MessageGroupId": "group", "MessageDeduplicationId": body.encode().hex()} if queue.endswith(".fifo") else {}
+    return node.call("SendMessage", queue, MessageBody=body, **fifo, **members)
+
+
+def receive_one(node, queue):
+    return wait_until(lambda: node.receive(queue, 1))[0]
+
+
+def delete(node, queue, message):
+    node.call("DeleteMessage", queue, ReceiptHandle=message["ReceiptHandle"])
+
+
+def is_empty(node, queue):
+    return not node.peek(queue, "ready") and not node.peek(queue, "in_flight")
+
+
+def read_metric(node, name):
+    """Returns the sum of the metric's series."""
+    return sum(map(float, re.findall(rf"^{name}(?:{{.*}})? (\S+)$", node.request("GET", "/metrics").text, re.M)))
+
+
+@both_kinds
+def test_messages_and_receipt_handles_cross_nodes(nodes, suffix):
+    a, b = nodes
+    queue = create_queue(a, b, suffix)
+    attributes = {"seal": {"DataType": "Binary", "BinaryValue": "AAH+/w=="}}
+    sent = send(a, queue, "grün", MessageAttributes=attributes)
+
+    first = receive_one(b, queue)
+    assert (first["MessageId"], first["Body"], first["MessageAttributes"]) == (sent["MessageId"], "grün", attributes)
+    assert a.receive(queue) == []
+
+    a.call("ChangeMessageVisibility", queue, ReceiptHandle=first["ReceiptHandle"], VisibilityTimeout=0)
+    second = receive_one(a, queue)
+    assert (second["MessageId"], second["Attributes"]["ApproximateReceiveCount"]) == (sent["MessageId"], "2")
+
+    delete(b, queue, second)
+    assert is_empty(a, queue) and is_empty(b, queue)
+
+
+def test_fifo_queue_deduplicates_and_keeps_its_order_across_nodes(nodes):
+    a, b = nodes
+    queue = create_queue(a, b, ".fifo")
+    turns = [(a, b, "1"), (b, a, "2"), (a, b, "3")]
+
+    sent = [send(node, queue, body) for node, _, body in turns]
+    assert [send(other, queue, body) for _, other, body in turns] == sent
+    numbers = [int(result["SequenceNumber"]) for result in sent]
+    assert numbers == sorted(set(numbers))
+
+    for node, other, body in turns:
+        message = receive_one(other, queue)
+        assert message["Body"] == body
+        assert node.receive(queue) == []
+        delete(node, queue, message)
+    assert is_empty(a, queue)
+
+
+def test_change_purge_and_deletion_of_a_queue_reach_the_other_node(nodes):
+    a, b = nodes
+    queue = create_queue(a, b)
+    send(b, queue, "purged")
+
+    a.call("SetQueueAttributes", queue, Attributes={"MaximumMessageSize": "1024"})
+    a.call("TagQueue", queue, Tags={"team": "shop"})
+    wait_until(lambda: b.call("ListQueueTags", queue).get("Tags") == {"team": "shop"})
+    with pytest.raises(Rejected, match=r"^InvalidParameterValue"):
+        send(b, queue, "x" * 1_025)
+
+    a.call("PurgeQueue", queue)
+    a.call("UntagQueue", queue, TagKeys=["team"])
+    wait_until(lambda: not b.call("ListQueueTags", queue).get("Tags"))
+    assert is_empty(b, queue)
+    send(b, queue, "after the purge")
+    assert receive_one(a, queue)["Body"] == "after the purge"
+
+    a.call("DeleteQueue", queue)
+    wait_until(lambda: not is_listed(b, queue))
+    with pytest.raises(Rejected, match=r"^QueueDoesNotExist"):
+        send(b, queue, "after the deletion")
+
+
+@both_kinds
+def test_send_wakes_a_long_poll_on_the_other_node(nodes, suffix):
+    a, b = nodes
+    queue = create_queue(a, b, suffix)
+    send(a, queue, "fills the cache")
+    delete(b, queue, receive_one(b, queue))
+
+    with ThreadPoolExecutor() as pool:
+        poll = pool.submit(b.receive, queue, WaitTimeSeconds=20)
+        wait_until(lambda: read_metric(b, "cqs_waiting_receives") == 1)
+        send(a, queue, "wakes the poll")
+
+        assert [message["Body"] for message in poll.result()] == ["wakes the poll"]
+
+
+@both_kinds
+def test_messages_leases_and_receipt_handles_survive_a_flush_of_redis(nodes, cache, suffix):
+    a, b = nodes
+    queue = create_queue(a, b, suffix)
+    send(a, queue, "in flight")
+    in_flight = receive_one(a, queue)
+    # A standard receive does not wait until its lease is stored; this call does.
+    a.call("ChangeMessageVisibility", queue, ReceiptHandle=in_flight["ReceiptHandle"], VisibilityTimeout=900)
+    send(b, queue, "ready")
+
+    with redis.Redis(unix_socket_path=cache.path) as client:
+        client.flushall()
+
+    for node in (b, a):
+        for state, body in (("ready", "ready"), ("in_flight", "in flight")):
+            wait_until(lambda: [each["Body"] for each in node.peek(queue, state)] == [body])  # noqa: B023
+    delete(b, queue, in_flight)
+    ready = receive_one(b, queue)
+    assert ready["Body"] == "ready"
+    delete(a, queue, ready)
+    wait_until(lambda: is_empty(a, queue) and is_empty(b, queue))
