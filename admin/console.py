@@ -1,4 +1,4 @@
-"""The parts of the console, in one value that every page uses."""
+"""The console's components, assembled into one value that every handler uses."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from admin.render.assets import Assets
 from admin.render.templates import Templates
 from admin.security.session import Sessions
 from admin.security.throttle import Throttle
-from admin.state.change_log import ActionLog
+from admin.state.change_log import ChangeLog
 from admin.state.jobs import Jobs
-from admin.state.journal_search import Searches
-from admin.state.pending import Grace
-from admin.state.probes import Abroad, Health
-from admin.state.recent_events import Lately
-from admin.state.result_cache import Thrift
+from admin.state.journal_search import JournalSearches
+from admin.state.pending import PendingChanges
+from admin.state.probes import HealthProbe, RemoteNodesProbe
+from admin.state.recent_events import RecentEvents
+from admin.state.result_cache import ResultCache
 from cqs.auth.accounts import Accounts
 from cqs.cache.interface import ServerReport
 from cqs.service.engine import Engine
@@ -32,7 +32,7 @@ Nodes = Callable[[], Awaitable[Sequence[Node]]]
 
 @dataclass(frozen=True, slots=True)
 class About:
-    """What the pages show about the server. `mode` is open, signed or enforced; `data` is the data folder, "" for
+    """What the pages show about the server. `mode` is open, signed or enforced; `data` is the data directory, "" for
     memory."""
 
     version: str = ""
@@ -43,9 +43,9 @@ class About:
     """The server's own account."""
     data: str = ""
     reports: Path | None = None
-    """Folder of audit reports."""
+    """Directory of audit reports."""
     journal: Path | None = None
-    """Folder of the event journal; None = it is off."""
+    """Directory of the event journal; None = it is off."""
     public_url: str = ""
     is_forwarded_trusted: bool = True
     proxies: tuple[Network, ...] = ()
@@ -53,10 +53,10 @@ class About:
     backends: str = ""
     servers: Servers | None = None
     """Asks each cache server for its report, by its name; None = there are none."""
-    place: Callable[[Shard], str] = lambda shard: ""
+    cache_server: Callable[[Shard], str] = lambda shard: ""
     """The name of the cache server that holds a shard."""
     troubles: Callable[[], Sequence[str]] = tuple
-    """What the server does without at the moment, as sentences: what /ready says."""
+    """The server's current degradations, as the sentences that /ready reports."""
     nodes: Nodes | None = None
     """Asks which nodes are alive; None = this is the only one."""
 
@@ -74,14 +74,14 @@ class Console:
     about: About
     sessions: Sessions
     throttle: Throttle
-    actions: ActionLog
-    lately: Lately
+    change_log: ChangeLog
+    recent_events: RecentEvents
     jobs: Jobs
-    grace: Grace
-    health: Health
-    abroad: Abroad
-    thrift: Thrift
-    searches: Searches
+    pending_changes: PendingChanges
+    health: HealthProbe
+    remote_nodes: RemoteNodesProbe
+    result_cache: ResultCache
+    searches: JournalSearches
     assets: Assets
     templates: Templates
 
@@ -93,7 +93,7 @@ CONSOLE = web.AppKey("console", Console)
 
 
 @dataclass(frozen=True, slots=True)
-class Skin:
+class Resources:
     """Assets and templates; read and compiled once, they can serve several consoles."""
 
     assets: Assets = field(default_factory=Assets)
@@ -106,28 +106,28 @@ def make_console(
     secret: bytes,
     about: About,
     *,
-    lately: Lately | None = None,
-    skin: Skin | None = None,
-    grace: Grace | None = None,
+    recent_events: RecentEvents | None = None,
+    resources: Resources | None = None,
+    pending_changes: PendingChanges | None = None,
 ) -> Console:
-    """`secret` is the cluster's, so that every node can read every cookie. `lately` must be one of the engine's
-    witnesses; otherwise it receives no events."""
-    skin = skin or Skin()
-    folder = Path(about.data) / "console" if about.data else None
+    """`secret` is the cluster's, so that every node can read every cookie. `recent_events` must be one of the engine's
+    event listeners; otherwise it receives no events."""
+    resources = resources or Resources()
+    directory = Path(about.data) / "console" if about.data else None
     return Console(
         engine=engine,
         accounts=accounts,
         about=about,
         sessions=Sessions(secret, engine.clock),
         throttle=Throttle(engine.clock),
-        actions=ActionLog(folder),
-        lately=lately or Lately(engine.clock),
+        change_log=ChangeLog(directory),
+        recent_events=recent_events or RecentEvents(engine.clock),
         jobs=Jobs(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
-        grace=grace or Grace(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
-        health=Health(engine),
-        abroad=Abroad(engine),
-        thrift=Thrift(),
-        searches=Searches(),
-        assets=skin.assets,
-        templates=skin.templates,
+        pending_changes=pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
+        health=HealthProbe(engine),
+        remote_nodes=RemoteNodesProbe(engine),
+        result_cache=ResultCache(),
+        searches=JournalSearches(),
+        assets=resources.assets,
+        templates=resources.templates,
     )

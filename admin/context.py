@@ -1,4 +1,4 @@
-"""One request to the console, with the user who made it: the argument of every page and action."""
+"""The request context: one request with its user and session, passed to every page and action."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from typing import NamedTuple
 from aiohttp import web
 
 from admin.console import Console
-from admin.render.links import PREFIX, Links, base_of
-from admin.security.forwarded import client_address, is_secure, told
-from admin.security.roles import Viewer, viewer_of
+from admin.render.links import PREFIX, Links, read_base_path
+from admin.security.forwarded import client_address, is_secure, read_forwarded
+from admin.security.roles import Viewer, make_viewer
 from admin.security.session import Flash, Session
-from admin.state.pending import Pending
+from admin.state.pending import PendingChange
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Circumstances
 from cqs.queue import Queue, QueueName
@@ -22,16 +22,16 @@ from cqs.queue import Queue, QueueName
 QUERY_LENGTH_MAX = 2_000
 
 
-class Told(NamedTuple):
-    """One line for the log of changes. `error` "" = it succeeded."""
+class LogItem(NamedTuple):
+    """One line for the change log. `error` "" = it succeeded."""
 
     target: str = ""
     detail: str = ""
     error: str = ""
 
 
-class Done(NamedTuple):
-    """The result of an action. `path`: where to redirect; `target`, `detail`: for the log of changes, or `told` for
+class ActionResult(NamedTuple):
+    """The result of an action. `path`: where to redirect; `target`, `detail`: for the change log, or `log_items` for
     several lines in it; `key`: the ID and secret of a new access key, for the next page only."""
 
     text: str
@@ -39,11 +39,11 @@ class Done(NamedTuple):
     target: str = ""
     detail: str = ""
     key: tuple[str, str] = ("", "")
-    told: Sequence[Told] = ()
+    log_items: Sequence[LogItem] = ()
 
 
 @dataclass(frozen=True)
-class Visit:
+class RequestContext:
     """Belongs to one request."""
 
     request: web.BaseRequest
@@ -70,7 +70,7 @@ class Visit:
 
     @cached_property
     def links(self) -> Links:
-        base = base_of(self.request, is_forwarded_trusted=self.console.about.is_forwarded_trusted)
+        base = read_base_path(self.request, is_forwarded_trusted=self.console.about.is_forwarded_trusted)
         return Links(base, self.console.assets, self.account, self.viewer.account)
 
     @property
@@ -83,8 +83,8 @@ class Visit:
         """Whether the browser appears to have come over TLS. Used only for links and cookies, which affect only that
         browser."""
         about = self.console.about
-        is_told = about.is_forwarded_trusted and told(self.request, "X-Forwarded-Proto") == "https"
-        return is_told or is_secure(self.request, about.proxies)
+        is_forwarded = about.is_forwarded_trusted and read_forwarded(self.request, "X-Forwarded-Proto") == "https"
+        return is_forwarded or is_secure(self.request, about.proxies)
 
     @property
     def endpoint(self) -> str:
@@ -117,7 +117,7 @@ class Visit:
         is_fine = text.isascii() and text.isdigit() and len(text) < 19
         return int(text) if is_fine and low <= int(text) <= high else default
 
-    def numbered(self, part: str) -> int:
+    def path_number(self, part: str) -> int:
         """A part of the path as a number; 0 = it is not one."""
         text = self.parts[part]
         return int(text) if text.isascii() and text.isdigit() and len(text) < 19 else 0
@@ -134,7 +134,7 @@ class Visit:
         self._check(permission, queue)
         return queue
 
-    def may_to(self, permission: str, queue: Queue) -> bool:
+    def may_on_queue(self, permission: str, queue: Queue) -> bool:
         """Whether the viewer may do this to a queue of an account that they see."""
         try:
             self._check(permission, queue)
@@ -145,8 +145,8 @@ class Visit:
     def _check(self, permission: str, queue: Queue) -> None:
         self.viewer.check_queue(permission, queue, self.circumstances if self.console.about.is_enforced else None)
 
-    async def renewed(self) -> Visit:
-        """The same visit with the user's current permissions, for work done after the response. Raises AccessDenied if
+    async def reauthorize(self) -> RequestContext:
+        """This context with the user's current permissions, for work done after the response. Raises AccessDenied if
         the user has since been deleted or disabled, or all sessions of the user were ended, StoreUnavailable."""
         if not self.viewer.user:
             return self
@@ -156,7 +156,7 @@ class Visit:
             raise AccessDenied(f"{self.viewer.user} has since been deleted or disabled, so it was not done.")
         if user.sessions != self.session.user_sessions:
             raise AccessDenied(f"All sessions of {self.viewer.user} have since been ended, so it was not done.")
-        return replace(self, viewer=viewer_of(user, self.console.about.home))
+        return replace(self, viewer=make_viewer(user, self.console.about.home))
 
     async def names(self) -> dict[str, str]:
         """User names by the ID under which they send and receive. Raises StoreUnavailable."""
@@ -164,13 +164,13 @@ class Visit:
         return {user.user_id: user.name for user in everybody if self.viewer.sees(user.account)}
 
     @property
-    def is_at_home(self) -> bool:
+    def is_server_account(self) -> bool:
         """Whether the viewer belongs to the server's own account: other accounts may not see the nodes."""
         return self.viewer.account == self.console.about.home
 
-    def check_home(self) -> None:
+    def check_server_account(self) -> None:
         """Raises AccessDenied unless the viewer belongs to the server's own account."""
-        if not self.is_at_home:
+        if not self.is_server_account:
             raise AccessDenied(f"Only users of the server's own account ({self.console.about.home}) may do this.")
 
     def may(self, permission: str) -> bool:
@@ -178,7 +178,7 @@ class Visit:
         return self.viewer.may(permission)
 
     def here(self, path: str = "", /, **changes: object) -> str:
-        """The address of this page, or of another with the same query, with some values changed; "" removes a value."""
+        """The URL of this page, or of another with the same query, with some values changed; "" removes a value."""
         query: dict[str, object] = {name: self.request.query.getall(name) for name in self.request.query}
         for name, value in changes.items():
             query.pop(name, None)
@@ -189,7 +189,13 @@ class Visit:
     def page(self, template: str, *, status: int = 200, **values: object) -> web.Response:
         """The page, or only its live part when the page itself requests it. The header tells the script that it is
         ours, and not what a proxy answers in our place."""
-        everything = {**values, "visit": self, "links": self.links, "now_ms": self.now_ms, "about": self.console.about}
+        everything = {
+            **values,
+            "context": self,
+            "links": self.links,
+            "now_ms": self.now_ms,
+            "about": self.console.about,
+        }
         templates = self.console.templates
         text = templates.live(template, everything) if self.is_refresh else templates.page(template, everything)
         body = text.encode(errors="backslashreplace")
@@ -197,9 +203,9 @@ class Visit:
         return web.Response(body=body, status=status, headers=named, content_type="text/html", charset="utf-8")
 
     @property
-    def pending(self) -> list[Pending]:
+    def pending(self) -> list[PendingChange]:
         """Changes that are about to be made in the account being viewed."""
-        return self.console.grace.of(self.account) if self.is_logged_in else []
+        return self.console.pending_changes.in_account(self.account) if self.is_logged_in else []
 
     @property
     def worker(self) -> str:

@@ -1,11 +1,8 @@
-"""Downloads: tables as CSV, queues as TOML that `cqs serve` can read (`[[queue]]`).
+"""Downloads: tables as CSV, and queues as the TOML that `cqs serve` reads (`[[queue]]`). Always sent as attachments.
 
-A spreadsheet evaluates a cell that starts like a formula, and message bodies are untrusted: a quote is put before what
-starts one. It may stand in the middle of a text, too: where lists are separated by semicolons or tabs, a spreadsheet
-ignores our commas and quotes, and starts a cell after each of its own separators and each line break. Files are sent as
-attachments, never displayed.
-
-A queue's settings under the API's names and in its text format, for snippets and exports.
+Message bodies are untrusted, and a spreadsheet evaluates a cell that starts like a formula, so such a start is prefixed
+with a quote. This also applies in the middle of a text: a spreadsheet set to semicolons or tabs ignores our commas and
+quotes, and starts a new cell after each of its own separators and each line break.
 """
 
 from __future__ import annotations
@@ -20,36 +17,8 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from cqs.queue import Queue, Redrive, RedriveAllow, Settings, name_of_arn
-from cqs.service.queue_rules import WIRE_NAMES
-
-
-def attributes_of(settings: Settings, fields: frozenset[str] | None = None) -> dict[str, str]:
-    """The texts of these fields; None = all fields that differ from the defaults."""
-    base = Settings()
-    chosen = fields if fields is not None else frozenset(f for f in WIRE_NAMES if _differs(settings, base, f))
-    return {name: _text(field, getattr(settings, field)) for field, name in WIRE_NAMES.items() if field in chosen}
-
-
-def _differs(settings: Settings, base: Settings, field: str) -> bool:
-    return bool(getattr(settings, field) != getattr(base, field))
-
-
-def _text(field: str, value: object) -> str:
-    if value is None:
-        return ""
-    if isinstance(value, bool):
-        return str(value).lower()
-    if isinstance(value, Redrive):
-        policy = {"deadLetterTargetArn": value.target_arn, "maxReceiveCount": str(value.receive_count_max)}
-        return json.dumps(policy)
-    if isinstance(value, RedriveAllow):
-        allow: dict[str, object] = {"redrivePermission": value.permission.value}
-        return json.dumps(allow | ({"sourceQueueArns": list(value.source_arns)} if value.source_arns else {}))
-    if isinstance(value, int):
-        return str(value // 1_000 if field.endswith("_ms") else value)
-    return str(value)
-
+from admin.render.attributes import to_attributes
+from cqs.queue import Queue, name_of_arn
 
 _BLANK = ("\t", "\r", "\n", "\0")
 _CELL_START = re.compile(r'((?:\A|[;\t\r\n])[\s\0";]*+)(?=([=+\-@\uff1d\uff0b\uff0d\uff20])?)')
@@ -105,7 +74,7 @@ def _declared(queue: Queue, home: str) -> str:
     if redrive is not None and target is not None:
         lines.append(f"dead_letter = {_string(target.name)}")
         lines.append(f"max_receive_count = {redrive.receive_count_max}")
-    attributes = {name: text for name, text in attributes_of(settings).items() if name != "RedrivePolicy"}
+    attributes = {name: text for name, text in to_attributes(settings).items() if name != "RedrivePolicy"}
     if attributes:
         lines.append(f"attributes = {_table(attributes)}")
     if queue.tags:

@@ -1,4 +1,4 @@
-"""Responses other than pages: files, redirects with a message, errors in words, cookies."""
+"""Responses other than pages: static files, redirects with a flash message, error pages and cookies."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from aiohttp import web
 
 from admin.admission import admit
 from admin.console import CONSOLE
-from admin.context import Done, Told, Visit
+from admin.context import ActionResult, LogItem, RequestContext
 from admin.forms.parse import Form
 from admin.security.session import AGE_MS_MAX, COOKIE, FLASH_COOKIE, FLASH_MS_MAX, Flash
-from admin.state.change_log import Line
+from admin.state.change_log import ChangeRecord
 from cqs.errors import AccessDenied, CqsError
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -40,113 +40,115 @@ def redirect(path: str) -> web.Response:
     return web.Response(status=303, headers={"Location": path})
 
 
-def to_login(visit: Visit) -> web.StreamResponse:
+def to_login(context: RequestContext) -> web.StreamResponse:
     """The login page, which leads back here. A link from another site sends no cookie (SameSite=Strict), so such a
     request is repeated once from this page, which does send it."""
-    request = visit.request
-    if visit.is_refresh:
+    request = context.request
+    if context.is_refresh:
         return web.Response(status=401, headers={"HX-Refresh": "true"})
     if request.headers.get("Sec-Fetch-Site") == "cross-site" and request.method == "GET":
-        return visit.page("again.html", address=visit.here())
-    goal = visit.here() if request.method == "GET" else ""
-    return redirect(visit.links.to("/login", next=goal if goal != visit.links.to("/") else ""))
+        return context.page("reload.html", address=context.here())
+    goal = context.here() if request.method == "GET" else ""
+    return redirect(context.links.to("/login", next=goal if goal != context.links.to("/") else ""))
 
 
-def expired(visit: Visit) -> web.StreamResponse:
+def expired(context: RequestContext) -> web.StreamResponse:
     """The form's token does not belong to this session: nothing was done."""
-    if not visit.is_logged_in:
-        return to_login(visit)
-    return visit.page("error.html", status=403, title="Out of date", text=EXPIRED)
+    if not context.is_logged_in:
+        return to_login(context)
+    return context.page("error.html", status=403, title="Out of date", text=EXPIRED)
 
 
-def go_on(visit: Visit, done: Done) -> web.Response:
+def redirect_after(context: RequestContext, done: ActionResult) -> web.Response:
     """Redirects to the page after the action, which shows what was done."""
     key_id, secret = done.key
-    return _flashing(visit, redirect(done.path), Flash(done.text, key_id=key_id, secret=secret))
+    return _with_flash(context, redirect(done.path), Flash(done.text, key_id=key_id, secret=secret))
 
 
-def back(visit: Visit, form: Form, text: str) -> web.Response:
+def back(context: RequestContext, form: Form, text: str) -> web.Response:
     """Redirects to the page with the form, which shows why nothing was done."""
-    return _flashing(visit, redirect(origin_of(visit, form)), Flash(text, is_error=True))
+    return _with_flash(context, redirect(read_back_path(context, form)), Flash(text, is_error=True))
 
 
-def origin_of(visit: Visit, form: Form) -> str:
+def read_back_path(context: RequestContext, form: Form) -> str:
     """The page that a form says it is on, if that is one of ours."""
     wanted = form.text("back")
-    return wanted if visit.links.is_ours(wanted) else visit.links.to("/")
+    return wanted if context.links.is_ours(wanted) else context.links.to("/")
 
 
-async def log(visit: Visit, action: str, *told: Told) -> None:
-    """Writes to the log of changes, one line for each."""
-    await visit.console.actions.add(
+async def log(context: RequestContext, action: str, *log_items: LogItem) -> None:
+    """Writes to the change log, one line for each."""
+    await context.console.change_log.add(
         *(
-            Line(
-                at_ms=visit.now_ms,
-                who=visit.viewer.name,
-                role=visit.viewer.role.value,
-                account=visit.viewer.account,
-                address=visit.address,
+            ChangeRecord(
+                at_ms=context.now_ms,
+                who=context.viewer.name,
+                role=context.viewer.role.value,
+                account=context.viewer.account,
+                address=context.address,
                 action=action,
                 target=one.target,
                 detail=one.detail,
                 error=one.error,
             )
-            for one in told
+            for one in log_items
         )
     )
 
 
-def with_cookies(visit: Visit, response: web.StreamResponse) -> web.StreamResponse:
+def with_cookies(context: RequestContext, response: web.StreamResponse) -> web.StreamResponse:
     """Renews the session cookie if it is new or was not renewed for a while, and clears a message that was shown."""
     if response.prepared:
         return response
-    sessions = visit.console.sessions
+    sessions = context.console.sessions
     cookies = response.cookies
-    if COOKIE not in cookies and not visit.is_refresh:
-        touched = sessions.touched(visit.session)
-        if touched is not visit.session or sessions.read(visit.request.cookies.get(COOKIE, "")) != visit.session:
-            set_cookie(visit, response, COOKIE, sessions.write(touched), AGE_MS_MAX // 1_000)
-    is_shown = visit.flash is not None and response.status != 303 and not visit.is_refresh
+    if COOKIE not in cookies and not context.is_refresh:
+        touched = sessions.touched(context.session)
+        if touched is not context.session or sessions.read(context.request.cookies.get(COOKIE, "")) != context.session:
+            set_cookie(context, response, COOKIE, sessions.write(touched), AGE_MS_MAX // 1_000)
+    is_shown = context.flash is not None and response.status != 303 and not context.is_refresh
     if FLASH_COOKIE not in cookies and is_shown:
-        set_cookie(visit, response, FLASH_COOKIE, "", 0)
+        set_cookie(context, response, FLASH_COOKIE, "", 0)
     return response
 
 
-def set_cookie(visit: Visit, response: web.StreamResponse, name: str, value: str, age_s: int) -> None:
+def set_cookie(context: RequestContext, response: web.StreamResponse, name: str, value: str, age_s: int) -> None:
     """Not readable by scripts, not sent by other sites."""
-    path = visit.links.base
-    response.set_cookie(name, value, max_age=age_s, path=path, httponly=True, samesite="Strict", secure=visit.is_secure)
+    path = context.links.base
+    response.set_cookie(
+        name, value, max_age=age_s, path=path, httponly=True, samesite="Strict", secure=context.is_secure
+    )
 
 
 async def http_error(request: web.Request, error: web.HTTPException) -> web.StreamResponse:
-    """aiohttp's own errors, in our frame."""
+    """Renders aiohttp's own errors as console pages."""
     if error.status < 400:
-        return redirect_of(error)
+        return to_redirect(error)
     return await failure(request, CqsError(_WORDS.get(error.status, error.reason)), error.status)
 
 
-def redirect_of(error: web.HTTPException) -> web.Response:
+def to_redirect(error: web.HTTPException) -> web.Response:
     return web.Response(status=error.status, headers={"Location": error.headers.get("Location", "/")})
 
 
 async def failure(request: web.Request, error: CqsError, status: int) -> web.StreamResponse:
     """The error as a page; a bare one if the requester is unknown."""
     try:
-        visit = await admit(request.app[CONSOLE], request)
+        context = await admit(request.app[CONSOLE], request)
     except CqsError as refused:
-        bare = request.app[CONSOLE].templates.page("bare.html", {"text": str(refused)})
+        bare = request.app[CONSOLE].templates.page("error_plain.html", {"text": str(refused)})
         status = 403 if isinstance(refused, AccessDenied) else 503
         return web.Response(text=bare, status=status, content_type="text/html", charset="utf-8")
-    if not visit.is_logged_in and status != 403:
-        return with_cookies(visit, to_login(visit))
-    if not visit.is_logged_in:
-        bare = request.app[CONSOLE].templates.page("bare.html", {"text": str(error)})
+    if not context.is_logged_in and status != 403:
+        return with_cookies(context, to_login(context))
+    if not context.is_logged_in:
+        bare = request.app[CONSOLE].templates.page("error_plain.html", {"text": str(error)})
         return web.Response(text=bare, status=status, content_type="text/html", charset="utf-8")
     title = {403: "Not allowed", 404: "Not found", 503: "Not available now"}.get(status, "Something went wrong")
-    return with_cookies(visit, visit.page("error.html", status=status, title=title, text=str(error)))
+    return with_cookies(context, context.page("error.html", status=status, title=title, text=str(error)))
 
 
-def _flashing(visit: Visit, response: web.Response, flash: Flash) -> web.Response:
-    cookie = visit.console.sessions.write_flash(flash, visit.session)
-    set_cookie(visit, response, FLASH_COOKIE, cookie, FLASH_MS_MAX // 1_000)
+def _with_flash(context: RequestContext, response: web.Response, flash: Flash) -> web.Response:
+    cookie = context.console.sessions.write_flash(flash, context.session)
+    set_cookie(context, response, FLASH_COOKIE, cookie, FLASH_MS_MAX // 1_000)
     return response

@@ -1,7 +1,4 @@
-"""The table of all pages and actions: anything else does not exist.
-
-What the application needs to know about a page or an action: its path, who may use it, and what runs.
-"""
+"""The route table: every page and action, with its path, handler and permission. Nothing else is served."""
 
 from __future__ import annotations
 
@@ -27,10 +24,10 @@ from admin.actions import (
     stop_move,
     undo,
 )
-from admin.context import Done, Visit
+from admin.context import ActionResult, RequestContext
 from admin.forms.message import FORM_BYTES_MAX
 from admin.forms.parse import SMALL_BYTES_MAX, Form
-from admin.security.roles import LOOK, MANAGE
+from admin.security.roles import MANAGE, VIEW
 from admin.views import (
     changes,
     chart,
@@ -54,9 +51,9 @@ from admin.views import (
 )
 from cqs.errors import CqsError
 
-Show = Callable[[Visit], Awaitable[web.StreamResponse]]
-Act = Callable[[Visit, Form], Awaitable[Done | web.StreamResponse]]
-Retry = Callable[[Visit, Form, CqsError], Awaitable[web.StreamResponse]]
+Show = Callable[[RequestContext], Awaitable[web.StreamResponse]]
+Act = Callable[[RequestContext, Form], Awaitable[ActionResult | web.StreamResponse]]
+Retry = Callable[[RequestContext, Form, CqsError], Awaitable[web.StreamResponse]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,12 +63,12 @@ class Page:
 
     path: str
     show: Show
-    permission: str | None = LOOK
+    permission: str | None = VIEW
 
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """Performed by POST, with the session's token; recorded in the log of changes under `name`, which is also the
+    """Performed by POST, with the session's token; recorded in the change log under `name`, which is also the
     permission unless another one is given. A failure is shown by `retry` with everything that was entered, or else on
     the page that the user came from."""
 
@@ -98,35 +95,35 @@ ROUTES: tuple[Page | Action, ...] = (
     Action("/undo/{number}", undo.act, "Undo", permission="DeleteMessage"),
     Page("/login", login.show, permission=None),
     Action("/login", log_in.act, "LogIn", permission=None, bytes_max=LOGIN_BYTES_MAX, is_logged=False),
-    Action("/log-out", log_out.here, "LogOut", permission=LOOK, is_logged=False),
-    Action("/log-out-everywhere", log_out.everywhere, "LogOutEverywhere", permission=LOOK, is_logged=False),
+    Action("/log-out", log_out.here, "LogOut", permission=VIEW, is_logged=False),
+    Action("/log-out-everywhere", log_out.everywhere, "LogOutEverywhere", permission=VIEW, is_logged=False),
     Page("/", overview.show),
-    Page("/find", queues.find_few),
+    Page("/find", queues.suggest),
     Page("/queues", queues.show),
-    Page("/queues.csv", queues.as_table),
-    Page("/queues.toml", queues.as_declarations),
+    Page("/queues.csv", queues.download_csv),
+    Page("/queues.toml", queues.download_toml),
     Page("/queues/new", new_queue.show),
     Page("/queues/sure", confirm.show),
     Action("/queues/create", create_queue.act, "CreateQueue", new_queue.retry),
     Action("/queues/purge", remove_queues.purge, "PurgeQueue"),
     Action("/queues/delete", remove_queues.delete, "DeleteQueue"),
     Page(_QUEUE, queue.show),
-    Page(_QUEUE + "/chart", chart.of_queue),
-    Page("/chart", chart.of_node),
+    Page(_QUEUE + "/chart", chart.show_queue),
+    Page("/chart", chart.show_node),
     Page(_QUEUE + "/settings", settings.show),
     Action(_QUEUE + "/settings", change_settings.act, "SetQueueAttributes", settings.retry),
     Page(_QUEUE + "/policy", policy.show),
-    Page(_QUEUE + "/policy/try", policy.try_out),
-    Action(_QUEUE + "/policy/check", policy.check, "CheckPolicy", permission=LOOK, is_logged=False),
+    Page(_QUEUE + "/policy/try", policy.check_access),
+    Action(_QUEUE + "/policy/check", policy.check, "CheckPolicy", permission=VIEW, is_logged=False),
     Action(_QUEUE + "/policy", change_policy.save, "SetQueuePolicy", policy.retry, "SetQueueAttributes"),
     Action(_QUEUE + "/policy/add", change_policy.add, "AddPermission", policy.retry),
     Action(_QUEUE + "/policy/remove", change_policy.remove, "RemovePermission", policy.retry),
     Page(_QUEUE + "/messages", messages.show),
-    Page(_QUEUE + "/messages.csv", message_tables.as_table),
+    Page(_QUEUE + "/messages.csv", message_tables.download_csv),
     Action(_QUEUE + "/messages/chosen", selected_messages.act, "ChangeMessages", permission="DeleteMessage"),
     Page(_QUEUE + "/messages/{message}", message.show),
-    Page(_QUEUE + "/messages/{message}/body", message.as_file),
-    Page(_QUEUE + "/messages/{message}/journal", message.in_journal),
+    Page(_QUEUE + "/messages/{message}/body", message.download_body),
+    Page(_QUEUE + "/messages/{message}/journal", message.show_journal),
     Page(_QUEUE + "/messages/{message}/edit", send.edit, "ResendMessage"),
     Action(
         _QUEUE + "/messages/{message}/edit",
@@ -138,7 +135,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Page(_QUEUE + "/send", send.show, "SendMessage"),
     Action(_QUEUE + "/send", send_messages.act, "SendMessage", send.retry, bytes_max=FORM_BYTES_MAX),
     Page(_QUEUE + "/dead-letters", dead_letters.show),
-    Page(_QUEUE + "/dead-letters.csv", message_tables.letters_as_table),
+    Page(_QUEUE + "/dead-letters.csv", message_tables.download_dead_letters_csv),
     Action(_QUEUE + "/redrive", redrive.act, "StartMessageMoveTask"),
     Page("/dead-letters", dead_letters.show_all),
     Page("/moves", moves.show_all),
@@ -160,8 +157,8 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_USER + "/keys/enabled", manage_keys.set_enabled, "SetKeyEnabled", users.retry, MANAGE),
     Action(_USER + "/keys/drop", manage_keys.drop, "DropKey", users.retry, MANAGE),
     Page("/changes", changes.show, MANAGE),
-    Page("/changes.csv", changes.as_table, MANAGE),
-    Page("/changes.jsonl", changes.as_lines, MANAGE),
+    Page("/changes.csv", changes.download_csv, MANAGE),
+    Page("/changes.jsonl", changes.download_jsonl, MANAGE),
     Page("/reports", reports.show_all),
     Page("/reports/raw/{name:.+}", reports.raw),
     Page("/reports/{name:.+}", reports.show),

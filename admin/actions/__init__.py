@@ -1,0 +1,1 @@
+"""POST handlers: everything that changes state."""

@@ -3,46 +3,45 @@
 from __future__ import annotations
 
 from admin.actions.undo import offer
-from admin.context import Done, Visit
-from admin.exports import attributes_of
-from admin.forms import queue as queue_form
+from admin.context import ActionResult, RequestContext
 from admin.forms.parse import Form
-from admin.forms.queue import version_of
+from admin.forms.queue import only_changes, read_settings, read_tags, read_version
+from admin.render.attributes import to_attributes
 from cqs.queue import Queue
 from cqs.service import queues, tags
 from cqs.service.queue_edit import check_version
 
 
-async def act(visit: Visit, form: Form) -> Done:
+async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, and what `queues.change_settings` and `tags.tag` raise."""
-    queue = visit.queue("SetQueueAttributes")
-    engine = visit.console.engine
-    wanted = queue_form.read(form, queue.key, queue.region, is_fifo=queue.settings.is_fifo)
+    queue = context.queue("SetQueueAttributes")
+    engine = context.console.engine
+    wanted = read_settings(form, queue.key, queue.region, is_fifo=queue.settings.is_fifo)
     if not form.has("policy"):
         del wanted["policy"]
-    changes = queue_form.only_changes(queue.settings, wanted)
-    new_tags = queue_form.read_tags(form.text("tags"))
+    changes = only_changes(queue.settings, wanted)
+    new_tags = read_tags(form.text("tags"))
     tags.check_new_tags(engine, new_tags)
-    version = version_of(form)
+    version = read_version(form)
     check_version(queue, version)
     changed = await queues.change_settings(engine, queue, changes, version) if changes else queue
-    told = [f"{name}={text}" for name, text in attributes_of(changed.settings, frozenset(changes)).items()]
-    gone, new = await _tag(visit, changed, new_tags)
-    told += [f"-tag {key}" for key in gone] + [f"tag {key}={value}" for key, value in new.items()]
-    offer(visit, queue, f"{queue.name} was changed: {', '.join(told)}", bool(changes) + bool(gone) + bool(new))
-    text = "Saved." if told else "Nothing had changed."
-    return Done(text, visit.links.queue(queue, "settings"), target=queue.arn, detail=", ".join(told))
+    details = [f"{name}={text}" for name, text in to_attributes(changed.settings, frozenset(changes)).items()]
+    gone, new = await _tag(context, changed, new_tags)
+    details += [f"-tag {key}" for key in gone] + [f"tag {key}={value}" for key, value in new.items()]
+    offer(context, queue, f"{queue.name} was changed: {', '.join(details)}", bool(changes) + bool(gone) + bool(new))
+    text = "Saved." if details else "Nothing had changed."
+    return ActionResult(text, context.links.queue(queue, "settings"), target=queue.arn, detail=", ".join(details))
 
 
-async def _tag(visit: Visit, queue: Queue, wanted: dict[str, str]) -> tuple[list[str], dict[str, str]]:
+async def _tag(context: RequestContext, queue: Queue, wanted: dict[str, str]) -> tuple[list[str], dict[str, str]]:
     """Which tags were removed, and which were added or changed."""
-    engine = visit.console.engine
+    engine = context.console.engine
     gone = [key for key in queue.tags if key not in wanted]
     new = {key: value for key, value in wanted.items() if queue.tags.get(key) != value}
     if gone:
-        visit.queue("UntagQueue")
+        context.queue("UntagQueue")
         await tags.untag(engine, queue, gone)
     if new:
-        visit.queue("TagQueue")
+        context.queue("TagQueue")
         await tags.tag(engine, queue, new)
     return gone, new

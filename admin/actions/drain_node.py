@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
-from admin.context import Done, Visit
+from admin.context import ActionResult, RequestContext
 from admin.forms.parse import Form
 from admin.render.formats import counted
 from cqs.service import drain as service
 
 
-async def drain(visit: Visit, form: Form) -> Done:
+async def drain(context: RequestContext, form: Form) -> ActionResult:
     """Raises AccessDenied."""
-    visit.check_home()
-    done = await service.drain(visit.console.engine)
+    context.check_server_account()
+    done = await service.drain(context.console.engine)
     whole = f" from each of its {counted(done.workers, 'worker')}" if done.workers > 1 else ""
     answered = counted(done.answered, "waiting receive was", "waiting receives were")
     text = f"Draining: /ready answers 503{whole}, and {answered} answered. “Put it back into service” undoes it."
-    return Done(text, visit.links.to("/nodes"), target=visit.console.about.node)
+    return ActionResult(text, context.links.to("/nodes"), target=context.console.about.node)
 
 
-async def resume(visit: Visit, form: Form) -> Done:
+async def resume(context: RequestContext, form: Form) -> ActionResult:
     """Raises AccessDenied."""
-    visit.check_home()
-    await service.resume(visit.console.engine)
-    return Done("The node is no longer draining.", visit.links.to("/nodes"), target=visit.console.about.node)
+    context.check_server_account()
+    await service.resume(context.console.engine)
+    return ActionResult(
+        "The node is no longer draining.", context.links.to("/nodes"), target=context.console.about.node
+    )

@@ -1,6 +1,6 @@
 """Logging in: attempts are counted, each login starts a new session, and the password is never logged or shown.
 
-Each failed attempt is in the log of changes, except while logins are locked; otherwise a persistent attacker could push
+Each failed attempt is in the change log, except while logins are locked; otherwise a persistent attacker could push
 everything else out of the log.
 """
 
@@ -10,12 +10,12 @@ import msgspec
 from aiohttp import web
 
 from admin.console import Console
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.forms.parse import Form
 from admin.render.formats import duration
 from admin.responses import redirect, set_cookie
 from admin.security.session import AGE_MS_MAX, COOKIE
-from admin.state.change_log import Line
+from admin.state.change_log import ChangeRecord
 from admin.views import login
 
 _WRONG = "The user name or password is wrong."
@@ -25,29 +25,29 @@ _TRIED, _FORGIVEN = "tried", "forgiven"
 """Messages between a node's workers, so that the number of workers does not multiply the attempts."""
 
 
-async def act(visit: Visit, form: Form) -> web.StreamResponse:
+async def act(context: RequestContext, form: Form) -> web.StreamResponse:
     """The requested page, with a new session; or the form again, with 401 or (locked) 429."""
-    console, address = visit.console, visit.address
-    name, goal = form.word("user")[:_NAME_MAX], login.goal_of(visit, form.text("next"))
+    console, address = context.console, context.address
+    name, goal = form.word("user")[:_NAME_MAX], login.resolve_next_path(context, form.text("next"))
     wait_ms = console.throttle.begin(name, address)
     if wait_ms:
-        response = login.form(visit, next_path=goal, user=name, error=_locked(wait_ms), status=429)
+        response = login.form(context, next_path=goal, user=name, error=_locked(wait_ms), status=429)
         response.headers["Retry-After"] = str(-(-wait_ms // 1_000))
         return response
-    told = msgspec.json.encode((name, address)).decode()
-    await console.engine.fellows.ask(_TRIED, told)
+    attempt = msgspec.json.encode((name, address)).decode()
+    await console.engine.fellows.ask(_TRIED, attempt)
     user = await console.accounts.user_with_password(name, form.text("password"))
     if user is None:
-        await _log(visit, name, "wrong user or password")
-        return login.form(visit, next_path=goal, user=name, error=_WRONG, status=401)
+        await _log(context, name, "wrong user or password")
+        return login.form(context, next_path=goal, user=name, error=_WRONG, status=401)
     console.throttle.forgive(name, address)
-    await console.engine.fellows.ask(_FORGIVEN, told)
-    if visit.viewer.user:
-        await console.accounts.end_session(visit.viewer.user, visit.session.sid, visit.session.end_ms)
+    await console.engine.fellows.ask(_FORGIVEN, attempt)
+    if context.viewer.user:
+        await console.accounts.end_session(context.viewer.user, context.session.sid, context.session.end_ms)
     response = redirect(goal)
     session = console.sessions.begin(user)
-    set_cookie(visit, response, COOKIE, console.sessions.write(session), AGE_MS_MAX // 1_000)
-    await _log(visit, user.name, "", user.role.value, user.account)
+    set_cookie(context, response, COOKIE, console.sessions.write(session), AGE_MS_MAX // 1_000)
+    await _log(context, user.name, "", user.role.value, user.account)
     return response
 
 
@@ -71,14 +71,14 @@ def _locked(wait_ms: int) -> str:
     return f"Too many attempts. Please wait {duration(-(-wait_ms // 1_000) * 1_000)}."
 
 
-async def _log(visit: Visit, name: str, error: str, role: str = "", account: str = "") -> None:
-    await visit.console.actions.add(
-        Line(
-            at_ms=visit.now_ms,
+async def _log(context: RequestContext, name: str, error: str, role: str = "", account: str = "") -> None:
+    await context.console.change_log.add(
+        ChangeRecord(
+            at_ms=context.now_ms,
             who=name or "?",
             role=role,
             account=account,
-            address=visit.address,
+            address=context.address,
             action="LogIn",
             error=error,
         )

@@ -1,4 +1,4 @@
-"""Sends dead letters back: all of a queue with a move task of the service; selected or matching ones with a job.
+"""Redrives dead letters: a whole queue with a move task, selected or matching messages with a console job.
 
 A message is sent again before the old one is deleted, so a crash leaves it twice at worst and never loses it. The
 target is its source queue, or a named queue. Messages of a FIFO queue are sent one after the other; if one can't be
@@ -13,12 +13,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from admin.context import Done, Visit
+from admin.context import ActionResult, RequestContext
 from admin.forms.parse import BadInput, Form
-from admin.forms.queue import arn_of
-from admin.queries.dead_letters import kind_of
+from admin.forms.queue import to_arn
+from admin.queries.dead_letters import classify
 from admin.state.jobs import Job
-from admin.views.dead_letters import asked_filter
+from admin.views.dead_letters import text_filter
 from cqs import limits
 from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
@@ -39,44 +39,44 @@ _NEEDED = {
 BEHIND = "An earlier message of its group could not be sent."
 
 
-async def act(visit: Visit, form: Form) -> Done:
+async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, AccessDenied, and what `move_tasks.start` raises."""
     which = form.chosen("which", "Which", tuple(_NEEDED), "chosen")
-    queue, *_ = [visit.queue(one) for one in _NEEDED[which]]
+    queue, *_ = [context.queue(one) for one in _NEEDED[which]]
     rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
     name = form.word("target")
-    target_arn = arn_of(name, queue.key, queue.region) if name else ""
+    target_arn = to_arn(name, queue.key, queue.region) if name else ""
     if target_arn:
-        _check_target(visit, queue, target_arn)
+        _check_target(context, queue, target_arn)
     if which == "all":
-        for permission, one in move_tasks.needed(visit.console.engine, queue, target_arn):
-            visit.queue_named(one.key, permission)
-        handle = await move_tasks.start(visit.console.engine, queue.arn, target_arn, rate)
-        path = visit.links.to("/moves/task", handle=handle)
-        return Done("The move has started.", path, target=queue.arn, detail=f"all to {name or 'their sources'}")
-    job = _Redrive(visit, queue, target_arn, rate, _NEEDED[which])
+        for permission, one in move_tasks.needed(context.console.engine, queue, target_arn):
+            context.queue_named(one.key, permission)
+        handle = await move_tasks.start(context.console.engine, queue.arn, target_arn, rate)
+        path = context.links.to("/moves/task", handle=handle)
+        return ActionResult("The move has started.", path, target=queue.arn, detail=f"all to {name or 'their sources'}")
+    job = _Redrive(context, queue, target_arn, rate, _NEEDED[which])
     if which == "chosen":
         job.chosen = list(dict.fromkeys(form.all("chosen")))
         if not 1 <= len(job.chosen) <= CHOSEN_MAX:
             raise BadInput(f"Choose 1 to {CHOSEN_MAX:,} messages.")
     else:
-        job.wanted = asked_filter(form.text("text"))
+        job.wanted = text_filter(form.text("text"))
         job.source, job.shape, job.error = (form.text(name) for name in ("from", "shape", "error"))
     title = f"Dead letters of {queue.name} to {name or 'their sources'}"
-    started = visit.console.jobs.start(title, visit.viewer.name, queue.account, job.run)
-    return Done(
+    started = context.console.jobs.start(title, context.viewer.name, queue.account, job.run)
+    return ActionResult(
         "The job has started.",
-        visit.links.to(f"/moves/job/{started.number}"),
+        context.links.to(f"/moves/job/{started.number}"),
         target=queue.arn,
         detail=f"{which}: {title}",
     )
 
 
-def _check_target(visit: Visit, queue: Queue, arn: str) -> None:
-    target = visit.console.engine.registry.of_arn(arn)
-    if target is None or target.arn != arn or not visit.viewer.sees(target.account):
+def _check_target(context: RequestContext, queue: Queue, arn: str) -> None:
+    target = context.console.engine.registry.of_arn(arn)
+    if target is None or target.arn != arn or not context.viewer.sees(target.account):
         raise BadInput("Send to: there is no such queue.")
-    visit.queue_named(target.key, "SendMessage")
+    context.queue_named(target.key, "SendMessage")
     if target.key == queue.key:
         raise BadInput("Send to: that is the queue itself.")
 
@@ -84,14 +84,16 @@ def _check_target(visit: Visit, queue: Queue, arn: str) -> None:
 class _Redrive:
     """The job: messages selected by ID, or all that match."""
 
-    def __init__(self, visit: Visit, queue: Queue, target_arn: str, rate: int, needed: Sequence[str]) -> None:
-        self._visit = visit
+    def __init__(
+        self, context: RequestContext, queue: Queue, target_arn: str, rate: int, needed: Sequence[str]
+    ) -> None:
+        self._visit = context
         self._needed = needed
-        self._engine: Engine = visit.console.engine
+        self._engine: Engine = context.console.engine
         self._queue = queue
         self._target_arn = target_arn
         self._rate = rate
-        self._sender_id = visit.viewer.caller(queue.account).sender_id
+        self._sender_id = context.viewer.caller(queue.account).sender_id
         self.chosen: list[str] = []
         self.wanted = Filter()
         self.source = self.shape = self.error = ""
@@ -117,7 +119,7 @@ class _Redrive:
                 scan_max=SCAN_MAX // 10,
                 wanted=self.wanted,
             )
-            fitting = [one for one in page.found if kind_of(one.message).is_alike(self.source, self.shape, self.error)]
+            fitting = [one for one in page.found if classify(one.message).is_alike(self.source, self.shape, self.error)]
             for start in range(0, len(fitting), AT_A_TIME):
                 await self._step(job, list(fitting[start : start + AT_A_TIME]))
             job.seen += page.scanned
@@ -128,7 +130,7 @@ class _Redrive:
     async def _step(self, job: Job, letters: list[Peeked | None]) -> None:
         """Sends some messages concurrently, or in order for FIFO, then pauses for as long as the rate requires. Raises
         AccessDenied if the user who started the job has lost the permission."""
-        self._visit = await self._visit.renewed()
+        self._visit = await self._visit.reauthorize()
         for permission in self._needed:
             self._visit.queue_named(self._queue.key, permission)
         if self._queue.settings.is_fifo:
@@ -164,7 +166,7 @@ class _Redrive:
             return "The message was already gone."
         message = letter.message
         try:
-            target = self._target_of(message.source_arn or "")
+            target = self._find_target(message.source_arn or "")
             await resend(
                 self._engine,
                 self._queue,
@@ -178,7 +180,7 @@ class _Redrive:
             return str(error)
         return ""
 
-    def _target_of(self, source_arn: str) -> Queue:
+    def _find_target(self, source_arn: str) -> Queue:
         arn = self._target_arn or source_arn
         target = self._engine.registry.of_arn(arn)
         if target is None or target.key == self._queue.key:

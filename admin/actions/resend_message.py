@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from admin.context import Done, Visit
-from admin.forms.message import read_draft, restored
+from admin.context import ActionResult, RequestContext
+from admin.forms.message import read_draft, restore_line_endings
 from admin.forms.parse import BadInput, Form
 from cqs import limits
 from cqs.queue import QueueName
@@ -11,19 +11,19 @@ from cqs.service.peek import find
 from cqs.service.resend import Edits, resend
 
 
-async def act(visit: Visit, form: Form) -> Done:
+async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, ResourceNotFound when the original no longer exists, and what `resend` raises."""
-    source = visit.queue("ResendMessage")
+    source = context.queue("ResendMessage")
     name = form.word("target") or source.name
     if not limits.QUEUE_NAME.fullmatch(name):
         raise BadInput(f"To: {name[:100]!r} is not a valid queue name.")
-    target = visit.queue_named(QueueName(source.account, name), "SendMessage")
+    target = context.queue_named(QueueName(source.account, name), "SendMessage")
     is_original_deleted = form.is_on("is_original_deleted")
     if is_original_deleted:
-        visit.queue("DeleteMessage")
-    message_id = visit.parts["message"]
-    original = (await find(visit.console.engine, source, message_id)).message
-    draft = restored(read_draft(form, target.settings), original)
+        context.queue("DeleteMessage")
+    message_id = context.parts["message"]
+    original = (await find(context.console.engine, source, message_id)).message
+    draft = restore_line_endings(read_draft(form, target.settings), original)
     edits = Edits(
         body=draft.body,
         attributes=draft.attributes,
@@ -31,12 +31,12 @@ async def act(visit: Visit, form: Form) -> Done:
         group=draft.group,
         dedup_id=draft.dedup_id,
     )
-    sender_id = visit.viewer.caller(source.account).sender_id
+    sender_id = context.viewer.caller(source.account).sender_id
     resent = await resend(
-        visit.console.engine, source, target, message_id, edits, sender_id, is_original_deleted=is_original_deleted
+        context.console.engine, source, target, message_id, edits, sender_id, is_original_deleted=is_original_deleted
     )
     new_id = resent.sent.message_id
     gone = " The original was deleted." if resent.is_original_deleted else " The original remains."
-    path = visit.links.queue(target, f"messages/{new_id}")
+    path = context.links.queue(target, f"messages/{new_id}")
     detail = f"{message_id} as {new_id} to {target.name}"
-    return Done(f"Sent to {target.name} as {new_id}.{gone}", path, target=source.arn, detail=detail)
+    return ActionResult(f"Sent to {target.name} as {new_id}.{gone}", path, target=source.arn, detail=detail)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from admin.actions.undo import later
-from admin.context import Done, Told, Visit
+from admin.actions.undo import schedule
+from admin.context import ActionResult, LogItem, RequestContext
 from admin.forms.parse import BadInput, Form
 from admin.forms.queue import read_duration
 from admin.render.formats import counted
@@ -13,7 +13,7 @@ from cqs import limits
 from cqs.queue import Queue
 from cqs.service.chosen import CHOSEN_MAX, PERMISSION_OF, Change, change
 
-IDS_A_LINE = 90
+IDS_PER_LINE = 90
 _PAST = {
     Change.DELETE: "deleted",
     Change.REVEAL: "made visible",
@@ -22,46 +22,48 @@ _PAST = {
 }
 
 
-async def act(visit: Visit, form: Form) -> Done:
+async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, AccessDenied, and what `chosen.change` raises."""
     what = Change(form.chosen("do", "What to do", tuple(Change)))
-    queue = visit.queue(PERMISSION_OF[what])
+    queue = context.queue(PERMISSION_OF[what])
     wanted = list(dict.fromkeys(form.all("chosen")))
     if not 1 <= len(wanted) <= CHOSEN_MAX:
         raise BadInput(f"Choose 1 to {CHOSEN_MAX:,} messages.")
     hide_ms = read_duration(form.word("for"), "Hide for", 0, limits.VISIBILITY_S_MAX) if what is Change.HIDE else 0
-    sender_id, grace = visit.viewer.caller(queue.account).sender_id, visit.console.grace
+    sender_id, pending_changes = context.viewer.caller(queue.account).sender_id, context.console.pending_changes
     is_gone = len(wanted) == 1 and what is not Change.HIDE
-    path = visit.links.queue(queue, "messages") if is_gone else _back(visit, form, queue)
-    if what is Change.DELETE and grace.is_on:
+    path = context.links.queue(queue, "messages") if is_gone else _back(context, form, queue)
+    if what is Change.DELETE and pending_changes.is_on:
 
-        async def work() -> list[Told]:
-            (await visit.renewed()).queue_named(queue.key, PERMISSION_OF[what])
-            missed = await change(visit.console.engine, queue, wanted, what, sender_id)
+        async def work() -> list[LogItem]:
+            (await context.reauthorize()).queue_named(queue.key, PERMISSION_OF[what])
+            missed = await change(context.console.engine, queue, wanted, what, sender_id)
             return _lines(queue, f"deleted, {len(missed)} already gone", wanted)
 
         will = f"{counted(len(wanted), 'message')} of {queue.name} will be deleted"
         about = _lines(queue, what, wanted)
-        told = later(visit, "ChangeMessages", will, queue.account, about, work, lambda lines: lines[0].error)
-        text = f"{will} in {counted(grace.wait_s, 'second')}, unless consumers delete them first."
+        log_items = schedule(context, "ChangeMessages", will, queue.account, about, work, lambda lines: lines[0].error)
+        text = f"{will} in {counted(pending_changes.wait_s, 'second')}, unless consumers delete them first."
     else:
-        missed = len(await change(visit.console.engine, queue, wanted, what, sender_id, hide_ms))
+        missed = len(await change(context.console.engine, queue, wanted, what, sender_id, hide_ms))
         text = f"{counted(len(wanted) - missed, 'message')} {_PAST[what]}."
         if missed:
             text += f" {counted(missed, 'was', 'were')} already gone or in another state."
-        told = _lines(queue, what, wanted)
-    return Done(text, path, told=told)
+        log_items = _lines(queue, what, wanted)
+    return ActionResult(text, path, log_items=log_items)
 
 
-def _lines(queue: Queue, what: str, message_ids: Sequence[str]) -> list[Told]:
-    """All IDs for the log of changes, as many per line as fit."""
+def _lines(queue: Queue, what: str, message_ids: Sequence[str]) -> list[LogItem]:
+    """All IDs for the change log, as many per line as fit."""
     return [
-        Told(queue.arn, f"{what} ({place + 1:,} to {place + len(some):,} of {len(message_ids):,}): {', '.join(some)}")
-        for place in range(0, len(message_ids), IDS_A_LINE)
-        for some in [message_ids[place : place + IDS_A_LINE]]
+        LogItem(
+            queue.arn, f"{what} ({place + 1:,} to {place + len(some):,} of {len(message_ids):,}): {', '.join(some)}"
+        )
+        for place in range(0, len(message_ids), IDS_PER_LINE)
+        for some in [message_ids[place : place + IDS_PER_LINE]]
     ]
 
 
-def _back(visit: Visit, form: Form, queue: Queue) -> str:
+def _back(context: RequestContext, form: Form, queue: Queue) -> str:
     wanted = form.text("back")
-    return wanted if visit.links.is_ours(wanted) else visit.links.queue(queue, "messages")
+    return wanted if context.links.is_ours(wanted) else context.links.queue(queue, "messages")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from admin.context import Done, Visit
+from admin.context import ActionResult, RequestContext
 from admin.forms.message import PartlySent, numbered_lines, read_draft, read_lines
 from admin.forms.parse import Form
 from admin.render.formats import counted
@@ -15,36 +15,36 @@ from cqs.service.draft_rules import Draft, size_of
 from cqs.service.send import send, send_batch
 
 
-async def act(visit: Visit, form: Form) -> Done:
+async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, PartlySent, and what `send` raises."""
-    queue = visit.queue("SendMessage")
+    queue = context.queue("SendMessage")
     if form.word("lines"):
-        return await _many(visit, form, queue)
+        return await _many(context, form, queue)
     draft = read_draft(form, queue.settings)
-    sent = await send(visit.console.engine, queue, draft, visit.viewer.caller(queue.account).sender_id)
-    path = visit.links.queue(queue, "send" if form.is_on("again") else f"messages/{sent.message_id}")
-    return Done(f"Sent as {sent.message_id}.", path, target=queue.arn, detail=sent.message_id)
+    sent = await send(context.console.engine, queue, draft, context.viewer.caller(queue.account).sender_id)
+    path = context.links.queue(queue, "send" if form.is_on("again") else f"messages/{sent.message_id}")
+    return ActionResult(f"Sent as {sent.message_id}.", path, target=queue.arn, detail=sent.message_id)
 
 
-async def _many(visit: Visit, form: Form, queue: Queue) -> Done:
+async def _many(context: RequestContext, form: Form, queue: Queue) -> ActionResult:
     drafts = read_lines(form.text("lines"), queue.settings)
     lines = [line for _, line in numbered_lines(form.text("lines"))]
     seen = 0
     for batch in _batches(drafts):
         own = lines[seen : seen + len(batch)]
         seen += len(batch)
-        unsent, why = await _send(visit, queue, batch)
+        unsent, why = await _send(context, queue, batch)
         if why is not None:
             rest = [*(own[place] for place in unsent), *lines[seen:]]
             raise why if len(rest) == len(lines) else PartlySent(len(lines) - len(rest), rest, why)
-    told = f"{counted(seen, 'message')} sent."
-    return Done(told, visit.links.queue(queue, "messages"), target=queue.arn, detail=f"{seen}")
+    text = f"{counted(seen, 'message')} sent."
+    return ActionResult(text, context.links.queue(queue, "messages"), target=queue.arn, detail=f"{seen}")
 
 
-async def _send(visit: Visit, queue: Queue, batch: list[Draft]) -> tuple[list[int], CqsError | None]:
+async def _send(context: RequestContext, queue: Queue, batch: list[Draft]) -> tuple[list[int], CqsError | None]:
     """The indexes of messages that were not sent, or whose outcome is unknown, and why."""
     try:
-        answers = await send_batch(visit.console.engine, queue, batch, visit.viewer.caller(queue.account).sender_id)
+        answers = await send_batch(context.console.engine, queue, batch, context.viewer.caller(queue.account).sender_id)
     except CqsError as error:
         return list(range(len(batch))), error
     refused = {place: answer for place, answer in enumerate(answers) if isinstance(answer, SqsError)}

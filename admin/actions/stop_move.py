@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-from admin.context import Done, Visit
+from admin.context import ActionResult, RequestContext
 from admin.forms.parse import Form
 from admin.render.formats import counted
-from admin.views.moves import job_of
+from admin.views.moves import get_job
 from cqs.errors import ResourceNotFound
 from cqs.service import move_tasks
 
 
-async def task(visit: Visit, form: Form) -> Done:
+async def task(context: RequestContext, form: Form) -> ActionResult:
     """Raises ResourceNotFound when there is none, or it has ended."""
     handle = form.text("handle")
-    engine = visit.console.engine
+    engine = context.console.engine
     found = engine.moves.get(handle)
     if found is None:
         raise ResourceNotFound("There is no such move, or it ended long ago.")
-    visit.queue_named(found.source, "CancelMessageMoveTask")
+    context.queue_named(found.source, "CancelMessageMoveTask")
     moved = await move_tasks.cancel(engine, handle)
-    path = visit.links.to("/moves/task", handle=handle)
-    return Done(f"Stopping. {counted(moved, 'was', 'were')} moved so far.", path, target=found.source_arn)
+    path = context.links.to("/moves/task", handle=handle)
+    return ActionResult(f"Stopping. {counted(moved, 'was', 'were')} moved so far.", path, target=found.source_arn)
 
 
-async def job(visit: Visit, form: Form) -> Done:
+async def job(context: RequestContext, form: Form) -> ActionResult:
     """Raises ResourceNotFound."""
-    found = job_of(visit)
-    visit.console.jobs.stop(found)
-    return Done("Stopping.", visit.links.to(f"/moves/job/{found.number}"), target=found.title)
+    found = get_job(context)
+    context.console.jobs.stop(found)
+    return ActionResult("Stopping.", context.links.to(f"/moves/job/{found.number}"), target=found.title)

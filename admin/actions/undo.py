@@ -1,7 +1,8 @@
-"""Cancels a pending change, or restores what was changed, on whichever worker of this node it is kept.
+"""Undo: schedules irreversible changes with a delay, cancels them, and restores changed settings.
 
-Performs an action after the time in which it can be cancelled. The log of changes records when it was requested, and
-its outcome: done, failed, cancelled (by "Undo"), or dropped because the server stopped.
+The change log records a delayed change when it is requested, and again with its outcome: done, failed, cancelled, or
+dropped because the server stopped. A change is held by the worker that accepted it. The other workers of the node reach
+it by RPC; other nodes can't.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 
 from admin.console import Console
-from admin.context import Done, Told, Visit
+from admin.context import ActionResult, LogItem, RequestContext
 from admin.forms.parse import BadInput, Form
 from admin.render.formats import counted
-from admin.responses import log, origin_of
-from admin.state.pending import Pending
+from admin.responses import log, read_back_path
+from admin.state.pending import PendingChange
 from cqs.errors import CqsError
 from cqs.queue import Queue, QueueName
 from cqs.service.reversal import put_back
@@ -24,9 +25,11 @@ _PENDING, _UNDO = "pending", "undo"
 """The questions that workers ask each other, with a number."""
 _TOO_LATE = "Too late: this was already done or cancelled, or somebody has changed it since."
 _NOT_HERE = f"{_TOO_LATE} Or it is pending on another node; only that node's console can undo it."
+_INTERNAL_ERROR = "The console had an internal error."
+_DROPPED = "The server stopped before it was done."
 
 
-class _Kept(msgspec.Struct, frozen=True):
+class _Undoable(msgspec.Struct, frozen=True):
     """A change that can be undone, as workers describe it to each other."""
 
     account: str = ""
@@ -35,110 +38,110 @@ class _Kept(msgspec.Struct, frozen=True):
     text: str = ""
 
 
-async def act(visit: Visit, form: Form) -> Done:
+async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput when it is too late, AccessDenied, and what `reversal.put_back` raises."""
-    number = visit.numbered("number")
-    pending = visit.console.grace.get(number)
+    number = context.path_number("number")
+    pending = context.console.pending_changes.get(number)
     if pending is not None:
-        kept = _kept(pending)
-        _check(visit, kept)
-        text = _told(pending) if await visit.console.grace.undo(pending) else ""
+        undoable = _describe(pending)
+        _check(context, undoable)
+        text = _undo_text(pending) if await context.console.pending_changes.undo(pending) else ""
     else:
-        kept, text = await _elsewhere(visit, str(number)) if number else (_Kept(), "")
+        undoable, text = await _undo_in_other_worker(context, str(number)) if number else (_Undoable(), "")
     if not text:
-        raise BadInput(_TOO_LATE if visit.console.about.nodes is None else _NOT_HERE)
-    return Done(text, origin_of(visit, form), target=kept.target, detail=f"{text} ({kept.text})")
+        raise BadInput(_TOO_LATE if context.console.about.nodes is None else _NOT_HERE)
+    return ActionResult(text, read_back_path(context, form), target=undoable.target, detail=f"{text} ({undoable.text})")
 
 
-def offer(visit: Visit, before: Queue, text: str, steps: int = 1) -> None:
+def schedule(
+    context: RequestContext,
+    action: str,
+    text: str,
+    account: str,
+    targets: Sequence[LogItem],
+    work: Callable[[], Awaitable[Sequence[LogItem]]],
+    summarize: Callable[[Sequence[LogItem]], str],
+) -> list[LogItem]:
+    """Runs the work after the wait; logs its result, and shows `summarize` of it on the pages if a part failed. `text`
+    says what will be done, `targets` to what, one line each. Returns the lines to log now. Raises TooMuchPending."""
+
+    async def do() -> str:
+        log_items: Sequence[LogItem] = [one._replace(error=_INTERNAL_ERROR) for one in targets]
+        try:
+            log_items = await work()
+        except CqsError as error:
+            log_items = [one._replace(error=str(error)) for one in targets]
+            raise
+        finally:
+            await log(context, action, *log_items)
+        return summarize(log_items) if any(one.error for one in log_items) else ""
+
+    async def dropped() -> None:
+        await log(context, action, *(one._replace(error=_DROPPED) for one in targets))
+
+    pending_changes = context.console.pending_changes
+    pending_changes.begin(text, account, do, dropped, targets[0].target)
+    wait = f"to be done in {counted(pending_changes.wait_s, 'second')}"
+    return [one._replace(detail=f"{wait}: {one.detail}" if one.detail else wait) for one in targets]
+
+
+def offer(context: RequestContext, before: Queue, text: str, steps: int = 1) -> None:
     """Offers to restore the settings and tags that a queue had `before`, for a while. `steps`: how many writes the
     change took; if the queue's version does not match that, somebody else has changed it too, and nothing is
     offered."""
-    engine = visit.console.engine
+    engine = context.console.engine
     now = engine.registry.get(before.key)
     if now is None or now.uid != before.uid or not steps or now.version != before.version + steps:
         return
     version = now.version
-    visit.console.grace.offer(text, before.key, lambda: put_back(engine, before, version))
+    context.console.pending_changes.offer(text, before.key, lambda: put_back(engine, before, version))
 
 
 def listen(console: Console) -> None:
     """Lets the node's other workers undo what is kept in this one."""
-    grace = console.grace
+    pending_changes = console.pending_changes
 
-    async def tell(number: str) -> bytes:
-        pending = grace.get(int(number))
-        return b"" if pending is None else msgspec.json.encode(_kept(pending))
+    async def describe(number: str) -> bytes:
+        pending = pending_changes.get(int(number))
+        return b"" if pending is None else msgspec.json.encode(_describe(pending))
 
     async def undo(number: str) -> bytes:
-        pending = grace.get(int(number))
+        pending = pending_changes.get(int(number))
         try:
-            return b"" if pending is None or not await grace.undo(pending) else _told(pending).encode()
+            return b"" if pending is None or not await pending_changes.undo(pending) else _undo_text(pending).encode()
         except CqsError:
             return b""
 
-    console.engine.fellows.answer(_PENDING, tell)
+    console.engine.fellows.answer(_PENDING, describe)
     console.engine.fellows.answer(_UNDO, undo)
 
 
-def _told(pending: Pending) -> str:
-    return "Restored to what it was." if pending.put_back is not None else "Cancelled: nothing was done."
+def _undo_text(pending: PendingChange) -> str:
+    return "Restored to what it was." if pending.restore is not None else "Cancelled: nothing was done."
 
 
-def _kept(pending: Pending) -> _Kept:
-    return _Kept(pending.account, pending.queue, pending.target, pending.text)
+def _describe(pending: PendingChange) -> _Undoable:
+    return _Undoable(pending.account, pending.queue, pending.target, pending.text)
 
 
-def _check(visit: Visit, kept: _Kept) -> None:
+def _check(context: RequestContext, undoable: _Undoable) -> None:
     """Raises BadInput for a change of an account that the viewer may not see, AccessDenied."""
-    if not visit.viewer.sees(kept.account):
+    if not context.viewer.sees(undoable.account):
         raise BadInput(_TOO_LATE)
-    if kept.queue:
-        visit.queue_named(QueueName(kept.account, kept.queue), "SetQueueAttributes")
+    if undoable.queue:
+        context.queue_named(QueueName(undoable.account, undoable.queue), "SetQueueAttributes")
 
 
-async def _elsewhere(visit: Visit, number: str) -> tuple[_Kept, str]:
+async def _undo_in_other_worker(context: RequestContext, number: str) -> tuple[_Undoable, str]:
     """What another worker kept, and the result of undoing it, "" = nothing. No other worker uses the same number."""
-    fellows = visit.console.engine.fellows
-    found = [msgspec.json.decode(kept, type=_Kept) for kept in (await fellows.ask(_PENDING, number)).values() if kept]
+    fellows = context.console.engine.fellows
+    found = [
+        msgspec.json.decode(undoable, type=_Undoable)
+        for undoable in (await fellows.ask(_PENDING, number)).values()
+        if undoable
+    ]
     if not found:
-        return _Kept(), ""
-    for kept in found:
-        _check(visit, kept)
+        return _Undoable(), ""
+    for undoable in found:
+        _check(context, undoable)
     return found[0], "".join(text.decode() for text in (await fellows.ask(_UNDO, number)).values())
-
-
-_IN_THE_CONSOLE = "The console had an internal error."
-_DROPPED = "The server stopped before it was done."
-
-
-def later(
-    visit: Visit,
-    action: str,
-    text: str,
-    account: str,
-    about: Sequence[Told],
-    work: Callable[[], Awaitable[Sequence[Told]]],
-    said: Callable[[Sequence[Told]], str],
-) -> list[Told]:
-    """Runs the work after the wait; logs its result, and shows `said` of it on the pages if a part failed. `text` says
-    what will be done, `about` to what, one line each. Returns the lines to log now. Raises TooMuchPending."""
-
-    async def do() -> str:
-        told: Sequence[Told] = [one._replace(error=_IN_THE_CONSOLE) for one in about]
-        try:
-            told = await work()
-        except CqsError as error:
-            told = [one._replace(error=str(error)) for one in about]
-            raise
-        finally:
-            await log(visit, action, *told)
-        return said(told) if any(one.error for one in told) else ""
-
-    async def dropped() -> None:
-        await log(visit, action, *(one._replace(error=_DROPPED) for one in about))
-
-    grace = visit.console.grace
-    grace.begin(text, account, do, dropped, about[0].target)
-    wait = f"to be done in {counted(grace.wait_s, 'second')}"
-    return [one._replace(detail=f"{wait}: {one.detail}" if one.detail else wait) for one in about]

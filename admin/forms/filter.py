@@ -1,5 +1,5 @@
-"""What to search for among messages: text, ID, group, attribute, a path in a JSON body, a time. A message must match
-all given conditions. Every message of the chosen state is checked, page by page, up to a stated number."""
+"""The message search filter: text, ID, group, attribute, a path in a JSON body, and send time. A message must match
+all given conditions."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from admin.context import Visit
+from admin.context import RequestContext
 from cqs.cache.interface import Entry
 from cqs.message import Message
 from cqs.service.peek import Filter
@@ -17,7 +17,7 @@ FIELDS = ("text", "id", "group", "attribute", "json", "since", "until")
 _STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")
 
 
-class Wanted(Filter, frozen=True, kw_only=True):
+class MessageFilter(Filter, frozen=True, kw_only=True):
     """A `Filter` of the service, plus the conditions that only the console has. Times in ms; None = any."""
 
     json_path: str | None = None
@@ -40,25 +40,25 @@ class Wanted(Filter, frozen=True, kw_only=True):
         return found is not None and _as_text(found[0]) == self.json_value
 
 
-def wanted_of(visit: Visit) -> Wanted:
-    """The filter in the address."""
-    attribute, has_value, value = visit.query("attribute").strip().partition("=")
-    path, has_json_value, json_value = visit.query("json").strip().partition("=")
-    return Wanted(
-        text=visit.query("text") or None,
-        message_id=visit.query("id").strip().lower() or None,
-        group=visit.query("group").strip() or None,
+def read_filter(context: RequestContext) -> MessageFilter:
+    """The filter in the URL."""
+    attribute, has_value, value = context.query("attribute").strip().partition("=")
+    path, has_json_value, json_value = context.query("json").strip().partition("=")
+    return MessageFilter(
+        text=context.query("text") or None,
+        message_id=context.query("id").strip().lower() or None,
+        group=context.query("group").strip() or None,
         attribute=attribute.strip() or None,
         attribute_value=value.strip() if has_value else None,
         json_path=path.strip() or None,
         json_value=json_value.strip() if has_json_value else None,
-        since_ms=_moment(visit.query("since")),
-        until_ms=_moment(visit.query("until")),
+        since_ms=_moment(context.query("since")),
+        until_ms=_moment(context.query("until")),
     )
 
 
-def is_asking(visit: Visit) -> bool:
-    return any(visit.query(field).strip() for field in FIELDS)
+def is_filtering(context: RequestContext) -> bool:
+    return any(context.query(field).strip() for field in FIELDS)
 
 
 def at_path(body: str, path: str) -> tuple[object] | None:

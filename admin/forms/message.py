@@ -1,14 +1,14 @@
-"""A message as a form, or as a line of JSON: parsed, and checked with the API's own rules before anything is sent.
+r"""Converts between messages and the send form. Input is validated by the API's own rules before anything is sent.
+
+Bulk input has one message per line. A line that is not an object of this form is itself the body:
 
     {"body": "…", "attributes": {"name": {"type": "String", "value": "…"}}, "delay": 5, "group": "…", "dedup_id": "…"}
 
-A line that is not such an object, but any other JSON or text, is itself the body.
-
-Restores what a browser's form removes from a message: forms convert all line ends to line feeds, and remove them
-from one-line fields.
+Browsers normalize line endings in text areas and strip them from one-line fields, so an edited message gets its
+original ones back:
 
     original      in the form   entered        sent
-    MSH\rPID      MSH\nPID      MSH\nPID\nx    MSH\rPID\rx    line ends of a single kind keep their kind
+    MSH\rPID      MSH\nPID      MSH\nPID\nx    MSH\rPID\rx    line endings of a single kind keep their kind
     a\r\nb\nc     a\nb\nc       a\nb\nc        a\r\nb\nc      an unchanged body stays as it was
     a\r\nb\nc     a\nb\nc       a\nb           a\nb           otherwise they become line feeds
 """
@@ -38,6 +38,7 @@ LINES_MAX = 1_000
 ATTRIBUTE_ROWS = 3
 FORM_BYTES_MAX = 4_500_000
 """A body of the maximum size with every byte escaped, plus some room."""
+_LINE_END = re.compile(r"\r\n?|\n")
 
 
 class PartlySent(CqsError):
@@ -117,7 +118,7 @@ def read_lines(text: str, settings: Settings) -> list[Draft]:
     drafts = []
     for number, line in lines:
         try:
-            draft = _draft_of(line)
+            draft = _parse_line(line)
             draft_rules.check(draft, settings)
         except (SqsError, BadInput) as error:
             raise BadInput(f"Line {number}: {error}") from error
@@ -125,19 +126,19 @@ def read_lines(text: str, settings: Settings) -> list[Draft]:
     return drafts
 
 
-def _draft_of(line: str) -> Draft:
+def _parse_line(line: str) -> Draft:
     try:
-        told = _line.decode(line)
+        parsed = _line.decode(line)
     except (ValueError, RecursionError):
         return Draft(body=line)
-    if told.delay is not None and not 0 <= told.delay <= limits.DELAY_S_MAX:
+    if parsed.delay is not None and not 0 <= parsed.delay <= limits.DELAY_S_MAX:
         raise BadInput(f"delay: 0 to {limits.DELAY_S_MAX} seconds.")
     return Draft(
-        body=told.body,
-        attributes=tuple(_attribute(name, one.type, str(one.value)) for name, one in told.attributes.items()),
-        delay_ms=None if told.delay is None else told.delay * 1_000,
-        group=told.group,
-        dedup_id=told.dedup_id,
+        body=parsed.body,
+        attributes=tuple(_attribute(name, one.type, str(one.value)) for name, one in parsed.attributes.items()),
+        delay_ms=None if parsed.delay is None else parsed.delay * 1_000,
+        group=parsed.group,
+        dedup_id=parsed.dedup_id,
     )
 
 
@@ -150,29 +151,26 @@ def _attribute(name: str, kind: str, value: str) -> Attribute:
         raise BadInput(f"Attributes: {name!r} is binary, so its value must be base64.") from error
 
 
-_LINE_END = re.compile(r"\r\n?|\n")
-
-
-def is_mixed(body: str) -> bool:
+def has_mixed_line_endings(body: str) -> bool:
     """Whether the line ends are of several kinds."""
     return len(set(_LINE_END.findall(body))) > 1
 
 
-def restored(draft: Draft, original: Message) -> Draft:
+def restore_line_endings(draft: Draft, original: Message) -> Draft:
     """The draft with the original's line ends, where they can be restored."""
     before = {one.name: one for one in original.attributes}
-    attributes = tuple(_restored(one, before.get(one.name)) for one in draft.attributes)
-    return msgspec.structs.replace(draft, body=_body(draft.body, original.body), attributes=attributes)
+    attributes = tuple(_restore_attribute(one, before.get(one.name)) for one in draft.attributes)
+    return msgspec.structs.replace(draft, body=_restore_body(draft.body, original.body), attributes=attributes)
 
 
-def _body(typed: str, original: str) -> str:
+def _restore_body(typed: str, original: str) -> str:
     if typed == _LINE_END.sub("\n", original):
         return original
     ends = set(_LINE_END.findall(original))
     return typed.replace("\n", ends.pop()) if len(ends) == 1 else typed
 
 
-def _restored(typed: Attribute, original: Attribute | None) -> Attribute:
+def _restore_attribute(typed: Attribute, original: Attribute | None) -> Attribute:
     if original is None or original.data_type != typed.data_type:
         return typed
     shown = original.value.replace(b"\r", b"").replace(b"\n", b"")

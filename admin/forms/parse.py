@@ -1,4 +1,4 @@
-"""Reads forms within bounds: UTF-8, a maximum number of bytes and of fields. Forms are untrusted input.
+"""Parses untrusted form bodies: UTF-8 only, with limits on the number of bytes and of fields.
 
 An invalid value raises `BadInput`, which names the field by its label on the page; the page shows the error beside the
 form, which keeps everything that was entered.
@@ -75,11 +75,11 @@ class Form:
 
 
 class Upload(Protocol):
-    """The body of a form being received. It occupies a place in the server's room for requests until `leave`."""
+    """The body of a form being received. It counts against the server's memory budget until `leave`."""
 
     async def read(self) -> bytes:
         """All of it; call it once. Raises TooLarge, BadInput for a body that is cut off or sent too slowly, and
-        ServiceUnavailable when there is no room for it."""
+        ServiceUnavailable when the budget is exhausted."""
 
     def leave(self) -> None:
         """Idempotent."""

@@ -1,13 +1,10 @@
-"""A queue's settings as a form, and back. Ranges are SQS's (`cqs.limits`); the service checks how settings fit together
-and fit the queue's type and other queues.
+"""Converts between a queue's settings and their form fields.
 
-    "4 d"  ──read──►  {"retention_ms": 345_600_000}  ──► queues.create / change_settings
-    "4 d"  ◄─write──  Settings(retention_ms=345_600_000)
+    "4 d"  ──read_settings───►  {"retention_ms": 345_600_000}  ──► queues.create / change_settings
+    "4 d"  ◄─write_settings───  Settings(retention_ms=345_600_000)
 
-A duration is a number of seconds, or a number with s, m, h or d.
-
-Dead-letter settings as form fields: the target by its name, and which queues may use this one as their dead-letter
-queue.
+A duration is a number of seconds, or a number with s, m, h or d. Ranges are SQS's (`cqs.limits`); the service checks
+that the settings are consistent with each other, with the queue's type and with other queues.
 """
 
 from __future__ import annotations
@@ -37,66 +34,10 @@ PERMISSIONS = (
     (RedrivePermission.DENY_ALL.value, "No queue"),
     (RedrivePermission.BY_QUEUE.value, "Only these queues"),
 )
-
-
-def write_redrive(redrive: Redrive | None) -> dict[str, str]:
-    """The fields `dead_letter` (a name) and `receive_count_max`."""
-    name = name_of_arn(redrive.target_arn) if redrive is not None else None
-    count = redrive.receive_count_max if redrive is not None else limits.REDRIVE_COUNT_DEFAULT
-    return {"dead_letter": name.name if name is not None else "", "receive_count_max": str(count)}
-
-
-def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
-    """None when no queue is named. Raises BadInput."""
-    name = form.word("dead_letter")
-    if not name:
-        return None
-    low, high = limits.REDRIVE_COUNT_MIN, limits.REDRIVE_COUNT_MAX
-    count = form.number("receive_count_max", "Maximum receives", low, high)
-    return Redrive(arn_of(name, owner, region), count)
-
-
-def write_allow(allow: RedriveAllow | None) -> dict[str, str]:
-    """The fields `redrive_allow` and `allowed_sources` (names, one per line)."""
-    names = [name_of_arn(arn) for arn in allow.source_arns] if allow is not None else []
-    return {
-        "redrive_allow": allow.permission.value if allow is not None else "",
-        "allowed_sources": "\n".join(name.name for name in names if name is not None),
-    }
-
-
-def read_allow(form: Form, owner: QueueName, region: str) -> RedriveAllow | None:
-    """None when it is not set. Raises BadInput."""
-    choice = form.chosen("redrive_allow", "Queues that may use it", tuple(key for key, _ in PERMISSIONS))
-    if not choice:
-        return None
-    permission = RedrivePermission(choice)
-    if permission is not RedrivePermission.BY_QUEUE:
-        return RedriveAllow(permission)
-    names = form.text("allowed_sources").split()
-    if not 1 <= len(names) <= limits.REDRIVE_SOURCES_MAX:
-        raise BadInput(f"Queues that may use it: name 1 to {limits.REDRIVE_SOURCES_MAX}, one per line.")
-    return RedriveAllow(permission, tuple(arn_of(name, owner, region) for name in names))
-
-
-def arn_of(name: str, owner: QueueName, region: str) -> str:
-    """The ARN of a queue in the owner's account; an ARN is returned unchanged. Raises BadInput."""
-    if name.startswith("arn:"):
-        return name
-    if not limits.QUEUE_NAME.fullmatch(name):
-        raise BadInput(f"{name[:100]!r} is not a valid queue name.")
-    return f"arn:aws:sqs:{region}:{owner.account}:{name}"
-
-
 _UNITS = {"s": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400}
 _DURATION = re.compile(r"([0-9]{1,9})\s*(s|m|min|h|d)?", re.IGNORECASE)
 _KMS_KEY_MAX = 2_048
 TAG_LINES_MAX = 200
-
-
-def version_of(form: Form) -> int:
-    """The queue's version when its page was rendered. Raises BadInput."""
-    return form.number("version", "The page's version", 0, 1 << 40)
 
 
 class Limit(msgspec.Struct, frozen=True):
@@ -135,7 +76,7 @@ SCOPES = ((DedupScope.QUEUE.value, "Queue"), (DedupScope.GROUP.value, "Message g
 THROUGHPUTS = ((ThroughputLimit.QUEUE.value, "Queue"), (ThroughputLimit.GROUP.value, "Message group"))
 
 
-def write(settings: Settings) -> dict[str, str]:
+def write_settings(settings: Settings) -> dict[str, str]:
     """What the form shows for these settings, by field name."""
     values = {one.field: _written(one, getattr(settings, one.field)) for one in LIMITS}
     encryption = "kms" if settings.kms_key_id else "managed" if settings.is_sse_managed else "none"
@@ -156,7 +97,7 @@ def write(settings: Settings) -> dict[str, str]:
     )
 
 
-def read(form: Form, owner: QueueName, region: str, *, is_fifo: bool) -> dict[str, object]:
+def read_settings(form: Form, owner: QueueName, region: str, *, is_fifo: bool) -> dict[str, object]:
     """The fields of Settings that the form sets. Raises BadInput, InvalidAttributeValue (the policy)."""
     changes: dict[str, object] = {one.field: _read(form, one) for one in LIMITS}
     changes["redrive"] = read_redrive(form, owner, region)
@@ -173,6 +114,60 @@ def read(form: Form, owner: QueueName, region: str, *, is_fifo: bool) -> dict[st
             form.chosen("throughput_limit", "Throughput limit", tuple(ThroughputLimit), "perQueue")
         )
     return changes
+
+
+def write_redrive(redrive: Redrive | None) -> dict[str, str]:
+    """The fields `dead_letter` (a name) and `receive_count_max`."""
+    name = name_of_arn(redrive.target_arn) if redrive is not None else None
+    count = redrive.receive_count_max if redrive is not None else limits.REDRIVE_COUNT_DEFAULT
+    return {"dead_letter": name.name if name is not None else "", "receive_count_max": str(count)}
+
+
+def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
+    """None when no queue is named. Raises BadInput."""
+    name = form.word("dead_letter")
+    if not name:
+        return None
+    low, high = limits.REDRIVE_COUNT_MIN, limits.REDRIVE_COUNT_MAX
+    count = form.number("receive_count_max", "Maximum receives", low, high)
+    return Redrive(to_arn(name, owner, region), count)
+
+
+def write_allow(allow: RedriveAllow | None) -> dict[str, str]:
+    """The fields `redrive_allow` and `allowed_sources` (names, one per line)."""
+    names = [name_of_arn(arn) for arn in allow.source_arns] if allow is not None else []
+    return {
+        "redrive_allow": allow.permission.value if allow is not None else "",
+        "allowed_sources": "\n".join(name.name for name in names if name is not None),
+    }
+
+
+def read_allow(form: Form, owner: QueueName, region: str) -> RedriveAllow | None:
+    """None when it is not set. Raises BadInput."""
+    choice = form.chosen("redrive_allow", "Queues that may use it", tuple(key for key, _ in PERMISSIONS))
+    if not choice:
+        return None
+    permission = RedrivePermission(choice)
+    if permission is not RedrivePermission.BY_QUEUE:
+        return RedriveAllow(permission)
+    names = form.text("allowed_sources").split()
+    if not 1 <= len(names) <= limits.REDRIVE_SOURCES_MAX:
+        raise BadInput(f"Queues that may use it: name 1 to {limits.REDRIVE_SOURCES_MAX}, one per line.")
+    return RedriveAllow(permission, tuple(to_arn(name, owner, region) for name in names))
+
+
+def to_arn(name: str, owner: QueueName, region: str) -> str:
+    """The ARN of a queue in the owner's account; an ARN is returned unchanged. Raises BadInput."""
+    if name.startswith("arn:"):
+        return name
+    if not limits.QUEUE_NAME.fullmatch(name):
+        raise BadInput(f"{name[:100]!r} is not a valid queue name.")
+    return f"arn:aws:sqs:{region}:{owner.account}:{name}"
+
+
+def read_version(form: Form) -> int:
+    """The queue's version when its page was rendered. Raises BadInput."""
+    return form.number("version", "The page's version", 0, 1 << 40)
 
 
 def only_changes(settings: Settings, wanted: dict[str, object]) -> dict[str, object]:

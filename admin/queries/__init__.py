@@ -1,0 +1,1 @@
+"""The data that pages show, computed from the engine and from files."""

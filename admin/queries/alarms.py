@@ -1,5 +1,5 @@
-"""What is wrong, in words, worst first: the top of the overview. The rules use only data that is already known, so
-checking 10,000 queues takes a few milliseconds; each alarm links to where the problem can be solved."""
+"""The overview's alarms, most severe first, each with a link to where the problem can be solved. The rules use only
+sampled data, so checking 10,000 queues takes a few milliseconds."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from admin.context import Visit
-from admin.queries.queue_list import ring_of
+from admin.context import RequestContext
+from admin.queries.queue_list import get_ring
 from admin.render.formats import counted, duration, number, percent
-from admin.state.probes import Resident
+from admin.state.probes import LocatedNode
 from cqs.cache.interface import Counts
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
@@ -42,16 +42,16 @@ class Alarm(msgspec.Struct, frozen=True, order=True):
         return "danger" if self.level == DANGER else "flight"
 
 
-def alarms_of(visit: Visit, problem: str) -> list[Alarm]:
+def find_alarms(context: RequestContext, problem: str) -> list[Alarm]:
     """The alarms of the account being viewed, and of the server. `problem`: the result of the health check, "" =
     healthy."""
-    found = list(_of_server(visit, problem))
-    held, now_ms = visit.console.engine.metrics.depths.held(), visit.now_ms
-    in_flight_max = int(IN_FLIGHT_SHARE_MAX * visit.console.engine.tuning.in_flight_max)
+    found = list(_server_alarms(context, problem))
+    held, now_ms = context.console.engine.metrics.depths.held(), context.now_ms
+    in_flight_max = int(IN_FLIGHT_SHARE_MAX * context.console.engine.tuning.in_flight_max)
     for depth in held:
-        if _is_suspect(depth, now_ms, in_flight_max) and depth.name.account == visit.account:
-            found += _of_queue(visit, depth)
-    found += _failed_moves(visit)
+        if _is_suspect(depth, now_ms, in_flight_max) and depth.name.account == context.account:
+            found += _queue_alarms(context, depth)
+    found += _failed_moves(context)
     return sorted(found)
 
 
@@ -68,32 +68,32 @@ def _is_suspect(depth: Depth, now_ms: int, in_flight_max: int) -> bool:
     )
 
 
-def _of_server(visit: Visit, problem: str) -> Iterator[Alarm]:
+def _server_alarms(context: RequestContext, problem: str) -> Iterator[Alarm]:
     if problem:
         yield Alarm(DANGER, -1e18, problem)
-    for trouble in visit.console.about.troubles():
-        yield Alarm(DANGER, -1e17, trouble, visit.links.to("/nodes"), "See")
-    if visit.console.engine.waiters.is_draining:
+    for trouble in context.console.about.troubles():
+        yield Alarm(DANGER, -1e17, trouble, context.links.to("/nodes"), "See")
+    if context.console.engine.waiters.is_draining:
         text = "This node is draining: it tells load balancers to send requests to other nodes."
-        yield Alarm(WARNING, -1e18, text, visit.links.to("/nodes"), "See")
-    failed, calls = _failures(visit.console.engine.metrics.ring, visit.now_ms)
+        yield Alarm(WARNING, -1e18, text, context.links.to("/nodes"), "See")
+    failed, calls = _failures(context.console.engine.metrics.ring, context.now_ms)
     if failed >= ERRORS_MIN and failed > ERROR_SHARE_MAX * calls:
         text = f"{percent(failed / calls)} of the calls in the last minute failed ({number(failed)})."
-        yield Alarm(WARNING, -1e17, text, visit.links.to("/nodes"), "See which")
-    for queue in visit.console.engine.registry.bereft(visit.account):
+        yield Alarm(WARNING, -1e17, text, context.links.to("/nodes"), "See which")
+    for queue in context.console.engine.registry.bereft(context.account):
         text = f"{queue.name}: its dead-letter queue is gone, so failing messages are redelivered until they expire."
-        yield Alarm(WARNING, -1.0, text, visit.links.queue(queue, "settings"), "Choose another")
+        yield Alarm(WARNING, -1.0, text, context.links.queue(queue, "settings"), "Choose another")
 
 
-def of_parts(visit: Visit, residents: Sequence[Resident]) -> Iterator[Alarm]:
+def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode]) -> Iterator[Alarm]:
     """Alarms of cache servers, hosts of the store and other nodes, as far as known without querying them."""
-    metrics, path = visit.console.engine.metrics, visit.links.to("/nodes")
+    metrics, path = context.console.engine.metrics, context.links.to("/nodes")
     troubled = int(metrics.watched().get(CACHE_TROUBLE, 0))
     if troubled:
         whose = counted(troubled, "cache server is", "cache servers are")
         yield Alarm(DANGER, -1e17, f"{whose} unhealthy: the store answers for their queues, more slowly.", path, "See")
-    yield from _of_hosts(metrics.store_report().hosts, path)
-    for datacenter, node in residents:
+    yield from _host_alarms(metrics.store_report().hosts, path)
+    for datacenter, node in all_nodes:
         if node is None:
             yield Alarm(WARNING, -1e18, f"Data centre {datacenter}: no heartbeat from any of its nodes.", path, "See")
         elif node.lost:
@@ -101,7 +101,7 @@ def of_parts(visit: Visit, residents: Sequence[Resident]) -> Iterator[Alarm]:
             yield Alarm(WARNING, -1e17, f"Node {name} can't reach {', '.join(node.lost)}.", path, "See")
 
 
-def _of_hosts(hosts: Sequence[StoreHost], path: str) -> Iterator[Alarm]:
+def _host_alarms(hosts: Sequence[StoreHost], path: str) -> Iterator[Alarm]:
     """One alarm for a data centre that is completely unreachable, else one per host."""
     number_of = Counter(host.datacenter for host in hosts)
     lost = [host for host in hosts if host.is_up is False]
@@ -116,61 +116,61 @@ def _of_hosts(hosts: Sequence[StoreHost], path: str) -> Iterator[Alarm]:
             yield Alarm(WARNING, -1e18, text, path, "See")
 
 
-def _of_queue(visit: Visit, depth: Depth) -> Iterator[Alarm]:
+def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
     counts = depth.counts
     if not (counts.ready or counts.in_flight):
         return
-    queue = visit.console.engine.registry.get(depth.name)
+    queue = context.console.engine.registry.get(depth.name)
     if queue is None or queue.uid != depth.uid:
         return
-    age_ms = visit.now_ms - counts.oldest_ms if counts.oldest_ms else 0
+    age_ms = context.now_ms - counts.oldest_ms if counts.oldest_ms else 0
     if depth.is_dead_letter and counts.ready:
-        yield _dead_letters(visit, queue, counts, age_ms)
+        yield _dead_letters(context, queue, counts, age_ms)
     if age_ms > RETENTION_SHARE_MAX * depth.retention_ms:
         left = duration(max(0, depth.retention_ms - age_ms))
         text = f"{queue.name}: its oldest message expires in {left}, when its retention ends."
-        yield Alarm(DANGER, -float(age_ms), text, visit.links.queue(queue, "messages"), "Look")
-    if not depth.is_dead_letter and counts.ready and age_ms > UNREAD_MS_MAX and not _is_read(visit, queue):
+        yield Alarm(DANGER, -float(age_ms), text, context.links.queue(queue, "messages"), "Look")
+    if not depth.is_dead_letter and counts.ready and age_ms > UNREAD_MS_MAX and not _is_read(context, queue):
         left = counted(counts.ready, "message waits", "messages wait")
         text = f"{queue.name}: nobody has received from it in the last ten minutes, and {left}."
-        yield Alarm(WARNING, -float(age_ms) / 1e3, text, visit.links.queue(queue), "Look")
-    if counts.in_flight > IN_FLIGHT_SHARE_MAX * visit.console.engine.tuning.in_flight_max:
+        yield Alarm(WARNING, -float(age_ms) / 1e3, text, context.links.queue(queue), "Look")
+    if counts.in_flight > IN_FLIGHT_SHARE_MAX * context.console.engine.tuning.in_flight_max:
         text = f"{queue.name}: {counted(counts.in_flight, 'message is', 'messages are')} in flight, close to the limit."
         yield Alarm(
-            DANGER, -float(counts.in_flight), text, visit.links.queue(queue, "messages", state="in_flight"), "Look"
+            DANGER, -float(counts.in_flight), text, context.links.queue(queue, "messages", state="in_flight"), "Look"
         )
 
 
-def _failed_moves(visit: Visit) -> Iterator[Alarm]:
+def _failed_moves(context: RequestContext) -> Iterator[Alarm]:
     """Alarms of queues whose latest move failed and which still hold messages."""
-    engine = visit.console.engine
+    engine = context.console.engine
     for task in engine.moves.newest():
         queue = engine.registry.get(task.source)
-        if task.status is MoveStatus.FAILED and queue is not None and queue.account == visit.account:
+        if task.status is MoveStatus.FAILED and queue is not None and queue.account == context.account:
             depth = engine.metrics.depths.get(queue.uid)
             if depth is not None and (depth.counts.ready or depth.counts.in_flight):
-                path = visit.links.to("/moves/task", handle=task.handle)
+                path = context.links.to("/moves/task", handle=task.handle)
                 yield Alarm(WARNING, -2.0, f"{queue.name}: the last move of its messages failed.", path, "See why")
 
 
-def _dead_letters(visit: Visit, queue: Queue, counts: Counts, age_ms: int) -> Alarm:
+def _dead_letters(context: RequestContext, queue: Queue, counts: Counts, age_ms: int) -> Alarm:
     what = counted(counts.ready, "dead letter")
     since = f", the oldest {duration(age_ms)} old" if age_ms else ""
-    path = visit.links.queue(queue, "dead-letters")
+    path = context.links.queue(queue, "dead-letters")
     return Alarm(WARNING, -float(counts.ready), f"{queue.name}: {what}{since}.", path, "Handle them")
 
 
-def _is_read(visit: Visit, queue: Queue) -> bool:
+def _is_read(context: RequestContext, queue: Queue) -> bool:
     """Whether somebody received from it recently, or is waiting to. Unknown counts as read: with a shared cache, other
     nodes may receive."""
-    if visit.console.engine.metrics.build.cache not in ("", "memory"):
+    if context.console.engine.metrics.build.cache not in ("", "memory"):
         return True
-    if visit.console.engine.waiters.count(queue.uid):
+    if context.console.engine.waiters.count(queue.uid):
         return True
-    ring = ring_of(visit.console.engine, queue)
+    ring = get_ring(context.console.engine, queue)
     if ring is None:
-        return visit.console.engine.metrics.queues.get(queue.key) is None
-    recent = ring.recent(visit.now_ms // 1_000)
+        return context.console.engine.metrics.queues.get(queue.key) is None
+    recent = ring.recent(context.now_ms // 1_000)
     return bool(recent["received"] or recent["empty_receives"])
 
 

@@ -1,4 +1,4 @@
-"""Why a message is a dead letter, and what it looks like: for grouping similar ones."""
+"""Classifies dead letters by source queue, body shape and reported error, so that similar ones can be grouped."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable
 import msgspec
 
 from admin.render.bodies import attribute_text
-from admin.render.formats import glimpse, times
+from admin.render.formats import excerpt, times
 from cqs import ids
 from cqs.message import Message
 from cqs.queue import name_of_arn
@@ -43,17 +43,17 @@ class Group(msgspec.Struct, frozen=True):
     count: int
 
 
-def kind_of(message: Message) -> Kind:
+def classify(message: Message) -> Kind:
     name = name_of_arn(message.source_arn) if message.source_arn else None
-    return Kind(name.name if name is not None else "", shape_of(message.body), error_of(message))
+    return Kind(name.name if name is not None else "", describe_shape(message.body), extract_error(message))
 
 
-def error_of(message: Message) -> str:
+def extract_error(message: Message) -> str:
     """The error that the message itself reports, without the parts that differ between messages."""
-    return _NUMBER.sub("#", glimpse(_said(message), _ERROR_MAX))
+    return _NUMBER.sub("#", excerpt(_reported_error(message), _ERROR_MAX))
 
 
-def shape_of(body: str) -> str:
+def describe_shape(body: str) -> str:
     """The members of a JSON object; otherwise the kind of text."""
     head = body.lstrip()[:1]
     if head in ("{", "["):
@@ -64,7 +64,7 @@ def shape_of(body: str) -> str:
         if isinstance(value, dict):
             names = sorted(str(name) for name in value)
             more = f" +{len(names) - KEYS_SHOWN_MAX}" if len(names) > KEYS_SHOWN_MAX else ""
-            shown = ", ".join(glimpse(name, 24) for name in names[:KEYS_SHOWN_MAX])
+            shown = ", ".join(excerpt(name, 24) for name in names[:KEYS_SHOWN_MAX])
             return f"{{{shown}{more}}}"
         return "JSON list"
     return "XML" if head == "<" else "text"
@@ -75,11 +75,11 @@ def grouped(kinds: Iterable[Kind]) -> list[Group]:
     return [Group(kind, count) for kind, count in Counter(kinds).most_common()]
 
 
-def reason_of(message: Message, registry: Registry) -> str:
+def explain(message: Message, registry: Registry) -> str:
     """Why it is here, as far as known: the error that the message itself reports, else the rule that moved it."""
-    said = _said(message)
-    if said:
-        return glimpse(said, _REASON_MAX)
+    reported = _reported_error(message)
+    if reported:
+        return excerpt(reported, _REASON_MAX)
     if not message.source_arn:
         return "It was sent directly to this queue."
     source = registry.of_arn(message.source_arn)
@@ -95,7 +95,7 @@ def arrived_ms(message: Message) -> int:
     return ids.ms_of(message.address)
 
 
-def _said(message: Message) -> str:
+def _reported_error(message: Message) -> str:
     for attribute in message.attributes:
         if attribute.name.lower().replace("-", "_") in _REASON_NAMES and not attribute.is_binary:
             return attribute_text(attribute)

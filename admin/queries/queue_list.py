@@ -1,7 +1,6 @@
-"""Which queues a list shows, and in which order: filtered and sorted over all queues by the last sample, so that it
-takes a few milliseconds for 10,000; only the visible page gets current counts and rates.
+"""Filters and sorts the queue list by the last metrics sample, which takes a few milliseconds for 10,000 queues.
 
-The filter is part of the page's address, so that it can be linked to, bookmarked and reached with the back button.
+Only the visible page gets current counts. The options are in the URL, so a list can be linked to and bookmarked.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from operator import attrgetter
 
 import msgspec
 
-from admin.context import Visit
+from admin.context import RequestContext
 from cqs.cache.interface import Counts
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import QUEUE_SUMS, SAMPLE_S, Ring
@@ -26,8 +25,8 @@ _EMPTY = Counts()
 _SENT, _DELETED = QUEUE_SUMS.index("sent"), QUEUE_SUMS.index("deleted")
 
 
-class Choice(msgspec.Struct, frozen=True, kw_only=True):
-    """A filter and an order, from the address."""
+class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """A filter and an order, from the URL."""
 
     text: str = ""
     kind: str = ""
@@ -65,29 +64,29 @@ COLUMNS = {
 COLUMNS_COOKIE = "cqs_columns"
 
 
-def columns_of(visit: Visit) -> list[str]:
-    """The columns to show: from the address, else from the browser's cookie, else all."""
-    wanted = visit.request.query.getall("cols", []) or visit.request.cookies.get(COLUMNS_COOKIE, "").split(".")
+def read_columns(context: RequestContext) -> list[str]:
+    """The columns to show: from the URL, else from the browser's cookie, else all."""
+    wanted = context.request.query.getall("cols", []) or context.request.cookies.get(COLUMNS_COOKIE, "").split(".")
     return [name for name in COLUMNS if name in wanted] or list(COLUMNS)
 
 
-def choice_of(visit: Visit) -> Choice:
-    """The choice in the address; invalid values are ignored."""
-    sort = visit.query("sort")
+def read_options(context: RequestContext) -> QueueListOptions:
+    """The choice in the URL; invalid values are ignored."""
+    sort = context.query("sort")
     order = sort.removeprefix("-")
-    kind = visit.query("kind")
+    kind = context.query("kind")
     is_known = order in ORDERS
-    return Choice(
-        text=visit.query("q").strip(),
+    return QueueListOptions(
+        text=context.query("q").strip(),
         kind=kind if kind in KINDS else "",
-        tag=visit.query("tag").strip(),
-        is_full_only=visit.query("full") == "1",
+        tag=context.query("tag").strip(),
+        is_full_only=context.query("full") == "1",
         order=order if is_known else "backlog",
         is_up=(not sort.startswith("-")) if is_known else False,
     )
 
 
-def find(engine: Engine, account: str, choice: Choice) -> list[Queue]:
+def find(engine: Engine, account: str, choice: QueueListOptions) -> list[Queue]:
     """All queues of the account that match, in order."""
     own = [queue for queue in engine.registry if queue.account == account]
     found = [queue for queue in own if _fits(engine, queue, choice)] if choice.is_filtering else own
@@ -99,7 +98,7 @@ def find(engine: Engine, account: str, choice: Choice) -> list[Queue]:
     return found
 
 
-def _by_number(engine: Engine, found: list[Queue], account: str, choice: Choice) -> list[Queue]:
+def _by_number(engine: Engine, found: list[Queue], account: str, choice: QueueListOptions) -> list[Queue]:
     """By a number that is 0 for most queues: only the others are sorted. Ties stay in order of name."""
     numbers = _rates(engine, account, choice.order) if choice.order in RATES else _depths(engine, account, choice.order)
     some = [queue for queue in found if queue.uid in numbers]
@@ -113,7 +112,7 @@ def _rates(engine: Engine, account: str, order: str) -> dict[int, float]:
     now_ms, place = engine.clock.now_ms(), RATES.index(order)
     found: dict[int, float] = {}
     for stats in engine.metrics.queues:
-        if stats.account == account and stats.ring is not None and (rate := rates_of(stats.ring, now_ms)[place]):
+        if stats.account == account and stats.ring is not None and (rate := compute_rates(stats.ring, now_ms)[place]):
             queue = engine.registry.get(QueueName(account, stats.name))
             if queue is not None:
                 found[queue.uid] = rate
@@ -122,12 +121,12 @@ def _rates(engine: Engine, account: str, order: str) -> dict[int, float]:
 
 def _depths(engine: Engine, account: str, order: str) -> dict[int, float]:
     """By uid, for the queues that hold messages; zeros are omitted."""
-    number = _number_of(engine, order)
+    number = _sort_key(engine, order)
     held = engine.metrics.depths.held()
     return {depth.uid: value for depth in held if depth.name.account == account and (value := number(depth))}
 
 
-def _number_of(engine: Engine, order: str) -> Callable[[Depth], float]:
+def _sort_key(engine: Engine, order: str) -> Callable[[Depth], float]:
     if order == "backlog":
         return attrgetter("messages")
     if order == "oldest":
@@ -146,19 +145,19 @@ def fullest(engine: Engine, account: str, limit: int) -> list[Queue]:
     return [queue for depth in full[:limit] if (queue := engine.registry.get(depth.name)) is not None]
 
 
-def counts_of(engine: Engine, queue: Queue) -> Counts:
+def get_counts(engine: Engine, queue: Queue) -> Counts:
     """As last sampled; zeros for a queue that was not sampled yet."""
     depth = engine.metrics.depths.get(queue.uid)
     return depth.counts if depth is not None else _EMPTY
 
 
-def ring_of(engine: Engine, queue: Queue) -> Ring | None:
+def get_ring(engine: Engine, queue: Queue) -> Ring | None:
     """The queue's chart, if it has one."""
     stats = engine.metrics.queues.get(queue.key)
     return stats.ring if stats is not None else None
 
 
-def rates_of(ring: Ring | None, now_ms: int) -> tuple[float, float]:
+def compute_rates(ring: Ring | None, now_ms: int) -> tuple[float, float]:
     """Messages sent and deleted per second, over the last minute."""
     if ring is None:
         return 0.0, 0.0
@@ -167,7 +166,7 @@ def rates_of(ring: Ring | None, now_ms: int) -> tuple[float, float]:
     return _sum(sent) / seconds, _sum(deleted) / seconds
 
 
-def sparks_of(ring: Ring | None, now_ms: int) -> tuple[list[float | None], list[float | None]]:
+def build_sparklines(ring: Ring | None, now_ms: int) -> tuple[list[float | None], list[float | None]]:
     """Messages sent and deleted in each of the last thirty whole minutes: a minute in progress would look like a
     drop."""
     if ring is None:
@@ -180,7 +179,7 @@ def _sum(values: Iterable[float | None]) -> float:
     return sum(value for value in values if value is not None)
 
 
-def _fits(engine: Engine, queue: Queue, choice: Choice) -> bool:
+def _fits(engine: Engine, queue: Queue, choice: QueueListOptions) -> bool:
     if choice.text and choice.text.casefold() not in queue.name.casefold():
         return False
     if choice.kind and not _is_of_kind(engine, queue, choice.kind):
@@ -189,7 +188,7 @@ def _fits(engine: Engine, queue: Queue, choice: Choice) -> bool:
         key, has_value, value = choice.tag.partition("=")
         if key not in queue.tags or (has_value and queue.tags[key] != value):
             return False
-    return not choice.is_full_only or _backlog(counts_of(engine, queue)) > 0
+    return not choice.is_full_only or _backlog(get_counts(engine, queue)) > 0
 
 
 def _is_of_kind(engine: Engine, queue: Queue, kind: str) -> bool:

@@ -1,14 +1,7 @@
-"""A folder of audit reports written by jobs: its list of files, and single files. Only regular files below the folder
-are served: no symbolic link leads out of it, no name leads above it.
+"""Reads the reports directory: its files, the verdicts of audits and fault drills, and an audit's findings.
 
-A summary of the files in a reports folder: the verdict of each audit (`report.json`; `figures.json` of a streaming
-one) and of each fault drill (`drills.json`), so that the list of reports shows them without opening one.
-
-The files were written by jobs; anything unexpected in them is ignored.
-
-The single messages with problems that an audit found, read from its figures, so that the console can link to each.
-
-The figures are a file written by a job; anything unexpected in it is ignored.
+Audits write `report.json` (streaming ones `figures.json`), and drills `drills.json`; unexpected content is ignored.
+Only regular files below the directory are read: neither a symbolic link nor a name can lead out of it.
 """
 
 from __future__ import annotations
@@ -37,31 +30,40 @@ TYPES = {
     ".png": "image/png",
     ".svg": "image/svg+xml",
 }
+FINDINGS_MAX = 200
+FIGURES = "report.json"
+DRILLS, PAGE, STREAM = "drills.json", "report.html", "figures.json"
+READ_MAX = 50
+"""Number of files that are read for the list, newest first."""
+READ_BYTES_MAX = 4_000_000
+DRILLS_MAX = 200
+T = TypeVar("T")
+_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
 
 
 class Report(msgspec.Struct, frozen=True):
-    """A file. `name` is its path below the folder."""
+    """A file. `name` is its path below the directory."""
 
     name: str
     size: int
     changed_ms: int
 
 
-def listed(folder: Path) -> list[Report]:
-    """Newest first; at most FILES_MAX. Empty for a folder that can't be read."""
+def list_reports(directory: Path) -> list[Report]:
+    """Newest first; at most FILES_MAX. Empty for a directory that can't be read."""
     found: list[Report] = []
-    for path in _walk(folder, DEPTH_MAX):
-        told = path.stat(follow_symlinks=False)
-        found.append(Report(path.relative_to(folder).as_posix(), told.st_size, int(told.st_mtime * 1_000)))
+    for path in _walk(directory, DEPTH_MAX):
+        status = path.stat(follow_symlinks=False)
+        found.append(Report(path.relative_to(directory).as_posix(), status.st_size, int(status.st_mtime * 1_000)))
     found.sort(key=lambda report: report.changed_ms, reverse=True)
     return found[:FILES_MAX]
 
 
-def read(folder: Path, name: str) -> tuple[bytes, str] | None:
+def read(directory: Path, name: str) -> tuple[bytes, str] | None:
     """The bytes and content type of a listed file; None for anything else, or a file that is too large."""
-    if not any(report.name == name for report in listed(folder)):
+    if not any(report.name == name for report in list_reports(directory)):
         return None
-    path = folder / name
+    path = directory / name
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
     except OSError:
@@ -71,9 +73,9 @@ def read(folder: Path, name: str) -> tuple[bytes, str] | None:
     return (content, TYPES[path.suffix]) if len(content) <= BYTES_MAX else None
 
 
-def _walk(folder: Path, depth: int) -> list[Path]:
+def _walk(directory: Path, depth: int) -> list[Path]:
     try:
-        entries = sorted(folder.iterdir())[: FILES_MAX * 2]
+        entries = sorted(directory.iterdir())[: FILES_MAX * 2]
     except OSError:
         return []
     found: list[Path] = []
@@ -85,10 +87,6 @@ def _walk(folder: Path, depth: int) -> list[Path]:
         elif entry.is_file() and entry.suffix in TYPES:
             found.append(entry)
     return found
-
-
-SHOWN_MAX = 200
-FIGURES = "report.json"
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,10 +116,10 @@ class _Figures(msgspec.Struct):
     tables: _Tables = msgspec.field(default_factory=_Tables)
 
 
-def findings_of(content: bytes) -> list[Finding]:
-    """The first SHOWN_MAX; [] if the content is not an audit's figures."""
+def parse_findings(content: bytes) -> list[Finding]:
+    """The first FINDINGS_MAX; [] if the content is not an audit's figures."""
     try:
-        rows = msgspec.json.decode(content, type=_Figures).tables.findings[:SHOWN_MAX]
+        rows = msgspec.json.decode(content, type=_Figures).tables.findings[:FINDINGS_MAX]
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return []
     return [found for row in rows if (found := _finding(row)) is not None]
@@ -140,17 +138,8 @@ def _finding(row: _Row) -> Finding | None:
     )
 
 
-DRILLS, PAGE, STREAM = "drills.json", "report.html", "figures.json"
-READ_MAX = 50
-"""Number of files that are read for the list, newest first."""
-READ_BYTES_MAX = 4_000_000
-DRILLS_MAX = 200
-T = TypeVar("T")
-_KINDS = {"proven": "good", "violated": "danger", "unproven": "flight"}
-
-
 class Audit(msgspec.Struct, frozen=True, kw_only=True):
-    """An audit, in one line. `name`: the page to open, relative to the folder; `lost` None = not proven."""
+    """An audit, in one line. `name`: the page to open, relative to the directory; `lost` None = not proven."""
 
     name: str
     title: str
@@ -163,7 +152,7 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Drill(msgspec.Struct, frozen=True, kw_only=True):
-    """A fault drill, as written by `python -m tests.drills --into FOLDER`. `broken`: the broken promises, [] =
+    """A fault drill, as written by `python -m tests.drills --into DIRECTORY`. `broken`: the broken promises, [] =
     passed."""
 
     name: str = ""
@@ -201,7 +190,7 @@ class _Summary(msgspec.Struct):
     title: str = ""
 
 
-def audits_of(reports: Sequence[Report], read: Callable[[str], bytes | None]) -> list[Audit]:
+def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) -> list[Audit]:
     """The audits among the reports, in their order. `read` returns a report's bytes by its name. Blocks on disk I/O."""
     names = {report.name for report in reports}
     figures = [
@@ -209,28 +198,28 @@ def audits_of(reports: Sequence[Report], read: Callable[[str], bytes | None]) ->
     ]
     found = []
     for report in figures[:READ_MAX]:
-        told = _decoded(read(report.name), _Summary)
-        if told is not None and told.verdict.state in _KINDS:
+        parsed = _decoded(read(report.name), _Summary)
+        if parsed is not None and parsed.verdict.state in _KINDS:
             page = PurePosixPath(report.name).with_name(PAGE).as_posix()
             found.append(
                 Audit(
                     name=page if page in names else report.name,
-                    title=told.title or PurePosixPath(report.name).parent.as_posix(),
-                    verdict=told.verdict.state,
-                    kind=_KINDS[told.verdict.state],
-                    acknowledged=told.totals.acknowledged,
-                    lost=told.verdict.lost,
-                    duplicates=told.totals.duplicates,
+                    title=parsed.title or PurePosixPath(report.name).parent.as_posix(),
+                    verdict=parsed.verdict.state,
+                    kind=_KINDS[parsed.verdict.state],
+                    acknowledged=parsed.totals.acknowledged,
+                    lost=parsed.verdict.lost,
+                    duplicates=parsed.totals.duplicates,
                     changed_ms=report.changed_ms,
                 )
             )
     return found
 
 
-def drills_of(content: bytes | None) -> list[Drill]:
+def parse_drills(content: bytes | None) -> list[Drill]:
     """The drills of one `drills.json`, those that broke a promise first; [] if the content is not one."""
-    told = _decoded(content, dict[str, Drill])
-    rows = [row for row in (told or {}).values() if row.name][:DRILLS_MAX]
+    parsed = _decoded(content, dict[str, Drill])
+    rows = [row for row in (parsed or {}).values() if row.name][:DRILLS_MAX]
     return sorted(rows, key=lambda row: not row.broken)
 
 

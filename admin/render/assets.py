@@ -1,5 +1,5 @@
-"""Scripts, styles and pictures of the pages, read once at start. A name that is not among them does not exist, whatever
-its path looks like. Each address contains a digest of the file, so browsers may cache it forever."""
+"""Static files, read once at start; a request never touches the file system. Each URL contains a digest of the file,
+so browsers may cache it forever."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ class Asset(msgspec.Struct, frozen=True):
 class Assets:
     """By name below `static/`, such as "vendor/htmx.js"."""
 
-    def __init__(self, folder: Path = STATIC) -> None:
+    def __init__(self, directory: Path = STATIC) -> None:
         self._by_name = {
-            path.relative_to(folder).as_posix(): _read(path)
-            for path in sorted(folder.rglob("*"))
+            path.relative_to(directory).as_posix(): _read(path)
+            for path in sorted(directory.rglob("*"))
             if path.suffix in TYPES and path.is_file()
         }
 

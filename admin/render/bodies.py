@@ -20,7 +20,7 @@ _JSON_MAX = 1_500_000
 _lines = json.JSONEncoder(indent=2, ensure_ascii=False)
 
 
-class Shown(msgspec.Struct, frozen=True):
+class FormattedBody(msgspec.Struct, frozen=True):
     """A body in one of these forms. `cut` = how many characters or bytes are not shown; -1 = an unknown number:
     indented JSON can be a thousand times as long as the body."""
 
@@ -33,7 +33,7 @@ class Shown(msgspec.Struct, frozen=True):
 KINDS = {"json": "JSON", "text": "Text", "hex": "Hex", "base64": "Base64"}
 
 
-def shown(body: str, wanted: str) -> Shown:
+def format_body(body: str, wanted: str) -> FormattedBody:
     """The body in the requested form; "" = as JSON if it is JSON, else as text."""
     pretty = pretty_json(body, SHOWN_MAX + 1)
     kind = wanted if wanted in KINDS else "json" if pretty is not None else "text"
@@ -41,16 +41,16 @@ def shown(body: str, wanted: str) -> Shown:
         kind = "text"
     if kind == "hex":
         raw = body.encode("utf-8", "surrogatepass")
-        return Shown(kind, hex_dump(raw[:HEX_BYTES_MAX]), max(0, len(raw) - HEX_BYTES_MAX), pretty is not None)
+        return FormattedBody(kind, hex_dump(raw[:HEX_BYTES_MAX]), max(0, len(raw) - HEX_BYTES_MAX), pretty is not None)
     if kind == "json" and pretty is not None:
-        return Shown(kind, pretty[:SHOWN_MAX], -1 if len(pretty) > SHOWN_MAX else 0, is_json=True)
+        return FormattedBody(kind, pretty[:SHOWN_MAX], -1 if len(pretty) > SHOWN_MAX else 0, is_json=True)
     text = body
     if kind == "base64":
         text = b64encode(body.encode("utf-8", "surrogatepass")).decode()
     elif kind == "text":
         text = visible(body[: SHOWN_MAX + 1])
     over = len(body) - SHOWN_MAX if kind == "text" else len(text) - SHOWN_MAX
-    return Shown(kind, text[:SHOWN_MAX], max(0, over), pretty is not None)
+    return FormattedBody(kind, text[:SHOWN_MAX], max(0, over), pretty is not None)
 
 
 def pretty_json(body: str, length_max: int) -> str | None:

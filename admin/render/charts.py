@@ -1,5 +1,8 @@
-"""The data of the charts: columns of a ring, as JSON for the pages' script. A range is one of `RANGES`; the ring
-determines the resolution. Sums become rates per second; peaks are shown unchanged."""
+"""Converts time series to the JSON that the chart script draws. Sums become rates per second; peaks are unchanged.
+
+The series are fixed-size ring buffers in the process's memory, so they start empty after a restart. Only
+`queue_series` queues have them; the others have no charts.
+"""
 
 from __future__ import annotations
 
@@ -77,12 +80,14 @@ _TIMES = (*QUEUE_TIMES, "cache_most_ms", "store_most_ms")
 """Lines that are drawn only where calls were made."""
 
 
-def range_of(name: str) -> str:
+def parse_range(name: str) -> str:
     """The range, or the default for an unknown name."""
     return name if name in RANGE_NAMES and name in RANGES else RANGE_DEFAULT
 
 
-def drawn(ring: Ring | None, kind: str, range_name: str, now_ms: int, *, is_watched: bool = True) -> dict[str, object]:
+def build_chart(
+    ring: Ring | None, kind: str, range_name: str, now_ms: int, *, is_watched: bool = True
+) -> dict[str, object]:
     """The chart in uPlot's format: times first, then one column per line; `spans`: gaps are bridged. Without a ring,
     all values are 0, or unknown if not `is_watched`."""
     lines = LINES[kind]

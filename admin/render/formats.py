@@ -141,13 +141,13 @@ def cut(text: str, length: int) -> str:
     return text if len(text) <= length else text[: length - 1] + "…"
 
 
-def glimpse(text: str, length: int) -> str:
+def excerpt(text: str, length: int) -> str:
     """Like `visible`, but at most `length` characters; the rest is not processed."""
     return cut(visible(text[: length + 1]), length)
 
 
 FILTERS = {
-    "glimpse": glimpse,
+    "excerpt": excerpt,
     "number": number,
     "counted": counted,
     "plural": plural,

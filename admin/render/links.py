@@ -1,5 +1,4 @@
-"""Addresses of pages, built in one place and always quoted. `base` is the console's mount path, including a prefix
-added by a proxy."""
+"""Builds the URLs of pages, always quoted. `base` is the console's mount path, including a prefix added by a proxy."""
 
 from __future__ import annotations
 
@@ -17,10 +16,10 @@ PREFIX = "/ADMIN"
 _FORWARDED_PREFIX = re.compile(r"(/[A-Za-z0-9._~-]{1,64}){1,8}")
 
 
-def base_of(request: web.BaseRequest, *, is_forwarded_trusted: bool) -> str:
+def read_base_path(request: web.BaseRequest, *, is_forwarded_trusted: bool) -> str:
     """The console's path as the browser sees it."""
-    told = request.headers.get("X-Forwarded-Prefix", "").rstrip("/") if is_forwarded_trusted else ""
-    return told + PREFIX if told and _FORWARDED_PREFIX.fullmatch(told) else PREFIX
+    prefix = request.headers.get("X-Forwarded-Prefix", "").rstrip("/") if is_forwarded_trusted else ""
+    return prefix + PREFIX if prefix and _FORWARDED_PREFIX.fullmatch(prefix) else PREFIX
 
 
 @lru_cache(maxsize=1_000)
@@ -55,7 +54,7 @@ class Links:
         return f"{path}?{urlencode(wanted, doseq=True)}" if wanted else path
 
     def queue_path(self, queue: Queue | QueueName, page: str) -> str:
-        """A page of a queue, below the base, for `Visit.here`."""
+        """A page of a queue, below the base, for `RequestContext.here`."""
         return f"{_queue_path(queue.account, queue.name)}/{page}"
 
     def arn(self, arn: str) -> str:

@@ -1,4 +1,4 @@
-"""Pages of a list that is completely in memory."""
+"""Pagination of an in-memory list."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Sessions, roles, CSRF protection, login throttling and security headers."""

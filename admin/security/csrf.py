@@ -25,14 +25,14 @@ def check_origin(request: web.BaseRequest, hosts: set[str]) -> None:
     origin = request.headers.get("Origin")
     site = request.headers.get("Sec-Fetch-Site")
     if origin is not None:
-        is_ours = not hosts.isdisjoint(_hosts_of(origin))
+        is_ours = not hosts.isdisjoint(_parse_hosts(origin))
     elif site is not None:
         is_ours = site == "same-origin"
     else:
-        is_ours = not hosts.isdisjoint(_hosts_of(request.headers.get("Referer", "")))
+        is_ours = not hosts.isdisjoint(_parse_hosts(request.headers.get("Referer", "")))
     if not is_ours or (site is not None and site not in ("same-origin", "none")):
         raise AccessDenied(
-            "This request was not made by a page of this console. If it was, the proxy before it hides the address "
+            "This request was not made by a page of this console. If it was, a proxy hides the address "
             "that your browser uses: let the proxy pass Host on, or set public_url."
         )
 
@@ -45,7 +45,7 @@ def is_from_this_machine(request: web.BaseRequest) -> bool:
     return _is_loopback(request.remote or "") and _is_local_name(request.headers.get("Host", ""))
 
 
-def _hosts_of(url: str) -> set[str]:
+def _parse_hosts(url: str) -> set[str]:
     """The host and port of an http or https URL, with and without the scheme's default port; empty for anything else,
     including "null". Browsers omit that port, and some proxies write it into Host."""
     try:

@@ -1,5 +1,5 @@
-"""Where a request came from, and which host the browser addressed, through listed proxies. X-Forwarded-* headers from
-anyone else are ignored here.
+"""The client's address, host and scheme, as reported by trusted proxies. X-Forwarded-* headers from other senders
+are ignored here.
 
 A header may have several lines: HAProxy, for example, keeps what a client sent and appends a line of its own.
 """
@@ -20,11 +20,11 @@ def client_address(request: web.BaseRequest, proxies: Sequence[Network]) -> str:
     return str(source) if source is not None else ""
 
 
-def hosts_of(request: web.BaseRequest, proxies: Sequence[Network], public_url: str) -> set[str]:
+def list_own_hosts(request: web.BaseRequest, proxies: Sequence[Network], public_url: str) -> set[str]:
     """The hosts, with their ports, that serve this console's pages, in lower case."""
     hosts = {request.headers.get("Host", "").lower(), urlsplit(public_url).netloc.lower()}
     if _is_through_proxy(request, proxies):
-        hosts.add(told(request, "X-Forwarded-Host"))
+        hosts.add(read_forwarded(request, "X-Forwarded-Host"))
     return hosts - {""}
 
 
@@ -32,10 +32,10 @@ def is_secure(request: web.BaseRequest, proxies: Sequence[Network]) -> bool:
     """Whether the browser came over TLS, according to the connection or to a listed proxy."""
     if not _is_through_proxy(request, proxies) or "X-Forwarded-Proto" not in request.headers:
         return request.secure
-    return told(request, "X-Forwarded-Proto") == "https"
+    return read_forwarded(request, "X-Forwarded-Proto") == "https"
 
 
-def told(request: web.BaseRequest, name: str) -> str:
+def read_forwarded(request: web.BaseRequest, name: str) -> str:
     """What a header says about the client, in lower case: the first value of its last line."""
     return request.headers.getall(name, [""])[-1].partition(",")[0].strip().lower()
 

@@ -1,4 +1,4 @@
-"""The security headers of every answer: nothing loads from other sites, only our scripts run, nothing is cached.
+"""The security headers of every response: nothing loads from other sites, only our scripts run, nothing is cached.
 
 Referrer-Policy is same-origin: no other site learns an address. The stricter no-referrer would make browsers send
 `Origin: null` with our own forms, which is indistinguishable from a forged one.

@@ -1,13 +1,13 @@
-"""Who uses the console, and what they may do.
+"""Console users and the permissions of their roles.
 
     permission                        read_only   operator   administrator
     view queues and messages              x           x            x
     send, delete, purge, settings                     x            x
-    users, keys, log of changes                                    x
+    users, keys, change log                                    x
 
-Administrators of the server's home account see every account; all others see only their own. In enforced mode a queue's
-policy applies here too, except to administrators, who could change it anyway. Until somebody has a password, whoever
-uses this machine is a nameless administrator.
+Administrators of the server's own account see every account; all others see only their own. In enforced mode a queue's
+policy applies here too, except to administrators, who could change it anyway. Until a user has a password, anyone on
+this machine is an anonymous administrator.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Caller, Circumstances, Role, User
 from cqs.queue import Queue
 
-LOOK = "ListQueues"
+VIEW = "ListQueues"
 MANAGE = "ManageUsers"
-"""Permission for what no API caller can do: users, keys, and reading the log of changes."""
+"""Permission for what no API caller can do: users, keys, and reading the change log."""
 LOCAL = "local"
 
 
@@ -74,7 +74,7 @@ def local_viewer(account: str) -> Viewer:
     return Viewer(account=account, role=Role.ADMINISTRATOR, is_everywhere=True)
 
 
-def viewer_of(user: User, home: str) -> Viewer:
+def make_viewer(user: User, home: str) -> Viewer:
     """The logged-in user; `home` is the server's own account."""
     return Viewer(
         account=user.account,

@@ -1,11 +1,11 @@
 """Sessions: an encrypted cookie that any node of a cluster can read, because its key is derived from the cluster's
 secret.
 
-    nobody ──login──► begin(user): a new ID, so that a cookie planted before the login is worthless
-    each visit       idle too long, too old, user changed, logged out ──► nobody
-    a visit by hand  older than TOUCH_MS ──► the same ID, seen now   (a page that refreshes itself does not count)
+    login            a new session ID, so that a cookie planted before the login is worthless
+    each request     idle too long, too old, user changed, logged out ──► not logged in
+    a user's click   older than TOUCH_MS ──► the same ID, seen now   (an automatic refresh does not count)
 
-The cookie itself grants nothing: the user is looked up in the store at each visit. The session must have begun under
+The cookie itself grants nothing: the user is looked up in the store on each request. The session must have begun under
 the user's current session counter, which is raised by a changed password or role, by disabling the user and by "log out
 everywhere". It must belong to that very user, by ID: a new user with the name of a deleted one is somebody else. And it
 must not be among the logged-out sessions, which the user's record lists for as long as their cookies would last. So a
@@ -110,7 +110,7 @@ class Sessions:
         """The CSRF token of the session's forms, which no other site can know."""
         return hmac.new(self._csrf_key, session.sid.encode(), hashlib.sha256).hexdigest()
 
-    def is_token_of(self, session: Session, token: str) -> bool:
+    def is_valid_token(self, session: Session, token: str) -> bool:
         return hmac.compare_digest(self.token(session).encode(), token.encode("utf-8", "replace"))
 
     def write_flash(self, flash: Flash, session: Session) -> str:

@@ -19,7 +19,7 @@ from itertools import islice
 from cqs.clock import Clock
 from cqs.util.net import parse_address
 
-BOOK_MAX, LOOKED_AT_MAX = 20_000, 100
+ENTRIES_MAX, LOOKED_AT_MAX = 20_000, 100
 MINUTE_MS = 60_000
 LOCK_MS_MAX = 15 * MINUTE_MS
 
@@ -57,14 +57,14 @@ class Throttle:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._book: OrderedDict[_Key, _Entry] = OrderedDict()
+        self._entries: OrderedDict[_Key, _Entry] = OrderedDict()
 
     def begin(self, user: str, address: str) -> int:
         """0: continue, the attempt is counted. Otherwise the remaining lock time in milliseconds, and nothing was
         counted."""
         now_ms = self._clock.now_ms()
         keys = _keys(user, address)
-        known = [self._book[key] for key, _ in keys if key in self._book]
+        known = [self._entries[key] for key, _ in keys if key in self._entries]
         wait_ms = max((entry.locked_until_ms - now_ms for entry in known), default=0)
         if wait_ms > 0:
             return wait_ms
@@ -75,27 +75,27 @@ class Throttle:
     def forgive(self, user: str, address: str) -> None:
         """The password was right: resets the count for this user here, and refunds the attempt in the other counts."""
         for place, (key, _) in enumerate(_keys(user, address)):
-            entry = self._book.get(key)
+            entry = self._entries.get(key)
             if entry is None:
                 continue
             if place == 0:
-                del self._book[key]
+                del self._entries[key]
             else:
                 entry.tries = max(0, entry.tries - 1)
 
     def _entry(self, key: _Key, now_ms: int) -> _Entry:
-        entry = self._book.get(key)
+        entry = self._entries.get(key)
         if entry is None:
-            if len(self._book) >= BOOK_MAX:
-                self._make_room(now_ms)
-            entry = self._book[key] = _Entry(now_ms)
-        self._book.move_to_end(key)
+            if len(self._entries) >= ENTRIES_MAX:
+                self._evict(now_ms)
+            entry = self._entries[key] = _Entry(now_ms)
+        self._entries.move_to_end(key)
         return entry
 
-    def _make_room(self, now_ms: int) -> None:
-        oldest = islice(self._book.items(), LOOKED_AT_MAX)
-        key = next((key for key, entry in oldest if entry.locked_until_ms <= now_ms), next(iter(self._book)))
-        del self._book[key]
+    def _evict(self, now_ms: int) -> None:
+        oldest = islice(self._entries.items(), LOOKED_AT_MAX)
+        key = next((key for key, entry in oldest if entry.locked_until_ms <= now_ms), next(iter(self._entries)))
+        del self._entries[key]
 
 
 def _count(entry: _Entry, rule: _Rule, now_ms: int) -> None:

@@ -1,0 +1,1 @@
+"""What the console holds between requests."""

@@ -1,15 +1,14 @@
-"""The log of changes: who changed what in the console, when, from where, and with which result. Durable, searchable,
-exportable.
+"""The change log: who changed what in the console, when, from where, and with which result.
 
-A file of JSON lines in the data folder rather than a table of the store, so that it can be read when the store can't,
-be shipped by any log collector, and be kept apart from what it records. A line is written and synced before the
+A file of JSON lines in the data directory rather than a table of the store, so that it can be read when the store
+can't, be shipped by any log collector, and be kept apart from what it records. A line is written and synced before the
 response is sent. The file is rotated at FILE_BYTES_MAX; FILES_MAX of them are kept, so that disk usage is bounded:
 
     actions.jsonl        the current file
     actions-1.jsonl      the previous one … actions-7.jsonl the oldest
 
-Each node of a cluster keeps its own, which its workers share. Without a data folder, the last LINES_MAX lines are kept
-in memory.
+Each node of a cluster keeps its own, which its workers share. Without a data directory, the last LINES_MAX lines are
+kept in memory.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ SCAN_MAX = 200_000
 _log = structlog.get_logger("cqs.console")
 
 
-class Line(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ChangeRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One change, or an attempted one."""
 
     at_ms: int
@@ -64,7 +63,7 @@ class Line(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.account == account or (is_queue and account in self.target.split("/")[0].split(":"))
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class ChangeQuery(msgspec.Struct, frozen=True, kw_only=True):
     """What to search for; "" and 0 = anything."""
 
     account: str = ""
@@ -79,7 +78,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     because lines may share a time and clocks may go back; lines written in the meantime make some lines appear twice,
     but none is missed."""
 
-    def takes(self, line: Line, words: list[str]) -> bool:
+    def matches(self, line: ChangeRecord, words: list[str]) -> bool:
         return (
             (not self.who or line.who == self.who)
             and (not self.action or line.action == self.action)
@@ -89,59 +88,59 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-class ActionLog:
+class ChangeLog:
     """Belongs to one event loop; files are accessed in threads, one access at a time."""
 
-    def __init__(self, folder: Path | None = None) -> None:
-        self._folder = folder
-        self._recent: deque[Line] = deque(maxlen=LINES_MAX)
-        self._turn = asyncio.Lock()
+    def __init__(self, directory: Path | None = None) -> None:
+        self._directory = directory
+        self._recent: deque[ChangeRecord] = deque(maxlen=LINES_MAX)
+        self._lock = asyncio.Lock()
 
     @property
     def where(self) -> str:
-        """The folder, "" for memory."""
-        return str(self._folder or "")
+        """The directory, "" for memory."""
+        return str(self._directory or "")
 
-    async def add(self, *lines: Line) -> None:
+    async def add(self, *lines: ChangeRecord) -> None:
         """Durable when it returns. Never raises: a full disk must not keep an administrator from freeing space."""
         kept = [_cut(line) for line in lines]
         for line in kept:
             self._recent.appendleft(line)
             _log.info("console_action", **msgspec.to_builtins(line))
-        if self._folder is None:
+        if self._directory is None:
             return
-        async with self._turn:
+        async with self._lock:
             try:
-                await asyncio.to_thread(_append, self._folder, [msgspec.json.encode(line) + b"\n" for line in kept])
+                await asyncio.to_thread(_append, self._directory, [msgspec.json.encode(line) + b"\n" for line in kept])
             except OSError as error:
                 _log.error("console_action_not_written", reason=str(error))
 
-    async def find(self, question: Question, limit: int) -> tuple[list[Line], bool]:
+    async def find(self, query: ChangeQuery, limit: int) -> tuple[list[ChangeRecord], bool]:
         """The newest matching lines, newest first, and whether there are more. Scans at most SCAN_MAX lines."""
-        if self._folder is None:
-            return _chosen(iter(self._recent), question, limit)
-        async with self._turn:
-            return await asyncio.to_thread(_search, self._folder, question, limit)
+        if self._directory is None:
+            return _select(iter(self._recent), query, limit)
+        async with self._lock:
+            return await asyncio.to_thread(_search, self._directory, query, limit)
 
 
-def _cut(line: Line) -> Line:
+def _cut(line: ChangeRecord) -> ChangeRecord:
     texts = {name: getattr(line, name) for name in ("target", "detail", "error")}
     long = {name: text[: TEXT_MAX - 1] + "…" for name, text in texts.items() if len(text) > TEXT_MAX}
     return msgspec.structs.replace(line, **long)
 
 
-def _append(folder: Path, lines: Sequence[bytes]) -> None:
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with held(folder):
+def _append(directory: Path, lines: Sequence[bytes]) -> None:
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with held(directory):
         while lines:
-            lines = lines[_append_some(folder, lines) :]
+            lines = lines[_append_some(directory, lines) :]
             if lines:
-                _turn(folder)
+                _rotate(directory)
 
 
-def _append_some(folder: Path, lines: Sequence[bytes]) -> int:
+def _append_some(directory: Path, lines: Sequence[bytes]) -> int:
     """Appends as many lines as the current file takes; returns how many."""
-    descriptor = os.open(_file(folder, 0), os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(_file(directory, 0), os.O_RDWR | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)
     try:
         size = os.fstat(descriptor).st_size
         is_torn = size > 0 and os.pread(descriptor, 1, size - 1) != b"\n"
@@ -156,11 +155,11 @@ def _append_some(folder: Path, lines: Sequence[bytes]) -> int:
         os.close(descriptor)
 
 
-def _turn(folder: Path) -> None:
+def _rotate(directory: Path) -> None:
     for number in range(FILES_MAX - 1, 0, -1):
-        older = _file(folder, number - 1)
+        older = _file(directory, number - 1)
         if older.exists():
-            older.replace(_file(folder, number))
+            older.replace(_file(directory, number))
 
 
 def _write(descriptor: int, content: bytes) -> None:
@@ -170,37 +169,37 @@ def _write(descriptor: int, content: bytes) -> None:
     os.fsync(descriptor)
 
 
-def _file(folder: Path, number: int) -> Path:
-    return folder / (f"actions-{number}.jsonl" if number else "actions.jsonl")
+def _file(directory: Path, number: int) -> Path:
+    return directory / (f"actions-{number}.jsonl" if number else "actions.jsonl")
 
 
-def _search(folder: Path, question: Question, limit: int) -> tuple[list[Line], bool]:
-    with suppress(OSError), held(folder):
-        return _chosen(_newest_first(folder), question, limit)
+def _search(directory: Path, query: ChangeQuery, limit: int) -> tuple[list[ChangeRecord], bool]:
+    with suppress(OSError), held(directory):
+        return _select(_newest_first(directory), query, limit)
     return [], False
 
 
-def _newest_first(folder: Path) -> Iterator[Line]:
+def _newest_first(directory: Path) -> Iterator[ChangeRecord]:
     for number in range(FILES_MAX):
         try:
-            lines = _file(folder, number).read_bytes().splitlines()
+            lines = _file(directory, number).read_bytes().splitlines()
         except OSError:
             continue
         for raw in reversed(lines):
             try:
-                yield msgspec.json.decode(raw, type=Line)
+                yield msgspec.json.decode(raw, type=ChangeRecord)
             except (msgspec.DecodeError, UnicodeDecodeError):
                 continue
 
 
-def _chosen(lines: Iterator[Line], question: Question, limit: int) -> tuple[list[Line], bool]:
-    words = question.text.casefold().split()
-    found: list[Line] = []
-    to_skip = question.skip
+def _select(lines: Iterator[ChangeRecord], query: ChangeQuery, limit: int) -> tuple[list[ChangeRecord], bool]:
+    words = query.text.casefold().split()
+    found: list[ChangeRecord] = []
+    to_skip = query.skip
     for seen, line in enumerate(lines):
         if seen >= SCAN_MAX:
             return found, True
-        if question.takes(line, words):
+        if query.matches(line, words):
             if to_skip:
                 to_skip -= 1
                 continue

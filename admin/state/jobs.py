@@ -1,4 +1,4 @@
-"""Work that a user starts here and that takes longer than a response: its progress, its result, and a way to stop it.
+"""Background jobs that a user starts in the console: their progress, their result, and stopping them.
 
 A job lives in this process. A restart ends it half-way, which is harmless: each of its steps is complete, and starting
 the same job again continues with what is left. (Moves of a whole queue are move tasks of the service, which survive a
@@ -68,7 +68,7 @@ class Jobs:
         self._tasks: set[asyncio.Task[None]] = set()
         self._last = first
 
-    def of(self, account: str) -> list[Job]:
+    def in_account(self, account: str) -> list[Job]:
         return [job for job in reversed(self._jobs.values()) if job.account == account]
 
     def get(self, number: int) -> Job | None:

@@ -1,4 +1,4 @@
-"""Finds a message's events in the journal's files: including those of other nodes that write to the same folder, and
+"""Finds a message's events in the journal's files: including those of other nodes that write to the same directory, and
 those of deleted messages. Newest files first, within limits that the page states."""
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ BYTES_MAX = 512_000_000
 """Bytes of text that are read: some seconds of one thread."""
 
 
-class Found(msgspec.Struct, frozen=True):
+class SearchResult(msgspec.Struct, frozen=True):
     """Events, oldest first. `is_whole`: every file was read to its end."""
 
     lines: list[Line]
@@ -31,60 +31,60 @@ class Found(msgspec.Struct, frozen=True):
     is_whole: bool
 
 
-class Searches:
+class JournalSearches:
     """Runs one search at a time, with a short queue: a search uses a core for seconds, which it takes from the event
     loop's thread. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._asked = 0
 
-    async def search(self, folder: Path, address: str, account: str) -> Found:
+    async def search(self, directory: Path, address: str, account: str) -> SearchResult:
         """Like the function `search`, when its turn comes. Raises ServiceUnavailable when WAITING_MAX searches are
         already waiting."""
         if self._asked > WAITING_MAX:
             raise ServiceUnavailable("Other searches of the journal are in progress. Try again in a moment.")
         self._asked += 1
         try:
-            async with self._turn:
-                return await asyncio.to_thread(search, folder, address, account)
+            async with self._lock:
+                return await asyncio.to_thread(search, directory, address, account)
         finally:
             self._asked -= 1
 
 
-class _Room:
+class _Budget:
     """How much may still be read."""
 
     def __init__(self) -> None:
         self.bytes_left = BYTES_MAX
 
 
-def search(folder: Path, address: str, account: str) -> Found:
-    """Events of the account that contain the address (in the form of a message ID); the journal covers all accounts.
+def search(directory: Path, address: str, account: str) -> SearchResult:
+    """Events of the account that contain the URL (in the form of a message ID); the journal covers all accounts.
     Blocks; call it in a thread. Unreadable files are skipped."""
-    room = _Room()
+    budget = _Budget()
     found: list[Line] = []
     try:
-        files = files_of(folder)
+        files = files_of(directory)
     except OSError:
         files = []
     for seen, file in enumerate(reversed(files), 1):
-        for line in _matching(file, address, account, room):
+        for line in _matching(file, address, account, budget):
             found.append(line)
             if len(found) >= EVENTS_MAX:
-                return Found(_in_order(found), seen, False)
-        if room.bytes_left <= 0:
-            return Found(_in_order(found), seen, False)
-    return Found(_in_order(found), len(files), True)
+                return SearchResult(_in_order(found), seen, False)
+        if budget.bytes_left <= 0:
+            return SearchResult(_in_order(found), seen, False)
+    return SearchResult(_in_order(found), len(files), True)
 
 
-def _matching(file: JournalFile, address: str, account: str, room: _Room) -> Iterator[Line]:
+def _matching(file: JournalFile, address: str, account: str, budget: _Budget) -> Iterator[Line]:
     needle = address.encode()
     try:
         with gzip.open(file.path) if file.is_finished else file.path.open("rb") as source:
             for raw in source:
-                room.bytes_left -= len(raw)
-                if room.bytes_left <= 0:
+                budget.bytes_left -= len(raw)
+                if budget.bytes_left <= 0:
                     return
                 if needle in raw:
                     with contextlib.suppress(msgspec.DecodeError):

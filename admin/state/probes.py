@@ -1,13 +1,7 @@
-"""Caches the last answer to a question that may never be answered: it is asked at most once per LOOK_MS, however many
-pages need it.
+"""Status probes that never block a page: the health of store and cache, and the nodes of other data centres.
 
-A page waits for the answer only briefly, and then gets the last one: a slow or hanging store must not block the very
-pages that would report it.
-
-Whether store and cache respond, queried through `Latest`.
-
-The API nodes of the other data centres, known from their heartbeats, which the store replicates. Queried through
-`Latest`, and only while somebody looks.
+A probe runs only when a page needs it, and at most once per PROBE_INTERVAL_MS. The page waits briefly and then gets the
+last result, because a hanging store must not block the pages that would report it.
 """
 
 from __future__ import annotations
@@ -24,69 +18,71 @@ from cqs.service.engine import Engine
 from cqs.service.statistics import check_health
 from cqs.store.coordination import Node
 
-LOOK_MS = 5_000
+PROBE_INTERVAL_MS = 5_000
 WAIT_S, FIRST_WAIT_S = 0.05, 1.0
 """How long to wait for a new answer; longer before the first one."""
 T = TypeVar("T")
+REMOTE_FIRST_WAIT_S = 0.25
 
 
-class Latest(Generic[T]):
-    """`find_out` raises nothing; `known`: the last answer, or its initial substitute. Belongs to one event loop."""
+class Probe(Generic[T]):
+    """Caches the result of `query`, which may hang but must not raise. `last` is the last result, or the initial
+    value. Belongs to one event loop."""
 
     def __init__(
         self,
-        find_out: Callable[[], Awaitable[T]],
+        query: Callable[[], Awaitable[T]],
         clock: Clock,
-        known: T,
+        last: T,
         wait_s: float = WAIT_S,
         first_wait_s: float = FIRST_WAIT_S,
     ) -> None:
-        self._find_out = find_out
+        self._query = query
         self._clock = clock
         self._wait_s, self._first_wait_s = wait_s, first_wait_s
-        self._looked_ms = -LOOK_MS
-        self._is_known = False
-        self._look: asyncio.Task[None] | None = None
-        self.known = known
+        self._started_ms = -PROBE_INTERVAL_MS
+        self._has_result = False
+        self._task: asyncio.Task[None] | None = None
+        self.last = last
 
-    async def answer(self) -> T:
+    async def get(self) -> T:
         """A new answer, if one is due and arrives soon; else the last one."""
         now_ms = self._clock.now_ms()
-        is_due = not 0 <= now_ms - self._looked_ms < LOOK_MS
-        if is_due and (self._look is None or self._look.done()):
-            self._looked_ms = now_ms
-            self._look = asyncio.create_task(self._learn(), name="console_latest")
-        if self._look is not None and not self._look.done():
-            await asyncio.wait((self._look,), timeout=self._wait_s if self._is_known else self._first_wait_s)
-        return self.known
+        is_due = not 0 <= now_ms - self._started_ms < PROBE_INTERVAL_MS
+        if is_due and (self._task is None or self._task.done()):
+            self._started_ms = now_ms
+            self._task = asyncio.create_task(self._run(), name="console_probe")
+        if self._task is not None and not self._task.done():
+            await asyncio.wait((self._task,), timeout=self._wait_s if self._has_result else self._first_wait_s)
+        return self.last
 
     async def end(self) -> None:
         """Called when the server stops. Idempotent."""
-        if self._look is not None:
-            self._look.cancel()
-            await asyncio.gather(self._look, return_exceptions=True)
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
 
-    async def _learn(self) -> None:
-        self.known = await self._find_out()
-        self._is_known = True
+    async def _run(self) -> None:
+        self.last = await self._query()
+        self._has_result = True
 
 
-class Health:
-    """Belongs to one event loop."""
+class HealthProbe:
+    """Whether store and cache respond. Belongs to one event loop."""
 
     def __init__(self, engine: Engine, wait_s: float = WAIT_S, first_wait_s: float = FIRST_WAIT_S) -> None:
         self._engine = engine
-        self._latest = Latest(self._find_out, engine.clock, "", wait_s, first_wait_s)
+        self._probe = Probe(self._query, engine.clock, "", wait_s, first_wait_s)
 
     async def problem(self) -> str:
         """What did not respond at the last check, "" if everything did."""
-        return await self._latest.answer()
+        return await self._probe.get()
 
     async def end(self) -> None:
         """Called when the server stops. Idempotent."""
-        await self._latest.end()
+        await self._probe.end()
 
-    async def _find_out(self) -> str:
+    async def _query(self) -> str:
         try:
             await check_health(self._engine)
         except ServiceUnavailable as error:
@@ -94,49 +90,46 @@ class Health:
         return ""
 
 
-REMOTE_FIRST_WAIT_S = 0.25
-
-
-class Heard(msgspec.Struct, frozen=True):
+class RemoteNodes(msgspec.Struct, frozen=True):
     """The living nodes by data centre: none in a data centre = no heartbeats from it when the store was queried."""
 
     nodes: Mapping[str, Sequence[Node]] = {}
     asked_ms: int = 0
 
 
-class Resident(NamedTuple):
+class LocatedNode(NamedTuple):
     """A node and its data centre, "" if the store has only one; None = no heartbeats from any node there."""
 
     datacenter: str
     node: Node | None
 
 
-def residents_of(here: str, nodes: Sequence[Node], heard: Heard) -> list[Resident]:
+def locate_nodes(here: str, nodes: Sequence[Node], remote: RemoteNodes) -> list[LocatedNode]:
     """The nodes of this data centre, then those of each other one."""
-    residents = [Resident(here, node) for node in nodes]
-    for datacenter, far in heard.nodes.items():
-        residents += [Resident(datacenter, node) for node in far] or [Resident(datacenter, None)]
-    return residents
+    located = [LocatedNode(here, node) for node in nodes]
+    for datacenter, far in remote.nodes.items():
+        located += [LocatedNode(datacenter, node) for node in far] or [LocatedNode(datacenter, None)]
+    return located
 
 
-class Abroad:
-    """Belongs to one event loop."""
+class RemoteNodesProbe:
+    """The nodes of other data centres, from the heartbeats that the store replicates. Belongs to one event loop."""
 
     def __init__(self, engine: Engine, wait_s: float = WAIT_S, first_wait_s: float = REMOTE_FIRST_WAIT_S) -> None:
         self._engine = engine
-        self._latest = Latest(self._find_out, engine.clock, Heard(), wait_s, first_wait_s)
+        self._probe = Probe(self._query, engine.clock, RemoteNodes(), wait_s, first_wait_s)
 
-    async def heard(self) -> Heard:
+    async def get(self) -> RemoteNodes:
         """As of the last time that the store answered. Empty, without a query, if it has only one data centre."""
-        return await self._latest.answer() if self._engine.cluster.far else Heard()
+        return await self._probe.get() if self._engine.cluster.far else RemoteNodes()
 
     async def end(self) -> None:
         """Called when the server stops. Idempotent."""
-        await self._latest.end()
+        await self._probe.end()
 
-    async def _find_out(self) -> Heard:
+    async def _query(self) -> RemoteNodes:
         asked_ms = self._engine.clock.now_ms()
         try:
-            return Heard(await self._engine.cluster.far_nodes(), asked_ms)
+            return RemoteNodes(await self._engine.cluster.far_nodes(), asked_ms)
         except CqsError:
-            return self._latest.known
+            return self._probe.last

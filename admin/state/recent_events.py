@@ -1,8 +1,8 @@
-"""Recent events on this node, for people who ask "where has my message been" and "who reads this queue".
+"""Recent events on this node, for a message's history and a queue's list of receivers.
 
 One entry per call, not per message, in a ring of CALLS_MAX: for each send and receive this costs one append. A
-message's history is found by scanning the ring, which happens only when somebody asks. What the ring has dropped, and
-what other nodes did, is in the event journal, if that is on.
+message's history is found by scanning the ring, which happens only when its page is shown. What the ring has dropped,
+and what other nodes did, is in the event journal, if that is on.
 
     send of 3 ──► (at, "sent", queue, (a, b, c), "") ──┐
     receive   ──► (at, "received", queue, (a,), who) ──┴──► ring ──► history of a: sent, received, …
@@ -27,7 +27,7 @@ from cqs.queue import Queue
 from cqs.receipt import Receipt
 
 CALLS_MAX = 50_000
-EVENTS_OF_A_LIFE_MAX = 16
+HISTORY_EVENTS_MAX = 16
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
 
@@ -64,8 +64,8 @@ class _Call(msgspec.Struct, frozen=True, gc=False):
     other: str = ""
 
 
-class Lately(NullListener):
-    """A `EventListener`. Belongs to one event loop."""
+class RecentEvents(NullListener):
+    """An `EventListener`. Belongs to one event loop."""
 
     def __init__(self, clock: Clock, calls_max: int = CALLS_MAX) -> None:
         self._clock = clock
@@ -105,14 +105,14 @@ class Lately(NullListener):
         arrived = tuple([message.address for _, message in messages])
         self._add(EventName.MOVED, target, arrived, who=source.name)
 
-    def life(self, queue: Queue, address: int) -> list[Event]:
+    def history(self, queue: Queue, address: int) -> list[Event]:
         """The last steps of a message in this queue, oldest first, as far as the ring has them."""
         found = [
             Event(call.at_ms, call.name, call.who, call.until_ms, call.other)
             for call in self._ring
             if call.uid == queue.uid and address in call.addresses
         ]
-        return found[-EVENTS_OF_A_LIFE_MAX:]
+        return found[-HISTORY_EVENTS_MAX:]
 
     def holders(self, queue: Queue, addresses: Sequence[int]) -> dict[int, tuple[str, int]]:
         """Who received each of these last, and when, as far as the ring has them."""

@@ -1,0 +1,1 @@
+"""GET handlers: pages, page fragments and downloads. They change nothing."""

@@ -1,40 +1,40 @@
-"""The log of changes: search and download."""
+"""The change log page: search and download."""
 
 from __future__ import annotations
 
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.exports import attachment, table
 from admin.render.formats import iso
 from admin.security.roles import MANAGE
-from admin.state.change_log import SCAN_MAX, Question
+from admin.state.change_log import SCAN_MAX, ChangeQuery
 
 SHOWN_MAX = 100
 EXPORTED_MAX = 50_000
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The newest matching lines; older ones by `skip`."""
-    visit.viewer.check(MANAGE)
-    question = _question(visit)
-    lines, is_more = await visit.console.actions.find(question, SHOWN_MAX)
-    return visit.page(
+    context.viewer.check(MANAGE)
+    query = _read_query(context)
+    lines, is_more = await context.console.change_log.find(query, SHOWN_MAX)
+    return context.page(
         "changes.html",
         lines=lines,
-        question=question,
+        query=query,
         is_more=is_more and bool(lines),
-        older=visit.here(skip=question.skip + len(lines)),
-        where=visit.console.actions.where,
-        is_asking=bool(question.text or question.who or question.action or question.is_failed_only),
+        older=context.here(skip=query.skip + len(lines)),
+        where=context.console.change_log.where,
+        is_filtering=bool(query.text or query.who or query.action or query.is_failed_only),
     )
 
 
-async def as_table(visit: Visit) -> web.StreamResponse:
+async def download_csv(context: RequestContext) -> web.StreamResponse:
     """As CSV."""
-    visit.viewer.check(MANAGE)
-    lines, _ = await visit.console.actions.find(_question(visit), EXPORTED_MAX)
+    context.viewer.check(MANAGE)
+    lines, _ = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
     rows = [
         (iso(line.at_ms), line.who, line.role, line.address, line.action, line.target, line.detail, line.error)
         for line in lines
@@ -43,20 +43,20 @@ async def as_table(visit: Visit) -> web.StreamResponse:
     return await table("changes.csv", head, rows)
 
 
-async def as_lines(visit: Visit) -> web.StreamResponse:
+async def download_jsonl(context: RequestContext) -> web.StreamResponse:
     """As JSON lines, oldest first."""
-    visit.viewer.check(MANAGE)
-    lines, _ = await visit.console.actions.find(_question(visit), EXPORTED_MAX)
+    context.viewer.check(MANAGE)
+    lines, _ = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
     content = b"".join(msgspec.json.encode(line) + b"\n" for line in reversed(lines))
     return attachment(content, "changes.jsonl", "application/jsonl")
 
 
-def _question(visit: Visit) -> Question:
-    return Question(
-        account="" if visit.viewer.is_everywhere else visit.viewer.account,
-        text=visit.query("q").strip(),
-        who=visit.query("who").strip(),
-        action=visit.query("action").strip(),
-        is_failed_only=visit.query("failed") == "1",
-        skip=visit.number("skip", 0, 0, SCAN_MAX),
+def _read_query(context: RequestContext) -> ChangeQuery:
+    return ChangeQuery(
+        account="" if context.viewer.is_everywhere else context.viewer.account,
+        text=context.query("q").strip(),
+        who=context.query("who").strip(),
+        action=context.query("action").strip(),
+        is_failed_only=context.query("failed") == "1",
+        skip=context.number("skip", 0, 0, SCAN_MAX),
     )

@@ -1,5 +1,4 @@
-"""Dead letters: all queues that hold some, and the page of one of them, where they are viewed, grouped, edited and sent
-back."""
+"""The dead-letter pages: the list of dead-letter queues, and the messages of one queue, grouped by similarity."""
 
 from __future__ import annotations
 
@@ -8,14 +7,14 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.queries.dead_letters import Group, Kind, arrived_ms, grouped, kind_of, reason_of
-from admin.queries.home import where_of
-from admin.queries.queue_list import Choice, find
+from admin.context import RequestContext
+from admin.queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
+from admin.queries.home import read_home_status
+from admin.queries.queue_list import QueueListOptions, find
 from admin.render.bodies import preview
-from admin.snippets import ELLIPSIS, Snippets, of_each, url_of
+from admin.snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
 from admin.views.new_queue import NAMES_MAX
-from admin.views.queues import rows_of
+from admin.views.queues import build_rows
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
 from cqs.limits import MOVE_RATE_MAX
@@ -25,14 +24,14 @@ from cqs.service.chosen import Change
 from cqs.service.peek import Filter, Peeked, oldest
 from cqs.store.interface import MoveTask
 
-LOOKED_AT_MAX = 2_000
+SCANNED_MAX = 2_000
 SHOWN_MAX = 100
 TURN_BYTES = 100_000
 TASKS_SHOWN = 5
 QUEUES_MAX = 200
 
 
-class Letter(msgspec.Struct, frozen=True):
+class DeadLetter(msgspec.Struct, frozen=True):
     """A dead letter, as listed."""
 
     found: Peeked
@@ -41,93 +40,93 @@ class Letter(msgspec.Struct, frozen=True):
     arrived_ms: int
 
 
-async def show_all(visit: Visit) -> web.StreamResponse:
+async def show_all(context: RequestContext) -> web.StreamResponse:
     """Every dead-letter queue of the account, fullest first."""
-    choice = Choice(kind="dead_letter")
-    queues = find(visit.console.engine, visit.account, choice)
-    rows = await rows_of(visit, queues[:QUEUES_MAX])
-    registry = visit.console.engine.registry
+    choice = QueueListOptions(kind="dead_letter")
+    queues = find(context.console.engine, context.account, choice)
+    rows = await build_rows(context, queues[:QUEUES_MAX])
+    registry = context.console.engine.registry
     sources = {row.queue.uid: registry.sources(row.queue, "", 4) for row in rows}
-    running = {task.source: task for task in visit.console.engine.moves.active()}
-    return visit.page(
-        "dead_letters.html", rows=rows, sources=sources, running=running, left_out=len(queues) - len(rows)
+    running = {task.source: task for task in context.console.engine.moves.active()}
+    return context.page(
+        "dead_letter_queues.html", rows=rows, sources=sources, running=running, left_out=len(queues) - len(rows)
     )
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The page of a dead-letter queue; for any other queue, where its dead letters go."""
-    queue = visit.queue("PeekMessages")
-    engine = visit.console.engine
+    queue = context.queue("PeekMessages")
+    engine = context.console.engine
     sources = engine.registry.sources(queue, "", 50)
     if not sources:
         target = engine.registry.dead_letter_queue(queue)
-        rows = await rows_of(visit, [target] if target is not None else [])
-        return visit.page("no_dead_letters.html", queue=queue, tab="dead", target=target, row=next(iter(rows), None))
-    looked_at, is_more = await visit.console.thrift.ask(
+        rows = await build_rows(context, [target] if target is not None else [])
+        return context.page("no_dead_letters.html", queue=queue, tab="dead", target=target, row=next(iter(rows), None))
+    scanned, is_more = await context.console.result_cache.get(
         ("letters", queue.storage_id),
-        lambda: _look(visit, queue),
-        is_fresh=not visit.is_refresh,
-        weigh=lambda looked_at: sum(cost(one.found.message) for one in looked_at[0]),
+        lambda: _scan(context, queue),
+        is_fresh=not context.is_refresh,
+        weigh=lambda scanned: sum(cost(one.found.message) for one in scanned[0]),
     )
-    chosen = _fitting(visit, looked_at)
-    return visit.page(
-        "workshop.html",
+    chosen = _matching(context, scanned)
+    return context.page(
+        "dead_letters.html",
         queue=queue,
-        where=await where_of(visit, queue),
+        where=await read_home_status(context, queue),
         tab="dead",
-        is_asking=any(visit.query(name) for name in ("text", "from", "shape", "error")),
+        is_filtering=any(context.query(name) for name in ("text", "from", "shape", "error")),
         sources=sources,
-        groups=_groups(visit, looked_at),
+        groups=_groups(context, scanned),
         letters=chosen[:SHOWN_MAX],
         matched=len(chosen),
-        looked_at=len(looked_at),
+        scanned=len(scanned),
         is_more=is_more,
         shown_max=SHOWN_MAX,
-        asked={name: visit.query(name) for name in ("text", "from", "shape", "error")},
+        asked={name: context.query(name) for name in ("text", "from", "shape", "error")},
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
-        tasks=await _tasks(visit, queue),
+        tasks=await _tasks(context, queue),
         rate_max=MOVE_RATE_MAX,
         preview=preview,
-        snippets=_snippets(visit, queue),
+        snippets=_snippets(context, queue),
     )
 
 
-def _snippets(visit: Visit, queue: Queue) -> Snippets:
-    url = url_of(visit, queue)
+def _snippets(context: RequestContext, queue: Queue) -> Snippets:
+    url = queue_url(context, queue)
     one = {"QueueUrl": url, "MessageId": ELLIPSIS, "DeleteOriginal": True}
-    return of_each(
-        visit,
+    return labelled_snippets(
+        context,
         ("Send all back", "StartMessageMoveTask", {"SourceArn": queue.arn}),
         ("Send one elsewhere", "ResendMessage", one | {"DestinationQueueUrl": f"{url.rpartition('/')[0]}/{ELLIPSIS}"}),
         ("Delete", "ChangeMessages", {"QueueUrl": url, "MessageIds": [ELLIPSIS], "Change": Change.DELETE.value}),
     )
 
 
-async def letters_of(visit: Visit, queue: Queue) -> list[Letter]:
-    """The dead letters that match the address, among those that the page scans."""
-    looked_at, _ = await _look(visit, queue)
-    return _fitting(visit, looked_at)
+async def list_dead_letters(context: RequestContext, queue: Queue) -> list[DeadLetter]:
+    """The dead letters that match the URL, among those that the page scans."""
+    scanned, _ = await _scan(context, queue)
+    return _matching(context, scanned)
 
 
-def asked_filter(text: str) -> Filter:
+def text_filter(text: str) -> Filter:
     return Filter(text=text or None)
 
 
-def _fitting(visit: Visit, looked_at: list[Letter]) -> list[Letter]:
-    wanted, chosen = asked_filter(visit.query("text")), [visit.query(name) for name in ("from", "shape", "error")]
-    return [one for one in looked_at if one.kind.is_alike(*chosen) and wanted.matches(one.found.message)]
+def _matching(context: RequestContext, scanned: list[DeadLetter]) -> list[DeadLetter]:
+    wanted, chosen = text_filter(context.query("text")), [context.query(name) for name in ("from", "shape", "error")]
+    return [one for one in scanned if one.kind.is_alike(*chosen) and wanted.matches(one.found.message)]
 
 
-async def _look(visit: Visit, queue: Queue) -> tuple[list[Letter], bool]:
+async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], bool]:
     """Everything shown about a message is computed once, yielding to the event loop between large ones: bodies are
     untrusted, and parsing megabytes of JSON takes time."""
-    found, is_more = await oldest(visit.console.engine, queue, State.READY, LOOKED_AT_MAX)
-    letters: list[Letter] = []
+    found, is_more = await oldest(context.console.engine, queue, State.READY, SCANNED_MAX)
+    letters: list[DeadLetter] = []
     size = 0
     for one in found:
         message = one.message
-        why = reason_of(message, visit.console.engine.registry)
-        letters.append(Letter(one, kind_of(message), why, arrived_ms(message)))
+        why = explain(message, context.console.engine.registry)
+        letters.append(DeadLetter(one, classify(message), why, arrived_ms(message)))
         size += len(message.body)
         if size >= TURN_BYTES:
             size = 0
@@ -135,17 +134,17 @@ async def _look(visit: Visit, queue: Queue) -> tuple[list[Letter], bool]:
     return letters, is_more
 
 
-def _groups(visit: Visit, looked_at: list[Letter]) -> list[tuple[Group, str]]:
+def _groups(context: RequestContext, scanned: list[DeadLetter]) -> list[tuple[Group, str]]:
     """Each group with the address that shows only that group."""
-    groups = grouped(one.kind for one in looked_at)[:12]
+    groups = grouped(one.kind for one in scanned)[:12]
     return [
-        (one, visit.here(**{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
+        (one, context.here(**{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
         for one in groups
     ]
 
 
-async def _tasks(visit: Visit, queue: Queue) -> list[MoveTask]:
-    return await move_tasks.listed(visit.console.engine, queue.arn, TASKS_SHOWN)
+async def _tasks(context: RequestContext, queue: Queue) -> list[MoveTask]:
+    return await move_tasks.listed(context.console.engine, queue.arn, TASKS_SHOWN)
 
 
 def target_name(task: MoveTask) -> str:

@@ -4,27 +4,29 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.responses import redirect
 
-_DOORS = ("/login", "/log-out", "/log-out-everywhere")
+_AUTH_PATHS = ("/login", "/log-out", "/log-out-everywhere")
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The form, or a redirect for users who need no login."""
-    goal = goal_of(visit, visit.query("next"))
-    if visit.is_logged_in:
+    goal = resolve_next_path(context, context.query("next"))
+    if context.is_logged_in:
         return redirect(goal)
-    return form(visit, next_path=goal)
+    return form(context, next_path=goal)
 
 
-def form(visit: Visit, *, next_path: str, user: str = "", error: str = "", status: int = 200) -> web.StreamResponse:
+def form(
+    context: RequestContext, *, next_path: str, user: str = "", error: str = "", status: int = 200
+) -> web.StreamResponse:
     """The form, with what was entered before, except for the password."""
-    return visit.page("login.html", status=status, next=next_path, user=user, error=error)
+    return context.page("login.html", status=status, next=next_path, user=user, error=error)
 
 
-def goal_of(visit: Visit, wanted: str) -> str:
+def resolve_next_path(context: RequestContext, wanted: str) -> str:
     """Where to go after the login: one of our pages, or the overview."""
-    doors = [visit.links.path(path) for path in _DOORS]
-    is_fine = visit.links.is_ours(wanted) and wanted.partition("?")[0] not in doors
-    return wanted if is_fine else visit.links.to("/")
+    doors = [context.links.path(path) for path in _AUTH_PATHS]
+    is_fine = context.links.is_ours(wanted) and wanted.partition("?")[0] not in doors
+    return wanted if is_fine else context.links.to("/")

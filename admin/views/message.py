@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.exports import attachment
-from admin.queries.home import where_of
-from admin.render.bodies import KINDS, attribute_text, shown
-from admin.snippets import Params, Snippets, of_each, snippets, url_of
+from admin.queries.home import read_home_status
+from admin.render.bodies import KINDS, attribute_text, format_body
+from admin.snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 from cqs import digests, ids
 from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
@@ -20,53 +20,53 @@ from cqs.service.peek import Peeked, find
 ID_LENGTH_MAX = 200
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The message; if it no longer exists, what is still known about it."""
-    queue = visit.queue("GetMessage")
+    queue = context.queue("GetMessage")
     try:
-        found = await _found(visit, queue)
+        found = await _found(context, queue)
     except ResourceNotFound as error:
-        return await _gone(visit, queue, str(error))
+        return await _gone(context, queue, str(error))
     message = found.message
-    lately = visit.console.lately
-    holders = lately.holders(queue, [message.address])
-    return visit.page(
+    recent_events = context.console.recent_events
+    holders = recent_events.holders(queue, [message.address])
+    return context.page(
         "message.html",
         queue=queue,
         tab="messages",
         found=found,
         message=message,
         holder=holders.get(message.address),
-        names=await visit.names(),
-        body=shown(message.body, visit.query("view")),
+        names=await context.names(),
+        body=format_body(message.body, context.query("view")),
         kinds=KINDS,
         attributes=[(one, attribute_text(one)) for one in message.attributes],
         md5=digests.of_body(message),
-        life=lately.life(queue, message.address),
+        history=recent_events.history(queue, message.address),
         expires_ms=message.sent_ms + queue.settings.retention_ms,
         address=ids.text_of(message.address),
-        snippets=snippets(visit, ("SendMessage", send_params(url_of(visit, queue), message))),
-        acts=_acts(visit, queue, found),
+        snippets=snippets(context, ("SendMessage", send_params(queue_url(context, queue), message))),
+        acts=_acts(context, queue, found),
     )
 
 
-async def in_journal(visit: Visit) -> web.StreamResponse:
+async def show_journal(context: RequestContext) -> web.StreamResponse:
     """The message's events in the event journal, even if it no longer exists; only on request, because it reads files.
     A page of its own, or a part of the message's page."""
-    queue = visit.queue("GetMessage")
-    folder = visit.console.about.journal
-    address = visit.parts["message"][:ID_LENGTH_MAX].lower()
-    is_there = folder is not None and ids.parse(address) is not None
+    queue = context.queue("GetMessage")
+    directory = context.console.about.journal
+    address = context.parts["message"][:ID_LENGTH_MAX].lower()
+    is_there = directory is not None and ids.parse(address) is not None
     found = None
-    if folder is not None and is_there:
-        found = await visit.console.searches.search(folder, address, queue.account)
-    return visit.page("journal.html", queue=queue, tab="messages", address=address, found=found, is_still=True)
+    if directory is not None and is_there:
+        found = await context.console.searches.search(directory, address, queue.account)
+    return context.page("journal.html", queue=queue, tab="messages", address=address, found=found, is_still=True)
 
 
-async def as_file(visit: Visit) -> web.StreamResponse:
+async def download_body(context: RequestContext) -> web.StreamResponse:
     """The body unchanged, never displayed by a browser."""
-    queue = visit.queue("GetMessage")
-    message = (await _found(visit, queue)).message
+    queue = context.queue("GetMessage")
+    message = (await _found(context, queue)).message
     name = f"{queue.name}-{message.message_id}.txt"
     return attachment(message.body.encode("utf-8", "surrogatepass"), name, "application/octet-stream")
 
@@ -89,8 +89,8 @@ def send_params(url: str, message: Message) -> Params:
     return params
 
 
-def _acts(visit: Visit, queue: Queue, found: Peeked) -> Snippets:
-    url, message_id = url_of(visit, queue), found.message.message_id
+def _acts(context: RequestContext, queue: Queue, found: Peeked) -> Snippets:
+    url, message_id = queue_url(context, queue), found.message.message_id
     one = {"QueueUrl": url, "MessageIds": [message_id]}
     acts: list[tuple[str, str, Params]] = [("Resend", "ResendMessage", {"QueueUrl": url, "MessageId": message_id})]
     if found.state is State.IN_FLIGHT:
@@ -100,25 +100,25 @@ def _acts(visit: Visit, queue: Queue, found: Peeked) -> Snippets:
     elif found.state is State.DELAYED and not queue.settings.is_fifo:
         acts.append(("Send now", "ChangeMessages", one | {"Change": Change.HASTEN.value}))
     acts.append(("Delete", "ChangeMessages", one | {"Change": Change.DELETE.value}))
-    return of_each(visit, *acts)
+    return labelled_snippets(context, *acts)
 
 
-async def _gone(visit: Visit, queue: Queue, problem: str) -> web.StreamResponse:
-    address = visit.parts["message"][:ID_LENGTH_MAX].lower()
+async def _gone(context: RequestContext, queue: Queue, problem: str) -> web.StreamResponse:
+    address = context.parts["message"][:ID_LENGTH_MAX].lower()
     number = ids.parse(address)
-    life = visit.console.lately.life(queue, number) if number is not None else []
-    return visit.page(
+    history = context.console.recent_events.history(queue, number) if number is not None else []
+    return context.page(
         "message_gone.html",
         status=404,
         queue=queue,
-        where=await where_of(visit, queue),
+        where=await read_home_status(context, queue),
         tab="messages",
         address=address,
-        life=life,
-        names=await visit.names(),
+        history=history,
+        names=await context.names(),
         problem=problem,
     )
 
 
-async def _found(visit: Visit, queue: Queue) -> Peeked:
-    return await find(visit.console.engine, queue, visit.parts["message"][:ID_LENGTH_MAX])
+async def _found(context: RequestContext, queue: Queue) -> Peeked:
+    return await find(context.console.engine, queue, context.parts["message"][:ID_LENGTH_MAX])

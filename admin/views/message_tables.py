@@ -7,12 +7,12 @@ import asyncio
 
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.exports import table
-from admin.forms.filter import is_asking, wanted_of
+from admin.forms.filter import is_filtering, read_filter
 from admin.render.formats import iso
-from admin.views.dead_letters import letters_of
-from admin.views.messages import SCAN_LIMIT, state_of
+from admin.views.dead_letters import list_dead_letters
+from admin.views.messages import SCAN_LIMIT, read_state
 from cqs.cache.interface import State
 from cqs.queue import Queue
 from cqs.service.peek import COUNT_MAX, SCAN_MAX, Peeked, peek
@@ -24,32 +24,32 @@ _HEAD = ("message_id", "state", "group", "sent", "visible", "receives", "bytes",
 _LETTER_HEAD = ("message_id", "from", "why", "shape", "error", "came", "sent", "body")
 
 
-async def as_table(visit: Visit) -> web.StreamResponse:
+async def download_csv(context: RequestContext) -> web.StreamResponse:
     """The first ROWS_MAX matching messages of the state, limited to BYTES_MAX and to the first SCAN_LIMIT messages."""
-    queue = visit.queue("PeekMessages")
-    rows = [_row(one) for one in await _found(visit, queue, state_of(visit))]
+    queue = context.queue("PeekMessages")
+    rows = [_row(one) for one in await _found(context, queue, read_state(context))]
     return await table(f"{queue.name}-messages.csv", _HEAD, rows)
 
 
-async def letters_as_table(visit: Visit) -> web.StreamResponse:
+async def download_dead_letters_csv(context: RequestContext) -> web.StreamResponse:
     """The matching dead letters among those that the page scans, with what it shows about each."""
-    queue = visit.queue("PeekMessages")
+    queue = context.queue("PeekMessages")
     rows = []
-    for letter in await letters_of(visit, queue):
+    for letter in await list_dead_letters(context, queue):
         message, kind = letter.found.message, letter.kind
         times = (iso(letter.arrived_ms), iso(message.sent_ms))
         rows.append((message.message_id, kind.source, letter.why, kind.shape, kind.error, *times, message.body))
     return await table(f"{queue.name}-letters.csv", _LETTER_HEAD, rows)
 
 
-async def _found(visit: Visit, queue: Queue, state: State) -> list[Peeked]:
-    wanted, scan_max = wanted_of(visit), SCAN_MAX if is_asking(visit) else COUNT_MAX
+async def _found(context: RequestContext, queue: Queue, state: State) -> list[Peeked]:
+    wanted, scan_max = read_filter(context), SCAN_MAX if is_filtering(context) else COUNT_MAX
     found: list[Peeked] = []
     after: int | None = None
     scanned = size = 0
     while len(found) < ROWS_MAX and scanned < SCAN_LIMIT and size < BYTES_MAX:
         page = await peek(
-            visit.console.engine,
+            context.console.engine,
             queue,
             state,
             after=after,
@@ -71,5 +71,5 @@ async def _found(visit: Visit, queue: Queue, state: State) -> list[Peeked]:
 def _row(one: Peeked) -> tuple[object, ...]:
     message = one.message
     visible = iso(one.visible_ms) if one.visible_ms else ""
-    told = (message.message_id, one.state.value, message.group or "", iso(message.sent_ms), visible)
-    return (*told, one.receive_count, message.size, message.sender_id, message.body)
+    fields = (message.message_id, one.state.value, message.group or "", iso(message.sent_ms), visible)
+    return (*fields, one.receive_count, message.size, message.sender_id, message.body)

@@ -3,6 +3,10 @@
 The list is loaded in steps of a few milliseconds, each of which reports how far it has come; the page's script requests
 the next step until there is enough to show, SCAN_LIMIT messages have been scanned, or the user stops it. Without
 scripts, a link continues.
+
+On Redis a page costs the same for any queue length, because messages are listed as they are stored: ready ones roughly
+in the order of delivery (FIFO: of sending), in-flight and delayed ones by when they become visible. The next step
+continues after the last message shown, so a message that returns to the front meanwhile may be listed twice.
 """
 
 from __future__ import annotations
@@ -12,11 +16,11 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.forms.filter import FIELDS, is_asking, wanted_of
-from admin.queries.home import where_of
+from admin.context import RequestContext
+from admin.forms.filter import FIELDS, is_filtering, read_filter
+from admin.queries.home import read_home_status
 from admin.render.bodies import preview
-from admin.snippets import ELLIPSIS, Params, Snippets, of_each, url_of
+from admin.snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 from cqs.cache.bodies import cost
 from cqs.cache.interface import Counts, State
 from cqs.errors import CacheUnavailable
@@ -25,8 +29,8 @@ from cqs.service import counting
 from cqs.service.chosen import Change
 from cqs.service.peek import Peeked, peek
 
-SHOWN_A_STEP = 50
-SCAN_A_TURN = 250
+ROWS_PER_STEP = 50
+SCAN_CHUNK = 250
 STEP_S_MAX = 0.06
 SCAN_LIMIT = 100_000
 _AFTER_DIGITS_MAX = 1_000
@@ -44,44 +48,48 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """The next step should follow automatically."""
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The page, or (requested by its script) the next step's rows."""
-    queue = visit.queue("PeekMessages")
-    state = state_of(visit)
-    question = (queue.storage_id, state, visit.request.query_string)
-    step = await visit.console.thrift.ask(
-        question,
-        lambda: _step(visit, queue, state),
-        is_fresh=not visit.is_refresh or bool(visit.query("part")),
+    queue = context.queue("PeekMessages")
+    state = read_state(context)
+    key = (queue.storage_id, state, context.request.query_string)
+    step = await context.console.result_cache.get(
+        key,
+        lambda: _step(context, queue, state),
+        is_fresh=not context.is_refresh or bool(context.query("part")),
         weigh=lambda found: sum(cost(one.message) for one in found.found),
     )
-    has_groups = queue.settings.is_fifo or visit.query("groups") == "1" or any(one.message.group for one in step.found)
-    is_rows = visit.query("part") == "rows"
-    return visit.page(
+    has_groups = (
+        queue.settings.is_fifo or context.query("groups") == "1" or any(one.message.group for one in step.found)
+    )
+    is_rows = context.query("part") == "rows"
+    return context.page(
         "message_rows.html" if is_rows else "messages.html",
         queue=queue,
-        where=None if is_rows else await where_of(visit, queue),
+        where=None if is_rows else await read_home_status(context, queue),
         state=state,
         step=step,
         preview=preview,
         limit=SCAN_LIMIT,
         has_groups=has_groups,
-        names=await visit.names() if step.holders else {},
+        names=await context.names() if step.holders else {},
         tab="messages",
         states=STATES,
-        counts=None if is_rows else await _counts(visit, queue),
-        asked={name: visit.query(name) for name in FIELDS},
-        is_asking=is_asking(visit),
-        chips=[(f"{name}: {visit.query(name)}", visit.here(**_without(name))) for name in FIELDS if visit.query(name)],
-        snippets=_snippets(visit, queue, state),
+        counts=None if is_rows else await _counts(context, queue),
+        asked={name: context.query(name) for name in FIELDS},
+        is_filtering=is_filtering(context),
+        chips=[
+            (f"{name}: {context.query(name)}", context.here(**_without(name))) for name in FIELDS if context.query(name)
+        ],
+        snippets=_snippets(context, queue, state),
     )
 
 
-def _snippets(visit: Visit, queue: Queue, state: State) -> Snippets:
-    url = url_of(visit, queue)
+def _snippets(context: RequestContext, queue: Queue, state: State) -> Snippets:
+    url = queue_url(context, queue)
     chosen = {"QueueUrl": url, "MessageIds": [ELLIPSIS]}
     look: dict[str, object] = {"QueueUrl": url, "State": state.value}
-    if text := visit.query("text"):
+    if text := context.query("text"):
         look["ContainsText"] = text
     acts: list[tuple[str, str, Params]] = [("Look", "PeekMessages", look)]
     if state is State.READY:
@@ -91,41 +99,41 @@ def _snippets(visit: Visit, queue: Queue, state: State) -> Snippets:
     elif not queue.settings.is_fifo:
         acts.append(("Send now", "ChangeMessages", chosen | {"Change": Change.HASTEN.value}))
     acts.append(("Delete", "ChangeMessages", chosen | {"Change": Change.DELETE.value}))
-    return of_each(visit, *acts)
+    return labelled_snippets(context, *acts)
 
 
 def _without(name: str) -> dict[str, object]:
     return {name: "", "after": "", "seen": "", "part": ""}
 
 
-def state_of(visit: Visit) -> State:
-    """The state in the address."""
-    text = visit.query("state")
+def read_state(context: RequestContext) -> State:
+    """The state in the URL."""
+    text = context.query("state")
     return State(text) if text in tuple(State) else State.READY
 
 
-async def _step(visit: Visit, queue: Queue, state: State) -> Step:
+async def _step(context: RequestContext, queue: Queue, state: State) -> Step:
     loop = asyncio.get_running_loop()
     give_up = loop.time() + STEP_S_MAX
-    seen, after = visit.number("seen", 0, 0, SCAN_LIMIT), _after_of(visit)
-    wanted = wanted_of(visit)
-    is_filtered = is_asking(visit)
+    seen, after = context.number("seen", 0, 0, SCAN_LIMIT), _read_cursor(context)
+    wanted = read_filter(context)
+    is_filtered = is_filtering(context)
     found: list[Peeked] = []
     while True:
         page = await peek(
-            visit.console.engine,
+            context.console.engine,
             queue,
             state,
             after=after,
-            count_max=SHOWN_A_STEP - len(found),
-            scan_max=SCAN_A_TURN if is_filtered else SHOWN_A_STEP,
+            count_max=ROWS_PER_STEP - len(found),
+            scan_max=SCAN_CHUNK if is_filtered else ROWS_PER_STEP,
             wanted=wanted,
             is_browsing=True,
         )
         found += page.found
         seen += page.scanned
         after = page.after
-        is_full = len(found) >= SHOWN_A_STEP
+        is_full = len(found) >= ROWS_PER_STEP
         if after is None or is_full or seen >= SCAN_LIMIT or loop.time() >= give_up:
             break
     is_going_on = after is not None and not is_full and seen < SCAN_LIMIT
@@ -134,18 +142,18 @@ async def _step(visit: Visit, queue: Queue, state: State) -> Step:
         found=found,
         scanned=seen,
         after="" if after is None else str(after),
-        holders=visit.console.lately.holders(queue, addresses) if addresses else {},
+        holders=context.console.recent_events.holders(queue, addresses) if addresses else {},
         is_going_on=is_going_on,
     )
 
 
-def _after_of(visit: Visit) -> int | None:
-    text = visit.query("after")
+def _read_cursor(context: RequestContext) -> int | None:
+    text = context.query("after")
     return int(text) if text.isascii() and text.isdigit() and len(text) <= _AFTER_DIGITS_MAX else None
 
 
-async def _counts(visit: Visit, queue: Queue) -> Counts | None:
+async def _counts(context: RequestContext, queue: Queue) -> Counts | None:
     try:
-        return await counting.counts(visit.console.engine, queue)
+        return await counting.counts(context.console.engine, queue)
     except CacheUnavailable:
         return None

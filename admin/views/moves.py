@@ -7,8 +7,8 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.queries.queue_list import Choice, find
+from admin.context import RequestContext
+from admin.queries.queue_list import QueueListOptions, find
 from admin.snippets import named, snippets
 from admin.state.jobs import Job
 from admin.views.dead_letters import target_name
@@ -40,49 +40,49 @@ class Move(msgspec.Struct, frozen=True, kw_only=True):
     handle: str = ""
 
 
-async def show_all(visit: Visit) -> web.StreamResponse:
+async def show_all(context: RequestContext) -> web.StreamResponse:
     """Newest first, running ones before those that have ended."""
-    moves = [of_job(visit, job) for job in visit.console.jobs.of(visit.account)]
-    engine = visit.console.engine
-    for queue in find(engine, visit.account, Choice(kind="dead_letter", order="name")):
-        moves += [of_task(visit, task) for task in engine.moves.of_source(queue.key, 10)]
+    moves = [describe_job(context, job) for job in context.console.jobs.in_account(context.account)]
+    engine = context.console.engine
+    for queue in find(engine, context.account, QueueListOptions(kind="dead_letter", order="name")):
+        moves += [describe_task(context, task) for task in engine.moves.of_source(queue.key, 10)]
     moves.sort(key=lambda move: (move.is_running, move.started_ms), reverse=True)
-    return visit.page("moves.html", moves=moves[:SHOWN_MAX])
+    return context.page("moves.html", moves=moves[:SHOWN_MAX])
 
 
-async def show_task(visit: Visit) -> web.StreamResponse:
+async def show_task(context: RequestContext) -> web.StreamResponse:
     """A move task's own page. Raises ResourceNotFound."""
-    task = visit.console.engine.moves.get(visit.query("handle"))
-    if task is None or not visit.viewer.sees(task.source.account):
+    task = context.console.engine.moves.get(context.query("handle"))
+    if task is None or not context.viewer.sees(task.source.account):
         raise ResourceNotFound("There is no such move, or it ended long ago.")
     cancel = ("CancelMessageMoveTask", {"TaskHandle": task.handle})
-    return visit.page(
+    return context.page(
         "move.html",
-        move=of_task(visit, task),
-        snippets=snippets(visit, cancel, cqs=f"redrive --cancel {shlex.quote(named(visit, task.source_arn))}"),
+        move=describe_task(context, task),
+        snippets=snippets(context, cancel, cqs=f"redrive --cancel {shlex.quote(named(context, task.source_arn))}"),
     )
 
 
-async def show_job(visit: Visit) -> web.StreamResponse:
+async def show_job(context: RequestContext) -> web.StreamResponse:
     """A job's own page. Raises ResourceNotFound."""
-    return visit.page("move.html", move=of_job(visit, job_of(visit)), snippets=[])
+    return context.page("move.html", move=describe_job(context, get_job(context)), snippets=[])
 
 
-def job_of(visit: Visit) -> Job:
+def get_job(context: RequestContext) -> Job:
     """The job that the path names. Raises ResourceNotFound."""
-    job = visit.console.jobs.get(visit.numbered("job"))
-    if job is None or not visit.viewer.sees(job.account):
+    job = context.console.jobs.get(context.path_number("job"))
+    if job is None or not context.viewer.sees(job.account):
         raise ResourceNotFound(
-            "There is no such job, or it is long over. Only the node and the worker that began a job know of it."
+            "There is no such job, or it ended long ago. A job is known only to the worker process that started it."
         )
     return job
 
 
-def of_task(visit: Visit, task: MoveTask) -> Move:
+def describe_task(context: RequestContext, task: MoveTask) -> Move:
     """A move task of the service."""
     return Move(
         title=f"{task.source.name} to {target_name(task)}",
-        path=visit.links.to("/moves/task", handle=task.handle),
+        path=context.links.to("/moves/task", handle=task.handle),
         status=_ENDS.get(task.status, task.status.value.lower()),
         is_running=task.status in ACTIVE,
         done=task.moved,
@@ -90,14 +90,14 @@ def of_task(visit: Visit, task: MoveTask) -> Move:
         rate=task.rate_max,
         problem=task.failure,
         started_ms=task.started_ms,
-        stop_path=visit.links.to("/moves/task/stop"),
+        stop_path=context.links.to("/moves/task/stop"),
         handle=task.handle,
     )
 
 
-def of_job(visit: Visit, job: Job) -> Move:
+def describe_job(context: RequestContext, job: Job) -> Move:
     """A job of the console."""
-    path = visit.links.to(f"/moves/job/{job.number}")
+    path = context.links.to(f"/moves/job/{job.number}")
     return Move(
         title=job.title,
         path=path,
@@ -111,5 +111,5 @@ def of_job(visit: Visit, job: Job) -> Move:
         problem=job.problem,
         started_ms=job.started_ms,
         ended_ms=job.ended_ms,
-        stop_path=visit.links.to(f"/moves/job/{job.number}/stop"),
+        stop_path=context.links.to(f"/moves/job/{job.number}/stop"),
     )

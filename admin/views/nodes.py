@@ -1,5 +1,4 @@
-"""The nodes: what runs here and since when, which calls it answers, how fast and with which failures, and the state of
-cache and store."""
+"""The nodes page: this node's calls and latencies, the other nodes, and the state of cache and store."""
 
 from __future__ import annotations
 
@@ -14,9 +13,9 @@ from typing import NamedTuple
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.snippets import of_each
-from admin.state.probes import residents_of
+from admin.context import RequestContext
+from admin.snippets import labelled_snippets
+from admin.state.probes import locate_nodes
 from cqs.cache.interface import ServerReport
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
@@ -35,8 +34,8 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     count: int
     failed: int
-    half_s: float
-    most_s: float
+    median_s: float
+    p99_s: float
     mean_s: float
     failures: tuple[tuple[str, int], ...] = ()
 
@@ -49,22 +48,22 @@ class Share(NamedTuple):
     messages: int = 0
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """This node's metrics since it started. Raises AccessDenied for other accounts than the server's own."""
-    visit.check_home()
-    engine, metrics = visit.console.engine, visit.console.engine.metrics
+    context.check_server_account()
+    engine, metrics = context.console.engine, context.console.engine.metrics
     actions = sorted((_action(name, stats) for name, stats in metrics.calls.by_action.items()), key=_by_count)
     layers = [
         ("Cache", metrics.build.cache, _layer(metrics.cache)),
         ("Store", metrics.build.store, _layer(metrics.store)),
     ]
-    servers_ms, servers = await _servers(visit)
+    servers_ms, servers = await _servers(context)
     watched = sorted((metric.help, value) for metric, value in metrics.watched().items())
-    nodes, heard = await nodes_of(visit), await visit.console.abroad.heard()
-    return visit.page(
+    nodes, remote = await list_nodes(context), await context.console.remote_nodes.get()
+    return context.page(
         "nodes.html",
         build=metrics.build,
-        host=visit.console.about.node or platform.node(),
+        host=context.console.about.node or platform.node(),
         process=os.getpid(),
         started_ms=metrics.started_ms,
         is_leader=metrics.is_leader(),
@@ -75,59 +74,61 @@ async def show(visit: Visit) -> web.StreamResponse:
         actions=actions,
         layers=layers,
         watched=watched,
-        problem=await visit.console.health.problem(),
-        troubles=visit.console.about.troubles(),
+        problem=await context.console.health.problem(),
+        troubles=context.console.about.troubles(),
         servers=servers,
         servers_ms=servers_ms,
-        shares=await _shares(visit),
+        shares=await _shares(context),
         no_share=Share(),
         is_draining=engine.waiters.is_draining,
-        residents=residents_of(engine.cluster.datacenter, nodes or (), heard),
+        all_nodes=locate_nodes(engine.cluster.datacenter, nodes or (), remote),
         beat_ms=max((node.beat_ms for node in nodes or ()), default=0),
-        heard_ms=heard.asked_ms,
+        remote_ms=remote.asked_ms,
         store=metrics.store_report(),
         waiting=len(engine.waiters),
-        snippets=of_each(visit, ("Drain", "DrainNode", {}), ("Undo the drain", "DrainNode", {"Draining": False})),
+        snippets=labelled_snippets(
+            context, ("Drain", "DrainNode", {}), ("Undo the drain", "DrainNode", {"Draining": False})
+        ),
     )
 
 
-async def _shares(visit: Visit) -> Mapping[str, Share]:
+async def _shares(context: RequestContext) -> Mapping[str, Share]:
     """What each cache server holds."""
-    engine, place = visit.console.engine, visit.console.about.place
+    engine, cache_server = context.console.engine, context.console.about.cache_server
 
     async def count() -> Mapping[str, Share]:
         queues: Counter[str] = Counter()
         messages: Counter[str] = Counter()
         for queue in engine.registry:
-            server = place(shard_of(queue))
+            server = cache_server(shard_of(queue))
             queues[server] += 1
             depth = engine.metrics.depths.get(queue.uid)
             messages[server] += depth.messages if depth is not None else 0
         whole = max(1, queues.total())
         return {server: Share(count, count / whole, messages[server]) for server, count in queues.items()}
 
-    if visit.console.about.servers is None:
+    if context.console.about.servers is None:
         return {}
-    return await visit.console.thrift.ask("shares", count, is_fresh=not visit.is_refresh)
+    return await context.console.result_cache.get("shares", count, is_fresh=not context.is_refresh)
 
 
-async def _servers(visit: Visit) -> tuple[int, Mapping[str, ServerReport]]:
+async def _servers(context: RequestContext) -> tuple[int, Mapping[str, ServerReport]]:
     """The reports with the time they were requested. Requested rarely: each is a round trip to a server that may not
     respond."""
-    ask = visit.console.about.servers
+    ask = context.console.about.servers
     if ask is None:
-        return visit.now_ms, {}
+        return context.now_ms, {}
 
-    async def find_out() -> tuple[int, Mapping[str, ServerReport]]:
+    async def read_reports() -> tuple[int, Mapping[str, ServerReport]]:
         reports = await ask()
-        return visit.now_ms, reports
+        return context.now_ms, reports
 
-    return await visit.console.thrift.ask("servers", find_out, is_fresh=not visit.is_refresh)
+    return await context.console.result_cache.get("servers", read_reports, is_fresh=not context.is_refresh)
 
 
-async def nodes_of(visit: Visit) -> Sequence[Node] | None:
+async def list_nodes(context: RequestContext) -> Sequence[Node] | None:
     """All living nodes; None when they are unknown at the moment, or when there is only this one."""
-    ask = visit.console.about.nodes
+    ask = context.console.about.nodes
     try:
         return await ask() if ask is not None else None
     except (StoreUnavailable, OutcomeUnknown):
@@ -156,8 +157,8 @@ def _timing(name: str, histogram: Histogram) -> Timing:
         name=name,
         count=count,
         failed=0,
-        half_s=histogram.quantile(0.5),
-        most_s=histogram.quantile(0.99),
+        median_s=histogram.quantile(0.5),
+        p99_s=histogram.quantile(0.99),
         mean_s=histogram.total / histogram.unit / count if count else 0.0,
     )
 

@@ -1,25 +1,25 @@
-"""The whole system at a glance: problems in words, then figures, charts, and the fullest queues."""
+"""The overview page: alarms, totals, charts and the fullest queues."""
 
 from __future__ import annotations
 
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.queries.alarms import SHOWN_MAX, alarms_of, of_parts
+from admin.context import RequestContext
+from admin.queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms
 from admin.queries.queue_list import fullest
-from admin.render.charts import RANGE_NAMES, range_of
+from admin.render.charts import RANGE_NAMES, parse_range
 from admin.snippets import Snippets, snippets
-from admin.state.probes import residents_of
-from admin.views.nodes import nodes_of
-from admin.views.queues import accounts_of, rows_of
+from admin.state.probes import locate_nodes
+from admin.views.nodes import list_nodes
+from admin.views.queues import build_rows, list_accounts
 from cqs.cache.interface import Counts
 from cqs.metrics.timeseries import Ring
 
 TOP_MAX = 8
 
 
-class Figures(msgspec.Struct, frozen=True, kw_only=True):
+class Totals(msgspec.Struct, frozen=True, kw_only=True):
     """Totals over all queues of all accounts; rates cover the last minute."""
 
     depth: Counts
@@ -34,49 +34,51 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
     connections: float | None
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The page: sampled figures, and current counts of the fullest queues."""
-    problem = await visit.console.health.problem()
-    nodes = await nodes_of(visit)
-    heard = await visit.console.abroad.heard()
-    parts = list(of_parts(visit, residents_of(visit.console.engine.cluster.datacenter, nodes or (), heard)))
-    alarms = sorted([*alarms_of(visit, problem), *parts])
-    top = fullest(visit.console.engine, visit.account, TOP_MAX)
-    return visit.page(
+    problem = await context.console.health.problem()
+    nodes = await list_nodes(context)
+    remote = await context.console.remote_nodes.get()
+    parts = list(
+        find_cluster_alarms(context, locate_nodes(context.console.engine.cluster.datacenter, nodes or (), remote))
+    )
+    alarms = sorted([*find_alarms(context, problem), *parts])
+    top = fullest(context.console.engine, context.account, TOP_MAX)
+    return context.page(
         "overview.html",
-        figures=figures_of(visit),
+        figures=compute_totals(context),
         alarms=alarms[:SHOWN_MAX],
         more_alarms=len(alarms) - SHOWN_MAX,
-        rows=await rows_of(visit, top),
-        range=range_of(visit.query("range")),
+        rows=await build_rows(context, top),
+        range=parse_range(context.query("range")),
         ranges=RANGE_NAMES,
-        accounts=accounts_of(visit),
+        accounts=list_accounts(context),
         is_whole=not problem and not parts,
         nodes=nodes,
-        sampled_ms=visit.console.engine.metrics.depths.sampled_ms,
-        snippets=_first_steps(visit) if not len(visit.console.engine.registry) else [],
+        sampled_ms=context.console.engine.metrics.depths.sampled_ms,
+        snippets=_first_steps(context) if not len(context.console.engine.registry) else [],
     )
 
 
-def _first_steps(visit: Visit) -> Snippets:
+def _first_steps(context: RequestContext) -> Snippets:
     """For a user without queues: commands that create one and send a message through it."""
-    url = f"{visit.endpoint}/{visit.account}/hello"
+    url = f"{context.endpoint}/{context.account}/hello"
     return snippets(
-        visit,
+        context,
         ("CreateQueue", {"QueueName": "hello"}),
         ("SendMessage", {"QueueUrl": url, "MessageBody": "Hello, world!"}),
         ("ReceiveMessage", {"QueueUrl": url}),
     )
 
 
-def figures_of(visit: Visit) -> Figures:
+def compute_totals(context: RequestContext) -> Totals:
     """As last sampled; nothing is counted for this."""
-    engine = visit.console.engine
+    engine = context.console.engine
     metrics = engine.metrics
-    now_s = visit.now_ms // 1_000
+    now_s = context.now_ms // 1_000
     rates = _rates(metrics.ring, now_s)
     watched = {metric.name: value for metric, value in metrics.watched().items()}
-    return Figures(
+    return Totals(
         depth=metrics.depths.totals(),
         sent=rates["sent"],
         received=rates["received"],

@@ -1,4 +1,4 @@
-"""Who else may use a queue: its policy as text and as a list, a builder, and a tester that answers "can X do Y?"."""
+"""The access policy page: the policy as text and as statements, a builder, and a tester."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import json
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.forms.parse import Form
-from admin.snippets import ELLIPSIS, of_each, url_of
+from admin.snippets import ELLIPSIS, labelled_snippets, queue_url
 from cqs.auth.authorize import authorize_queue
 from cqs.auth.policy import parser
 from cqs.auth.policy.actions import ALL
@@ -38,41 +38,41 @@ class Verdict(msgspec.Struct, frozen=True):
     text: str
 
 
-async def show(visit: Visit) -> web.StreamResponse:
-    queue = visit.queue("GetQueueAttributes")
-    return _page(visit, queue, _pretty(queue.settings.policy))
+async def show(context: RequestContext) -> web.StreamResponse:
+    queue = context.queue("GetQueueAttributes")
+    return _page(context, queue, _pretty(queue.settings.policy))
 
 
-async def retry(visit: Visit, form: Form, error: CqsError) -> web.StreamResponse:
+async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """The page again, with the policy as it was entered, and the version that it was entered for."""
-    queue = visit.queue("GetQueueAttributes")
+    queue = context.queue("GetQueueAttributes")
     text = form.text("policy") if form.has("policy") else _pretty(queue.settings.policy)
-    return _page(visit, queue, text, error=str(error), status=422, built=form)
+    return _page(context, queue, text, error=str(error), status=422, built=form)
 
 
-async def check(visit: Visit, form: Form) -> web.StreamResponse:
+async def check(context: RequestContext, form: Form) -> web.StreamResponse:
     """Checks whether the text is a valid policy, while it is being typed."""
-    visit.queue("GetQueueAttributes")
+    context.queue("GetQueueAttributes")
     text = form.text("policy").strip()
     try:
         count = len(parser.read(text).statements) if text else 0
     except InvalidAttributeValue as error:
-        return visit.page("policy_check.html", problem=str(error), count=0)
-    return visit.page("policy_check.html", problem="", count=count)
+        return context.page("policy_check.html", problem=str(error), count=0)
+    return context.page("policy_check.html", problem="", count=count)
 
 
-async def try_out(visit: Visit) -> web.StreamResponse:
+async def check_access(context: RequestContext) -> web.StreamResponse:
     """The tester's answer."""
-    queue = visit.queue("GetQueueAttributes")
-    return visit.page("policy_verdict.html", verdict=_verdict(visit, queue))
+    queue = context.queue("GetQueueAttributes")
+    return context.page("policy_verdict.html", verdict=_verdict(context, queue))
 
 
 def _page(
-    visit: Visit, queue: Queue, text: str, *, error: str = "", status: int = 200, built: Form | None = None
+    context: RequestContext, queue: Queue, text: str, *, error: str = "", status: int = 200, built: Form | None = None
 ) -> web.StreamResponse:
-    url = url_of(visit, queue)
+    url = queue_url(context, queue)
     policy = queue.settings.policy
-    return visit.page(
+    return context.page(
         "policy.html",
         status=status,
         queue=queue,
@@ -84,10 +84,10 @@ def _page(
         built=built or Form([]),
         grantable=[*USED_MOST, *sorted(GRANTABLE - set(USED_MOST))],
         actions=sorted(ALL),
-        asked=_asked(visit),
-        verdict=_verdict(visit, queue) if visit.query("caller") else None,
-        snippets=of_each(
-            visit,
+        asked=_asked(context),
+        verdict=_verdict(context, queue) if context.query("caller") else None,
+        snippets=labelled_snippets(
+            context,
             ("Save", "SetQueueAttributes", {"QueueUrl": url, "Attributes": {"Policy": policy}}),
             ("Allow an account", "AddPermission", {"QueueUrl": url, "Label": ELLIPSIS, **_SOMEBODY}),
             ("Remove a statement", "RemovePermission", {"QueueUrl": url, "Label": ELLIPSIS}),
@@ -95,17 +95,17 @@ def _page(
     )
 
 
-def _asked(visit: Visit) -> dict[str, str]:
-    return {name: visit.query(name).strip() for name in ("caller", "action", "ip", "tls")}
+def _asked(context: RequestContext) -> dict[str, str]:
+    return {name: context.query(name).strip() for name in ("caller", "action", "ip", "tls")}
 
 
-def _verdict(visit: Visit, queue: Queue) -> Verdict:
-    asked = _asked(visit)
+def _verdict(context: RequestContext, queue: Queue) -> Verdict:
+    asked = _asked(context)
     account, _, user = asked["caller"].partition("/")
     action = asked["action"] if asked["action"] in ALL else "SendMessage"
     if not ACCOUNT_ID.fullmatch(account) or (user and not USER_NAME.fullmatch(user)):
         return Verdict(False, "Enter an account of twelve digits, or an account and a user such as 111122223333/alice.")
-    circumstances = Circumstances(now_ms=visit.now_ms, source_ip=asked["ip"] or None, is_secure=asked["tls"] == "1")
+    circumstances = Circumstances(now_ms=context.now_ms, source_ip=asked["ip"] or None, is_secure=asked["tls"] == "1")
     caller = Caller(account=account, user=user, role=Role.ADMINISTRATOR, circumstances=circumstances)
     try:
         authorize_queue(caller, action, queue)
@@ -123,10 +123,10 @@ def _statements(policy: str) -> list[Statement]:
     except (ValueError, AttributeError, RecursionError):
         return []
     found = [one for one in (raw if isinstance(raw, list) else [raw]) if isinstance(one, dict)]
-    return [Statement(str(one.get("Sid", "")), str(one.get("Effect", "")), _told(one)) for one in found]
+    return [Statement(str(one.get("Sid", "")), str(one.get("Effect", "")), _describe(one)) for one in found]
 
 
-def _told(statement: dict[str, object]) -> str:
+def _describe(statement: dict[str, object]) -> str:
     parts = []
     for name in ("Principal", "NotPrincipal", "Action", "NotAction", "Condition"):
         if name in statement:

@@ -1,4 +1,4 @@
-"""A queue: its depth and rates, its receivers, its location, and its names."""
+"""A queue's page: depth, rates, receivers, message groups and storage location."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from collections import Counter
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.exports import attributes_of
-from admin.queries.home import where_of
-from admin.render.charts import RANGE_NAMES, range_of
-from admin.snippets import snippets, url_of
-from admin.views.queues import rows_of
+from admin.context import RequestContext
+from admin.queries.home import read_home_status
+from admin.render.attributes import to_attributes
+from admin.render.charts import RANGE_NAMES, parse_range
+from admin.snippets import queue_url, snippets
+from admin.views.queues import build_rows
 from cqs.cache.interface import BROWSED_MAX, ShardState, State
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
@@ -31,57 +31,57 @@ class Group(msgspec.Struct, frozen=True):
     in_flight: int
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The page. Raises QueueDoesNotExist, AccessDenied."""
-    queue = visit.queue("GetQueueAttributes")
-    engine = visit.console.engine
-    (row,) = await rows_of(visit, [queue])
-    chart_range, where = range_of(visit.query("range")), await where_of(visit, queue)
-    return visit.page(
+    queue = context.queue("GetQueueAttributes")
+    engine = context.console.engine
+    (row,) = await build_rows(context, [queue])
+    chart_range, where = parse_range(context.query("range")), await read_home_status(context, queue)
+    return context.page(
         "queue.html",
         queue=queue,
         row=row,
         tab="overview",
         range=chart_range,
         ranges=RANGE_NAMES,
-        url=url_of(visit, queue),
+        url=queue_url(context, queue),
         where=where,
-        state=await _state(visit, queue) if where or not engine.cluster.datacenter else None,
+        state=await _state(context, queue) if where or not engine.cluster.datacenter else None,
         shard=shard_of(queue),
-        groups=await visit.console.thrift.ask(
-            ("groups", queue.storage_id), lambda: _groups(visit, queue), is_fresh=not visit.is_refresh
+        groups=await context.console.result_cache.get(
+            ("groups", queue.storage_id), lambda: _groups(context, queue), is_fresh=not context.is_refresh
         ),
         groups_max=GROUPS_SCANNED_MAX,
-        receivers=visit.console.lately.receivers(queue),
-        names=await visit.names(),
+        receivers=context.console.recent_events.receivers(queue),
+        names=await context.names(),
         waiting=engine.waiters.count(queue.uid),
         sources=engine.registry.sources(queue, "", SOURCES_MAX),
-        snippets=_snippets(visit, queue),
+        snippets=_snippets(context, queue),
     )
 
 
-async def _state(visit: Visit, queue: Queue) -> ShardState | None:
+async def _state(context: RequestContext, queue: Queue) -> ShardState | None:
     try:
-        return await visit.console.engine.cache.state(shard_of(queue))
+        return await context.console.engine.cache.state(shard_of(queue))
     except CacheUnavailable:
         return None
 
 
-async def _groups(visit: Visit, queue: Queue) -> list[Group]:
+async def _groups(context: RequestContext, queue: Queue) -> list[Group]:
     """The largest groups among the first messages, GROUPS_SCANNED_MAX in each state."""
     try:
-        ready, in_flight = [await _by_group(visit, queue, state) for state in (State.READY, State.IN_FLIGHT)]
+        ready, in_flight = [await _by_group(context, queue, state) for state in (State.READY, State.IN_FLIGHT)]
     except CacheUnavailable:
         return []
     total = ready + in_flight
     return [Group(name, ready[name], in_flight[name]) for name, _ in total.most_common(GROUPS_SHOWN_MAX)]
 
 
-async def _by_group(visit: Visit, queue: Queue, state: State) -> Counter[str]:
+async def _by_group(context: RequestContext, queue: Queue, state: State) -> Counter[str]:
     found: Counter[str] = Counter()
     after = None
     for _ in range(GROUPS_SCANNED_MAX // BROWSED_MAX):
-        page = await visit.console.engine.cache.browse(shard_of(queue), state, after, BROWSED_MAX, is_bare=True)
+        page = await context.console.engine.cache.browse(shard_of(queue), state, after, BROWSED_MAX, is_bare=True)
         found.update(entry.group for entry in page.entries if entry.group)
         after = page.after
         if after is None:
@@ -89,11 +89,11 @@ async def _by_group(visit: Visit, queue: Queue, state: State) -> Counter[str]:
     return found
 
 
-def _snippets(visit: Visit, queue: Queue) -> list[tuple[str, str]]:
-    url = url_of(visit, queue)
+def _snippets(context: RequestContext, queue: Queue) -> list[tuple[str, str]]:
+    url = queue_url(context, queue)
     return snippets(
-        visit,
+        context,
         ("GetQueueAttributes", {"QueueUrl": url, "AttributeNames": ["All"]}),
         ("ReceiveMessage", {"QueueUrl": url, "MaxNumberOfMessages": 10, "WaitTimeSeconds": 10}),
-        ("CreateQueue", {"QueueName": queue.name, "Attributes": attributes_of(queue.settings)}),
+        ("CreateQueue", {"QueueName": queue.name, "Attributes": to_attributes(queue.settings)}),
     )

@@ -7,20 +7,20 @@ from collections.abc import Sequence
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.exports import as_toml, attachment, table
 from admin.queries.queue_list import (
     COLUMNS,
     KINDS,
     PER_PAGE,
-    Choice,
-    choice_of,
-    columns_of,
-    counts_of,
+    QueueListOptions,
+    build_sparklines,
+    compute_rates,
     find,
-    rates_of,
-    ring_of,
-    sparks_of,
+    get_counts,
+    get_ring,
+    read_columns,
+    read_options,
 )
 from admin.render.paging import paged
 from admin.snippets import snippets
@@ -52,40 +52,40 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     """How many queues have this one as their dead-letter queue; counts up to 2."""
 
 
-async def show(visit: Visit) -> web.StreamResponse:
-    """The list, filtered, sorted and paged as the address says."""
-    choice = choice_of(visit)
-    found = find(visit.console.engine, visit.account, choice)
-    page, pages = paged(found, visit.number("page", 1, 1, PAGE_NUMBER_MAX), PER_PAGE)
-    return visit.page(
+async def show(context: RequestContext) -> web.StreamResponse:
+    """The list, filtered, sorted and paged as the URL says."""
+    choice = read_options(context)
+    found = find(context.console.engine, context.account, choice)
+    page, pages = paged(found, context.number("page", 1, 1, PAGE_NUMBER_MAX), PER_PAGE)
+    return context.page(
         "queues.html",
-        rows=await rows_of(visit, page),
+        rows=await build_rows(context, page),
         pages=pages,
         choice=choice,
         kinds=KINDS,
-        columns=columns_of(visit),
+        columns=read_columns(context),
         all_columns=COLUMNS,
-        chips=_chips(visit, choice),
-        has_any=bool(visit.console.engine.registry.page(visit.account, "", "", 1)),
-        accounts=accounts_of(visit),
-        is_dense=visit.query("rows") == "compact",
+        chips=_chips(context, choice),
+        has_any=bool(context.console.engine.registry.page(context.account, "", "", 1)),
+        accounts=list_accounts(context),
+        is_dense=context.query("rows") == "compact",
         find=choice.text,
-        sampled_ms=visit.console.engine.metrics.depths.sampled_ms,
-        snippets=snippets(visit, ("ListQueues", {})),
+        sampled_ms=context.console.engine.metrics.depths.sampled_ms,
+        snippets=snippets(context, ("ListQueues", {})),
     )
 
 
-async def rows_of(visit: Visit, chosen: Sequence[Queue]) -> list[Row]:
+async def build_rows(context: RequestContext, chosen: Sequence[Queue]) -> list[Row]:
     """The current state of the queues, requested together."""
-    sights = await statistics.survey(visit.console.engine, chosen)
-    return [_row_of(visit, queue, sight) for queue, sight in zip(chosen, sights, strict=True)]
+    sights = await statistics.survey(context.console.engine, chosen)
+    return [_build_row(context, queue, sight) for queue, sight in zip(chosen, sights, strict=True)]
 
 
-def _row_of(visit: Visit, queue: Queue, sight: Sight | None) -> Row:
-    engine = visit.console.engine
-    ring = ring_of(engine, queue)
-    in_rate, out_rate = rates_of(ring, visit.now_ms)
-    sent, deleted = sparks_of(ring, visit.now_ms)
+def _build_row(context: RequestContext, queue: Queue, sight: Sight | None) -> Row:
+    engine = context.console.engine
+    ring = get_ring(engine, queue)
+    in_rate, out_rate = compute_rates(ring, context.now_ms)
+    sent, deleted = build_sparklines(ring, context.now_ms)
     redrive = queue.settings.redrive
     target = name_of_arn(redrive.target_arn) if redrive is not None else None
     return Row(
@@ -102,54 +102,54 @@ def _row_of(visit: Visit, queue: Queue, sight: Sight | None) -> Row:
     )
 
 
-async def find_few(visit: Visit) -> web.StreamResponse:
+async def suggest(context: RequestContext) -> web.StreamResponse:
     """Suggestions below the search field while typing."""
-    text = visit.query("q").strip()
-    found = find(visit.console.engine, visit.account, Choice(text=text)) if text else []
-    rows = [(queue, counts_of(visit.console.engine, queue)) for queue in found[:FOUND_MAX]]
-    return visit.page("found.html", rows=rows, text=text, more=len(found) - len(rows))
+    text = context.query("q").strip()
+    found = find(context.console.engine, context.account, QueueListOptions(text=text)) if text else []
+    rows = [(queue, get_counts(context.console.engine, queue)) for queue in found[:FOUND_MAX]]
+    return context.page("suggestions.html", rows=rows, text=text, more=len(found) - len(rows))
 
 
-async def as_table(visit: Visit) -> web.StreamResponse:
+async def download_csv(context: RequestContext) -> web.StreamResponse:
     """The whole list, over all its pages, as CSV."""
-    engine = visit.console.engine
+    engine = context.console.engine
     head = ("name", "account", "type", "ready", "in_flight", "delayed", "oldest_s", "in_per_s", "out_per_s", "arn")
     lines = []
-    for queue in find(engine, visit.account, choice_of(visit)):
-        counts = counts_of(engine, queue)
-        oldest_s = (visit.now_ms - counts.oldest_ms) // 1_000 if counts.oldest_ms else ""
+    for queue in find(engine, context.account, read_options(context)):
+        counts = get_counts(engine, queue)
+        oldest_s = (context.now_ms - counts.oldest_ms) // 1_000 if counts.oldest_ms else ""
         kind = "fifo" if queue.settings.is_fifo else "standard"
-        rates = [f"{one:.2f}" for one in rates_of(ring_of(engine, queue), visit.now_ms)]
+        rates = [f"{one:.2f}" for one in compute_rates(get_ring(engine, queue), context.now_ms)]
         numbers = (counts.ready, counts.in_flight, counts.delayed, oldest_s, *rates)
         lines.append((queue.name, queue.account, kind, *numbers, queue.arn))
     return await table("queues.csv", head, lines)
 
 
-async def as_declarations(visit: Visit) -> web.StreamResponse:
+async def download_toml(context: RequestContext) -> web.StreamResponse:
     """The whole list as TOML for a server's configuration file."""
-    listed = find(visit.console.engine, visit.account, choice_of(visit))
-    found = [queue for queue in listed if visit.may_to("GetQueueAttributes", queue)]
-    content = as_toml(found, visit.console.about.home)
+    listed = find(context.console.engine, context.account, read_options(context))
+    found = [queue for queue in listed if context.may_on_queue("GetQueueAttributes", queue)]
+    content = as_toml(found, context.console.about.home)
     return attachment(content, "queues.toml", "application/toml; charset=utf-8")
 
 
-def accounts_of(visit: Visit) -> list[str]:
+def list_accounts(context: RequestContext) -> list[str]:
     """The accounts that the viewer can choose from."""
-    if not visit.viewer.is_everywhere:
+    if not context.viewer.is_everywhere:
         return []
-    found = {queue.account for queue in visit.console.engine.registry}
-    return sorted(found | {visit.viewer.account, visit.account})
+    found = {queue.account for queue in context.console.engine.registry}
+    return sorted(found | {context.viewer.account, context.account})
 
 
-def _chips(visit: Visit, choice: Choice) -> list[tuple[str, str]]:
-    """The active filters, each with the address of the list without it."""
+def _chips(context: RequestContext, choice: QueueListOptions) -> list[tuple[str, str]]:
+    """The active filters, each with the URL of the list without it."""
     chips = []
     if choice.text:
-        chips.append((f"name has {choice.text}", visit.here(q="", page="")))
+        chips.append((f"name has {choice.text}", context.here(q="", page="")))
     if choice.kind:
-        chips.append((KINDS[choice.kind], visit.here(kind="", page="")))
+        chips.append((KINDS[choice.kind], context.here(kind="", page="")))
     if choice.tag:
-        chips.append((f"tag {choice.tag}", visit.here(tag="", page="")))
+        chips.append((f"tag {choice.tag}", context.here(tag="", page="")))
     if choice.is_full_only:
-        chips.append(("with messages", visit.here(full="", page="")))
+        chips.append(("with messages", context.here(full="", page="")))
     return chips

@@ -7,10 +7,10 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
-from admin.forms.message import KINDS, LINES_MAX, PartlySent, is_mixed, typed_attributes, write_attributes
+from admin.context import RequestContext
+from admin.forms.message import KINDS, LINES_MAX, PartlySent, has_mixed_line_endings, typed_attributes, write_attributes
 from admin.forms.parse import Form
-from admin.snippets import ELLIPSIS, Params, Snippets, named, snippets, url_of
+from admin.snippets import ELLIPSIS, Params, Snippets, named, queue_url, snippets
 from admin.views.new_queue import NAMES_MAX
 from cqs import limits
 from cqs.errors import CqsError, ResourceNotFound
@@ -32,19 +32,19 @@ class Fields(msgspec.Struct, frozen=True, kw_only=True):
     is_original_deleted: bool = True
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """The empty form."""
-    queue = visit.queue("SendMessage")
-    return _page(visit, queue, Fields(attributes=write_attributes(None), target=queue.name))
+    queue = context.queue("SendMessage")
+    return _page(context, queue, Fields(attributes=write_attributes(None), target=queue.name))
 
 
-async def edit(visit: Visit) -> web.StreamResponse:
+async def edit(context: RequestContext) -> web.StreamResponse:
     """The form, filled with an existing message."""
-    queue = visit.queue("ResendMessage")
-    visit.queue("GetMessage")
-    message = (await find(visit.console.engine, queue, visit.parts["message"][:200])).message
-    is_copy = visit.query("copy") == "1"
-    target = "" if is_copy else visit.query("to") or queue.name
+    queue = context.queue("ResendMessage")
+    context.queue("GetMessage")
+    message = (await find(context.console.engine, queue, context.parts["message"][:200])).message
+    is_copy = context.query("copy") == "1"
+    target = "" if is_copy else context.query("to") or queue.name
     fields = Fields(
         body=message.body,
         attributes=write_attributes(message),
@@ -52,13 +52,13 @@ async def edit(visit: Visit) -> web.StreamResponse:
         target=target,
         is_original_deleted=not is_copy,
     )
-    return _page(visit, queue, fields, original=message.message_id)
+    return _page(context, queue, fields, original=message.message_id)
 
 
-async def retry(visit: Visit, form: Form, error: CqsError) -> web.StreamResponse:
+async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """The form again, as it was entered, without what was sent; the form for a new message if the original no longer
     exists."""
-    queue = visit.queue("SendMessage")
+    queue = context.queue("SendMessage")
     rest = "\n".join(error.rest) if isinstance(error, PartlySent) else form.text("lines")
     fields = Fields(
         body=form.text("body"),
@@ -71,19 +71,19 @@ async def retry(visit: Visit, form: Form, error: CqsError) -> web.StreamResponse
         target=form.text("target", queue.name),
         is_original_deleted=form.is_on("is_original_deleted"),
     )
-    original, told = visit.parts.get("message", "")[:200], str(error)
+    original, problem = context.parts.get("message", "")[:200], str(error)
     if original and isinstance(error, ResourceNotFound):
-        original, told = "", f"{error} What you typed can be sent as a new message."
-        queue = visit.queue_named(QueueName(queue.account, fields.target or queue.name), "SendMessage")
-    return _page(visit, queue, fields, original=original, error=told, status=422)
+        original, problem = "", f"{error} What you typed can be sent as a new message."
+        queue = context.queue_named(QueueName(queue.account, fields.target or queue.name), "SendMessage")
+    return _page(context, queue, fields, original=original, error=problem, status=422)
 
 
 def _page(
-    visit: Visit, queue: Queue, fields: Fields, *, original: str = "", error: str = "", status: int = 200
+    context: RequestContext, queue: Queue, fields: Fields, *, original: str = "", error: str = "", status: int = 200
 ) -> web.StreamResponse:
     """`original`: the ID of the message being edited, "" = a new one."""
-    names = [one.name for one in visit.console.engine.registry.page(queue.account, "", "", NAMES_MAX)]
-    return visit.page(
+    names = [one.name for one in context.console.engine.registry.page(queue.account, "", "", NAMES_MAX)]
+    return context.page(
         "send.html",
         status=status,
         queue=queue,
@@ -92,29 +92,29 @@ def _page(
         original=original,
         kinds=KINDS,
         names=names,
-        is_mixed=is_mixed(fields.body),
+        has_mixed_line_endings=has_mixed_line_endings(fields.body),
         error=error,
         size_max=queue.settings.message_size_max,
         delay_max=limits.DELAY_S_MAX,
         lines_max=LINES_MAX,
-        snippets=_snippets(visit, queue, original),
-        many=_many(visit, queue),
+        snippets=_snippets(context, queue, original),
+        many=_many(context, queue),
     )
 
 
-def _snippets(visit: Visit, queue: Queue, original: str) -> Snippets:
-    url = url_of(visit, queue)
+def _snippets(context: RequestContext, queue: Queue, original: str) -> Snippets:
+    url = queue_url(context, queue)
     if original:
         new: Params = {"MessageId": original, "MessageBody": ELLIPSIS, "DeleteOriginal": True}
-        return snippets(visit, ("ResendMessage", {"QueueUrl": url, **new}))
-    return snippets(visit, ("SendMessage", {"QueueUrl": url, **_blank(queue)}))
+        return snippets(context, ("ResendMessage", {"QueueUrl": url, **new}))
+    return snippets(context, ("SendMessage", {"QueueUrl": url, **_blank(queue)}))
 
 
-def _many(visit: Visit, queue: Queue) -> Snippets:
+def _many(context: RequestContext, queue: Queue) -> Snippets:
     entries = [{"Id": str(number), **_blank(queue)} for number in (1, 2)]
-    batch = {"QueueUrl": url_of(visit, queue), "Entries": entries}
-    words = f"send --lines {shlex.quote(named(visit, queue.arn))} < lines.txt"
-    return snippets(visit, ("SendMessageBatch", batch), cqs=words)
+    batch = {"QueueUrl": queue_url(context, queue), "Entries": entries}
+    words = f"send --lines {shlex.quote(named(context, queue.arn))} < lines.txt"
+    return snippets(context, ("SendMessageBatch", batch), cqs=words)
 
 
 def _blank(queue: Queue) -> dict[str, str]:

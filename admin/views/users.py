@@ -7,7 +7,7 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.context import Visit
+from admin.context import RequestContext
 from admin.forms.parse import Form
 from admin.security.roles import MANAGE
 from admin.snippets import ELLIPSIS, Snippets
@@ -16,89 +16,91 @@ from cqs.errors import CqsError, NoSuchIdentity
 from cqs.identity import AccessKey, Role, User
 
 ROLES = (
-    (Role.READ_ONLY.value, "Read only: looks, changes nothing"),
-    (Role.OPERATOR.value, "Operator: everything with queues and messages"),
-    (Role.ADMINISTRATOR.value, "Administrator: users and keys, too"),
+    (Role.READ_ONLY.value, "Read only: views everything, changes nothing"),
+    (Role.OPERATOR.value, "Operator: manages queues and messages"),
+    (Role.ADMINISTRATOR.value, "Administrator: also manages users and keys"),
 )
 
 
-class Person(msgspec.Struct, frozen=True):
+class UserWithKeys(msgspec.Struct, frozen=True):
     """A user with its keys."""
 
     user: User
     keys: tuple[AccessKey, ...]
 
 
-async def show_all(visit: Visit) -> web.StreamResponse:
-    return await _list(visit)
+async def show_all(context: RequestContext) -> web.StreamResponse:
+    return await _list(context)
 
 
-async def retry_add(visit: Visit, form: Form, error: CqsError) -> web.StreamResponse:
+async def retry_add(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """The list again, with what was entered except for the password."""
-    return await _list(visit, form, str(error), 422)
+    return await _list(context, form, str(error), 422)
 
 
-async def show(visit: Visit) -> web.StreamResponse:
+async def show(context: RequestContext) -> web.StreamResponse:
     """One user. Raises NoSuchIdentity."""
-    return await page_of(visit, visit.parts["user"])
+    return await render_user(context, context.parts["user"])
 
 
-async def retry(visit: Visit, form: Form, error: CqsError) -> web.StreamResponse:
+async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """The user's page again, with the reason why nothing was done."""
-    return await page_of(visit, visit.parts["user"], error=str(error), status=422)
+    return await render_user(context, context.parts["user"], error=str(error), status=422)
 
 
-async def page_of(visit: Visit, name: str, *, error: str = "", status: int = 200) -> web.StreamResponse:
+async def render_user(context: RequestContext, name: str, *, error: str = "", status: int = 200) -> web.StreamResponse:
     """One user; with the secret of a key that was just created. Raises NoSuchIdentity when the viewer may not see the
     user."""
-    person = await person_of(visit, name)
-    return visit.page(
+    person = await find_user(context, name)
+    return context.page(
         "user.html",
         status=status,
         person=person,
         roles=ROLES,
-        new_key=visit.flash if visit.flash is not None and visit.flash.secret else None,
+        new_key=context.flash if context.flash is not None and context.flash.secret else None,
         error=error,
         length_min=PASSWORD_LENGTH_MIN,
         length_max=PASSWORD_LENGTH_MAX,
-        region=visit.console.engine.tuning.region,
-        snippets=_snippets(visit, person.user.name),
+        region=context.console.engine.tuning.region,
+        snippets=_snippets(context, person.user.name),
     )
 
 
-async def person_of(visit: Visit, name: str) -> Person:
+async def find_user(context: RequestContext, name: str) -> UserWithKeys:
     """A user whom the viewer may manage: of the viewer's own account, or of any account for administrators of the home
     account. Raises NoSuchIdentity, with the same text for a user who does not exist."""
-    visit.viewer.check(MANAGE)
-    found = [one for one in await _people(visit) if one.user.name == name]
+    context.viewer.check(MANAGE)
+    found = [one for one in await _list_users(context) if one.user.name == name]
     if not found:
         raise NoSuchIdentity(f"There is no user {name[:64]!r}.")
     return found[0]
 
 
-async def _people(visit: Visit) -> list[Person]:
-    everybody = await visit.console.accounts.identities()
+async def _list_users(context: RequestContext) -> list[UserWithKeys]:
+    everybody = await context.console.accounts.identities()
     return [
-        Person(user, tuple(key for key in everybody.keys if key.user == user.name))
+        UserWithKeys(user, tuple(key for key in everybody.keys if key.user == user.name))
         for user in everybody.users
-        if visit.viewer.sees(user.account)
+        if context.viewer.sees(user.account)
     ]
 
 
-async def _list(visit: Visit, form: Form | None = None, error: str = "", status: int = 200) -> web.StreamResponse:
-    return visit.page(
+async def _list(
+    context: RequestContext, form: Form | None = None, error: str = "", status: int = 200
+) -> web.StreamResponse:
+    return context.page(
         "users.html",
         status=status,
-        people=await _people(visit),
+        users=await _list_users(context),
         roles=ROLES,
         form=form or Form([]),
         error=error,
         length_min=PASSWORD_LENGTH_MIN,
-        snippets=[("cqs", _command(visit, f"user add --role operator --password {ELLIPSIS}"))],
+        snippets=[("cqs", _command(context, f"user add --role operator --password {ELLIPSIS}"))],
     )
 
 
-def _snippets(visit: Visit, name: str) -> Snippets:
+def _snippets(context: RequestContext, name: str) -> Snippets:
     user = shlex.quote(name)
     acts = {
         "New key": f"key add {user}",
@@ -109,11 +111,12 @@ def _snippets(visit: Visit, name: str) -> Snippets:
         "Drop": f"user delete --yes {user}",
     }
     return [
-        (f"{what}: cqs", "\n".join(_command(visit, line) for line in lines.split("\n"))) for what, lines in acts.items()
+        (f"{what}: cqs", "\n".join(_command(context, line) for line in lines.split("\n")))
+        for what, lines in acts.items()
     ]
 
 
-def _command(visit: Visit, words: str) -> str:
+def _command(context: RequestContext, words: str) -> str:
     """A command to run where the server's data is."""
-    data = visit.console.about.data
+    data = context.console.about.data
     return f"cqs {words}" + (f" --data-dir {shlex.quote(data)}" if data else "")

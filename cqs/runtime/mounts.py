@@ -13,7 +13,7 @@ from admin.app import make_application
 from admin.console import About, make_console
 from admin.forms.parse import BadInput, TooLarge
 from admin.render.links import PREFIX
-from admin.state.recent_events import Lately
+from admin.state.recent_events import RecentEvents
 from cqs import __version__
 from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
 from cqs.api.http.body import open_body
@@ -58,9 +58,9 @@ class FormUpload:
         self._body.release()
 
 
-def build_console_listeners(config: Config, clock: Clock) -> list[Lately]:
+def build_console_listeners(config: Config, clock: Clock) -> list[RecentEvents]:
     """The event listener that feeds the console's recent history; none without a console."""
-    return [Lately(clock)] if config.monitoring.is_console else []
+    return [RecentEvents(clock)] if config.monitoring.is_console else []
 
 
 def console_url(config: Config, endpoint: str) -> str:
@@ -87,7 +87,7 @@ async def build_mounts(
     store: Store,
     accounts: Accounts,
     config: Config,
-    lately: list[Lately],
+    lately: list[RecentEvents],
     cache: CacheServers,
     troubles: Callable[[], Sequence[str]] = tuple,
 ) -> Mounts:
@@ -97,7 +97,7 @@ async def build_mounts(
     mounts = build_metrics_apps(engine, origins) if config.monitoring.is_metrics else {}
     if lately:
         console = make_console(
-            engine, accounts, await store.secret(), _about(engine, config, cache, troubles), lately=lately[0]
+            engine, accounts, await store.secret(), _about(engine, config, cache, troubles), recent_events=lately[0]
         )
         mounts[PREFIX] = make_application(console, FormUpload)
     return mounts
@@ -117,7 +117,7 @@ def _about(engine: Engine, config: Config, cache: CacheServers, troubles: Callab
         public_url=config.listening.public_url,
         nodes=None if engine.cluster.is_alone else engine.cluster.nodes,
         servers=cache.reports if cache.is_redis else None,
-        place=cache.place,
+        cache_server=cache.place,
         proxies=config.security.trusted_proxies,
         is_forwarded_trusted=config.listening.is_forwarded_trusted,
         troubles=troubles,

@@ -22,8 +22,8 @@ from aiohttp.test_utils import TestClient, TestServer
 from argon2 import PasswordHasher
 
 from admin.app import make_application
-from admin.console import About, Console, Skin, make_console
-from admin.state.pending import Grace
+from admin.console import About, Console, Resources, make_console
+from admin.state.pending import PendingChanges
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher
@@ -117,7 +117,7 @@ class Desk:
 
     async def neighbour(self) -> Desk:
         """Returns a browser for another node, whose console has the same store and the same secret."""
-        console = make_console(self.bench.engine, self.accounts, SECRET, self.console.about, skin=_skin())
+        console = make_console(self.bench.engine, self.accounts, SECRET, self.console.about, resources=_resources())
         server = TestServer(make_application(console, FormUpload))
         client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))
         await client.start_server()
@@ -137,21 +137,32 @@ class Desk:
 
 
 @cache
-def _skin() -> Skin:
-    return Skin()
+def _resources() -> Resources:
+    return Resources()
 
 
 async def make_desk(
-    *, about: About | None = None, folder: Path | None = None, bench: Bench | None = None, grace: Grace | None = None
+    *,
+    about: About | None = None,
+    folder: Path | None = None,
+    bench: Bench | None = None,
+    pending_changes: PendingChanges | None = None,
 ) -> Desk:
-    """Makes a console where nobody has a password yet. Without `grace`, all changes take effect at once."""
+    """Makes a console where nobody has a password yet. Without `pending_changes`, all changes take effect at once."""
     bench = bench or await make_bench()
     engine = bench.engine
     identities, cipher = MemoryIdentities(), Cipher([b"k" * 32])
     credentials = Credentials(identities, cipher, engine.clock)
     accounts = Accounts(identities, cipher, Passwords(_QUICK), engine.clock, credentials)
     told = about or About(version="1", data=str(folder or ""))
-    console = make_console(engine, accounts, SECRET, told, skin=_skin(), grace=grace or Grace(engine.clock, 0))
+    console = make_console(
+        engine,
+        accounts,
+        SECRET,
+        told,
+        resources=_resources(),
+        pending_changes=pending_changes or PendingChanges(engine.clock, 0),
+    )
     server = TestServer(make_application(console, FormUpload))
     client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))
     await client.start_server()

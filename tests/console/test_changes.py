@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from admin.state import change_log
-from admin.state.change_log import ActionLog, Line, Question
+from admin.state.change_log import ChangeLog, ChangeQuery, ChangeRecord
 from cqs.identity import Role
 from cqs.queue import QueueName
 from cqs.service import queues
@@ -25,8 +25,8 @@ pytestmark = pytest.mark.slow
 OTHER = "111122223333"
 
 
-def line(number: int, **more: str) -> Line:
-    return Line(**({"at_ms": number, "who": "alice", "action": "Test"} | more))  # type: ignore[arg-type]
+def line(number: int, **more: str) -> ChangeRecord:
+    return ChangeRecord(**({"at_ms": number, "who": "alice", "action": "Test"} | more))  # type: ignore[arg-type]
 
 
 def files_of(folder: Path) -> list[Path]:
@@ -48,21 +48,21 @@ async def test_what_was_done_and_what_failed_is_written_down(desk: Desk) -> None
 
 
 async def test_the_log_survives_a_restart(desk: Desk) -> None:
-    await desk.console.actions.add(line(1))
+    await desk.console.change_log.add(line(1))
 
-    again = ActionLog(Path(desk.console.actions.where))
+    again = ChangeLog(Path(desk.console.change_log.where))
 
-    assert [one.at_ms for one in (await again.find(Question(), 10))[0]] == [1]
+    assert [one.at_ms for one in (await again.find(ChangeQuery(), 10))[0]] == [1]
 
 
 async def test_lines_are_found_by_text_person_action_and_result(tmp_path: Path) -> None:
-    log = ActionLog(tmp_path)
+    log = ChangeLog(tmp_path)
     await log.add(line(1, who="alice", action="CreateQueue", target="orders"))
     await log.add(line(2, who="bob", action="PurgeQueue", target="orders", error="too soon"))
     await log.add(line(3, who="bob", action="CreateQueue", target="mails", detail="DelaySeconds=5"))
 
     async def found(**question: object) -> list[int]:
-        lines, _ = await log.find(Question(**question), 10)  # type: ignore[arg-type]
+        lines, _ = await log.find(ChangeQuery(**question), 10)  # type: ignore[arg-type]
         return [one.at_ms for one in lines]
 
     assert await found() == [3, 2, 1]
@@ -75,7 +75,7 @@ async def test_lines_are_found_by_text_person_action_and_result(tmp_path: Path) 
 
 async def test_older_lines_are_reached_page_by_page(desk: Desk) -> None:
     for number in range(1, 151):
-        await desk.console.actions.add(line(number))
+        await desk.console.change_log.add(line(number))
 
     first = await desk.get("/changes")
     path = first.text.partition('class="pager"><a class="button small" href="')[2].partition('"')[0]
@@ -86,7 +86,7 @@ async def test_older_lines_are_reached_page_by_page(desk: Desk) -> None:
 
 
 async def test_lines_of_one_moment_are_all_reached(desk: Desk) -> None:
-    await desk.console.actions.add(*(line(1, target=f"t{number}") for number in range(150)))
+    await desk.console.change_log.add(*(line(1, target=f"t{number}") for number in range(150)))
 
     first = await desk.get("/changes")
     path = first.text.partition('class="pager"><a class="button small" href="')[2].partition('"')[0]
@@ -99,8 +99,8 @@ async def test_what_concerns_an_account_is_counted_without_what_does_not(desk: D
     await desk.add_user("root", Role.ADMINISTRATOR)
     await desk.add_user("far", Role.ADMINISTRATOR, OTHER)
     await desk.log_in("far")
-    await desk.console.actions.add(line(1, account=OTHER, target="long-ago"))
-    await desk.console.actions.add(*(line(2, account=ACCOUNT) for _ in range(200)))
+    await desk.console.change_log.add(line(1, account=OTHER, target="long-ago"))
+    await desk.console.change_log.add(*(line(2, account=ACCOUNT) for _ in range(200)))
 
     page = await desk.get("/changes")
 
@@ -110,12 +110,12 @@ async def test_what_concerns_an_account_is_counted_without_what_does_not(desk: D
 
 async def test_the_files_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(change_log, "FILE_BYTES_MAX", 500)
-    log = ActionLog(tmp_path)
+    log = ChangeLog(tmp_path)
     for number in range(200):
         await log.add(line(number))
 
     files = files_of(tmp_path)
-    lines, _ = await log.find(Question(), 1_000)
+    lines, _ = await log.find(ChangeQuery(), 1_000)
 
     assert len(files) == change_log.FILES_MAX
     assert sum(path.stat().st_size for path in files) <= 500 * change_log.FILES_MAX
@@ -125,7 +125,7 @@ async def test_the_files_are_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 async def test_a_full_disk_does_not_keep_an_administrator_from_making_room(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    log = ActionLog(tmp_path / "file" / "console")
+    log = ChangeLog(tmp_path / "file" / "console")
 
     await log.add(line(1))
 
@@ -134,19 +134,19 @@ async def test_a_full_disk_does_not_keep_an_administrator_from_making_room(tmp_p
     "damage", [b'{"at_ms": 2, "who"\n\xff\xfe\n', b'{"at_ms": 2, "who"'], ids=["damaged", "broken off"]
 )
 async def test_a_line_that_is_damaged_or_broke_off_takes_no_other_with_it(tmp_path: Path, damage: bytes) -> None:
-    log = ActionLog(tmp_path)
+    log = ChangeLog(tmp_path)
     await log.add(line(1))
     with (tmp_path / "actions.jsonl").open("ab") as file:
         file.write(damage)
     await log.add(line(3))
 
-    assert [one.at_ms for one in (await log.find(Question(), 10))[0]] == [3, 1]
+    assert [one.at_ms for one in (await log.find(ChangeQuery(), 10))[0]] == [3, 1]
 
 
 async def test_a_line_for_which_the_disk_has_no_room_is_told(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    log = ActionLog(tmp_path)
+    log = ChangeLog(tmp_path)
     write = os.write
     monkeypatch.setattr(os, "write", lambda descriptor, content: write(descriptor, content[:10]))
     await log.add(line(1))
@@ -158,10 +158,10 @@ async def test_many_lines_at_once_turn_the_file_as_one_by_one_do(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(change_log, "FILE_BYTES_MAX", 500)
-    log = ActionLog(tmp_path)
+    log = ChangeLog(tmp_path)
     await log.add(*(line(number) for number in range(30)))
 
-    assert [one.at_ms for one in (await log.find(Question(), 100))[0]] == list(range(29, -1, -1))
+    assert [one.at_ms for one in (await log.find(ChangeQuery(), 100))[0]] == list(range(29, -1, -1))
     assert all(path.stat().st_size <= 500 for path in files_of(tmp_path))
 
 
@@ -170,41 +170,41 @@ async def test_workers_that_turn_the_file_at_the_same_time_lose_no_line(
 ) -> None:
     monkeypatch.setattr(change_log, "FILE_BYTES_MAX", 200)
     monkeypatch.setattr(change_log, "FILES_MAX", 100)
-    workers = [ActionLog(tmp_path) for _ in range(4)]
+    workers = [ChangeLog(tmp_path) for _ in range(4)]
 
     async def work(place: int) -> None:
         for number in range(place, 160, len(workers)):
             await workers[place].add(line(number))
 
     await asyncio.gather(*map(work, range(len(workers))))
-    lines, _ = await workers[0].find(Question(), 1_000)
+    lines, _ = await workers[0].find(ChangeQuery(), 1_000)
 
     assert sorted(one.at_ms for one in lines) == list(range(160))
     assert len(files_of(tmp_path)) < change_log.FILES_MAX
 
 
 async def test_without_a_folder_the_last_lines_are_kept_in_memory() -> None:
-    log = ActionLog()
+    log = ChangeLog()
     for number in range(change_log.LINES_MAX + 5):
         await log.add(line(number))
 
-    lines, is_more = await log.find(Question(), 3)
+    lines, is_more = await log.find(ChangeQuery(), 3)
 
     assert [one.at_ms for one in lines] == [change_log.LINES_MAX + 4 - place for place in range(3)]
     assert is_more
 
 
 async def test_a_line_is_cut_to_a_bearable_length(tmp_path: Path) -> None:
-    log = ActionLog(tmp_path)
+    log = ChangeLog(tmp_path)
     await log.add(line(1, detail="x" * 100_000))
 
-    detail = (await log.find(Question(), 1))[0][0].detail
+    detail = (await log.find(ChangeQuery(), 1))[0][0].detail
     assert (len(detail), detail[-1]) == (change_log.TEXT_MAX, "…")
 
 
 async def test_the_log_is_taken_away_without_formulas(desk: Desk) -> None:
     for number, text in enumerate(TEXTS):
-        await desk.console.actions.add(line(number + 1, who=text, detail=text, account=ACCOUNT))
+        await desk.console.change_log.add(line(number + 1, who=text, detail=text, account=ACCOUNT))
 
     table = await desk.get("/changes.csv")
     lines = await desk.get("/changes.jsonl")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections import Counter
 from typing import Any
@@ -10,58 +9,11 @@ from typing import Any
 import pytest
 
 from admin.queries.queue_list import PER_PAGE
-from admin.state.result_cache import KEPT_MAX, PAUSE, Thrift
 from cqs.queue import Queue, Redrive
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
-
-
-class Slow:
-    """A query that takes a given time on the loop's clock, and counts how often it was made."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, takes_s: float) -> None:
-        self.asked = 0
-        self.now_s = 1_000.0
-        self._takes_s = takes_s
-        monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: self.now_s)
-
-    async def find_out(self) -> int:
-        self.asked += 1
-        self.now_s += self._takes_s
-        return self.asked
-
-
-async def test_a_dear_answer_is_kept_in_proportion_to_what_it_cost(monkeypatch: pytest.MonkeyPatch) -> None:
-    thrift, slow = Thrift(), Slow(monkeypatch, 0.1)
-
-    first = await thrift.ask("q", slow.find_out, is_fresh=False)
-    slow.now_s += 0.1 * PAUSE - 0.01
-    kept = await thrift.ask("q", slow.find_out, is_fresh=False)
-    slow.now_s += 0.02
-    anew = await thrift.ask("q", slow.find_out, is_fresh=False)
-
-    assert (first, kept, anew) == (1, 1, 2)
-
-
-async def test_what_is_asked_by_hand_is_fresh(monkeypatch: pytest.MonkeyPatch) -> None:
-    thrift, slow = Thrift(), Slow(monkeypatch, 0.1)
-
-    await thrift.ask("q", slow.find_out, is_fresh=False)
-
-    assert await thrift.ask("q", slow.find_out, is_fresh=True) == 2
-    assert await thrift.ask("q", slow.find_out, is_fresh=False) == 2
-
-
-async def test_answers_kept_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    thrift, slow = Thrift(), Slow(monkeypatch, 0.1)
-    for number in range(KEPT_MAX + 1):
-        await thrift.ask(number, slow.find_out, is_fresh=False)
-
-    await thrift.ask(0, slow.find_out, is_fresh=False)
-
-    assert slow.asked == KEPT_MAX + 2
 
 
 async def calls_of(desk: Desk, monkeypatch: pytest.MonkeyPatch, path: str) -> Counter[str]:

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from admin.console import About
-from admin.state.probes import LOOK_MS, Abroad
+from admin.state.probes import PROBE_INTERVAL_MS, RemoteNodesProbe
 from cqs.cache.interface import State
 from cqs.errors import StoreUnavailable
 from cqs.queue import Redrive
@@ -41,13 +41,13 @@ async def test_a_queues_page_names_its_home_in_each_data_centre(name: str) -> No
     town, a, b, queue = await two(name)
     await a.send(queue, "one")
     async with desk_of(a) as here, desk_of(b) as there:
-        at_home, abroad = [(await desk.get(f"/q/{ACCOUNT}/{name}")).words for desk in (here, there)]
+        at_home, probe = [(await desk.get(f"/q/{ACCOUNT}/{name}")).words for desk in (here, there)]
 
         assert "Home dc1, this data centre, since" in at_home
         assert NOT_HERE.format("dc1") not in at_home
-        assert "in dc1 Home dc1, another data centre, since" in abroad
-        assert NOT_HERE.format("dc1") in abroad
-        assert (REFUSED in abroad) == queue.settings.is_fifo
+        assert "in dc1 Home dc1, another data centre, since" in probe
+        assert NOT_HERE.format("dc1") in probe
+        assert (REFUSED in probe) == queue.settings.is_fifo
 
         await move_to(town, b, queue)
         assert "Home dc2, another data centre" in (await here.get(f"/q/{ACCOUNT}/{name}")).words
@@ -63,13 +63,13 @@ async def test_what_only_its_home_can_show_does_not_look_gone() -> None:
     paths = (f"/q/{ACCOUNT}/orders/dead-letters", f"/q/{ACCOUNT}/orders/messages/{message}")
     async with desk_of(a) as here, desk_of(b) as there:
         for path in paths:
-            at_home, abroad = (await here.get(path)).words, (await there.get(path)).words
+            at_home, probe = (await here.get(path)).words, (await there.get(path)).words
 
             assert "one" in at_home
             assert NOT_HERE.format("dc1") not in at_home
-            assert NOT_HERE.format("dc1") in abroad
-            assert "No message has exceeded" not in abroad
-            assert "It was deleted" not in abroad
+            assert NOT_HERE.format("dc1") in probe
+            assert "No message has exceeded" not in probe
+            assert "It was deleted" not in probe
 
 
 async def test_a_queue_that_no_data_centre_has_served_has_no_home_yet() -> None:
@@ -128,7 +128,7 @@ async def test_a_data_centre_whose_nodes_are_gone_needs_attention() -> None:
         assert "Nothing needs attention." in (await desk.get("/")).words
 
         await town.kill("b")
-        town.clock.advance_ms(LOOK_MS)
+        town.clock.advance_ms(PROBE_INTERVAL_MS)
         page, overview = (await desk.get("/nodes")).words, (await desk.get("/")).words
 
     assert "none alive dc2 judging by the heartbeats received here" in page
@@ -165,7 +165,7 @@ async def test_other_data_centres_are_asked_for_while_somebody_looks_and_seldom_
             await desk.get("/nodes", HX_Request="true")
             await desk.get("/", HX_Request="true")
         assert asked == ["dc2"]
-        town.clock.advance_ms(LOOK_MS)
+        town.clock.advance_ms(PROBE_INTERVAL_MS)
         await desk.get("/nodes")
         assert asked == ["dc2"] * 2
 
@@ -174,22 +174,22 @@ async def test_a_store_that_hangs_does_not_hang_pages_and_what_was_heard_stays(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     town, a, _, _ = await two()
-    abroad, let_go = Abroad(a.engine, wait_s=0, first_wait_s=1), asyncio.Event()
-    assert [node.name for node in (await abroad.heard()).nodes["dc2"]] == ["b"]
+    probe, let_go = RemoteNodesProbe(a.engine, wait_s=0, first_wait_s=1), asyncio.Event()
+    assert [node.name for node in (await probe.get()).nodes["dc2"]] == ["b"]
 
     async def hangs(_: str) -> None:
         await let_go.wait()
         raise StoreUnavailable("no quorum")
 
     monkeypatch.setattr(a.engine.cluster.coordination, "nodes", hangs)
-    town.clock.advance_ms(LOOK_MS)
-    before = await abroad.heard()
+    town.clock.advance_ms(PROBE_INTERVAL_MS)
+    before = await probe.get()
     let_go.set()
-    await until(lambda: abroad._latest._look is not None and abroad._latest._look.done())
+    await until(lambda: probe._probe._task is not None and probe._latest._look.done())
 
-    assert await abroad.heard() is before
-    assert before.asked_ms == town.clock.now_ms() - LOOK_MS
-    await abroad.end()
+    assert await probe.get() is before
+    assert before.asked_ms == town.clock.now_ms() - PROBE_INTERVAL_MS
+    await probe.end()
 
 
 def hosts(*downs: tuple[str, str, bool | None]) -> StoreReport:

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from admin.queries.dead_letters import Kind, kind_of, reason_of, shape_of
+from admin.queries.dead_letters import Kind, classify, describe_shape, explain
 from admin.state.jobs import Job, JobStatus
 from admin.views import dead_letters
 from cqs.errors import StoreUnavailable
@@ -50,7 +50,7 @@ async def bodies(desk: Desk, name: str) -> list[str]:
 
 
 async def job_ended(desk: Desk) -> Job:
-    job = desk.console.jobs.of(ACCOUNT)[0]
+    job = desk.console.jobs.in_account(ACCOUNT)[0]
     await until(lambda: not job.is_running)
     return job
 
@@ -186,7 +186,7 @@ async def test_a_queue_without_dead_letters_says_what_it_has(desk: Desk, dead: Q
     ],
 )
 def test_shapes(body: str, shape: str) -> None:
-    assert shape_of(body) == shape
+    assert describe_shape(body) == shape
 
 
 async def test_what_a_letter_tells_is_found_out_once(desk: Desk, dead: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -194,10 +194,10 @@ async def test_what_a_letter_tells_is_found_out_once(desk: Desk, dead: Queue, mo
 
     def counted(message: Message) -> Kind:
         read.append(message.body)
-        return kind_of(message)
+        return classify(message)
 
     monkeypatch.setattr(dead_letters, "kind_of", counted)
-    monkeypatch.setattr("admin.state.result_cache.PAUSE", 1e9)
+    monkeypatch.setattr("admin.state.result_cache.TTL_FACTOR", 1e9)
 
     await desk.get(f"{DEAD}/dead-letters?shape=text")
     await desk.get(f"{DEAD}/dead-letters?shape=text", HX_Request="true")
@@ -209,7 +209,7 @@ async def test_a_message_that_was_sent_to_the_dead_letter_queue_says_so(desk: De
     await desk.bench.send(dead, "by hand")
 
     message = (await there(desk, dead))[-1].message
-    assert reason_of(message, desk.bench.engine.registry) == "It was sent directly to this queue."
+    assert explain(message, desk.bench.engine.registry) == "It was sent directly to this queue."
 
 
 async def test_letters_are_told_apart_by_the_error_that_they_tell_of(desk: Desk, dead: Queue) -> None:

@@ -10,7 +10,7 @@ from multidict import CIMultiDict
 
 from admin.console import About
 from admin.security.headers import POLICY
-from admin.state.change_log import Question
+from admin.state.change_log import ChangeQuery
 from cqs.identity import Role
 from cqs.util.net import Network
 from tests.console.desk import PASSWORD, Desk, make_desk
@@ -188,7 +188,7 @@ async def test_only_listed_proxies_say_for_whom_they_ask(proxies: tuple[Network,
     await desk.log_in("alice")
 
     await desk.client.close()
-    lines, _ = await desk.console.actions.find(Question(), 1)
+    lines, _ = await desk.console.change_log.find(ChangeQuery(), 1)
     assert lines[0].address == address
 
 

@@ -174,5 +174,5 @@ async def test_moving_letters_asks_for_what_is_done_to_them(
     seen = await enforced.post(f"/q/{ACCOUNT}/dead/redrive", {"which": which, "target": "source", "chosen": "one"})
 
     assert ("explicit deny" in seen.words) is is_refused
-    begun = [*enforced.console.jobs.of(ACCOUNT), *enforced.bench.engine.moves.newest()]
+    begun = [*enforced.console.jobs.in_account(ACCOUNT), *enforced.bench.engine.moves.newest()]
     assert len(begun) == (0 if is_refused else 1)

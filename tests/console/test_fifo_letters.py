@@ -29,7 +29,7 @@ async def orders(desk: Desk) -> Queue:
 
 async def redriven(desk: Desk) -> Job:
     await desk.post(f"/q/{ACCOUNT}/dead.fifo/redrive", {"which": "matching"})
-    job = desk.console.jobs.of(ACCOUNT)[0]
+    job = desk.console.jobs.in_account(ACCOUNT)[0]
     await until(lambda: not job.is_running)
     return job
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from admin.console import About
-from admin.state.probes import LOOK_MS, Health
+from admin.state.probes import PROBE_INTERVAL_MS, HealthProbe
 from cqs.errors import StoreUnavailable
 from tests.console.desk import Desk, make_desk
 from tests.engine import Bench, make_bench, until
@@ -31,16 +31,16 @@ class Hanging:
 
 async def test_a_store_that_hangs_does_not_hang_the_page(monkeypatch: pytest.MonkeyPatch) -> None:
     bench = await make_bench()
-    health = Health(bench.engine, wait_s=0, first_wait_s=0)
+    health = HealthProbe(bench.engine, wait_s=0, first_wait_s=0)
     store = Hanging(bench, monkeypatch)
 
     assert await health.problem() == ""
-    bench.clock.advance_ms(LOOK_MS)
+    bench.clock.advance_ms(PROBE_INTERVAL_MS)
     assert await health.problem() == ""
     assert store.asked == 1
 
     store.let_go.set()
-    await until(lambda: health._latest.known != "")
+    await until(lambda: health._probe.known != "")
     assert "store does not answer: no quorum" in await health.problem()
     await health.end()
 
@@ -50,7 +50,7 @@ async def test_what_answers_at_once_is_told_at_once_and_asked_seldom(desk: Desk)
 
     for _ in range(3):
         assert "no quorum" in (await desk.get("/")).words
-    desk.bench.clock.advance_ms(LOOK_MS)
+    desk.bench.clock.advance_ms(PROBE_INTERVAL_MS)
     assert "no quorum" not in (await desk.get("/")).words
 
 
@@ -70,7 +70,7 @@ async def test_what_ready_tells_is_on_the_overview_and_with_the_node() -> None:
 
 async def test_a_server_that_ends_waits_for_no_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     bench = await make_bench()
-    health = Health(bench.engine, wait_s=0, first_wait_s=0)
+    health = HealthProbe(bench.engine, wait_s=0, first_wait_s=0)
     Hanging(bench, monkeypatch)
     await health.problem()
 

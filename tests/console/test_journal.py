@@ -10,7 +10,7 @@ import pytest
 
 from admin.console import About
 from admin.state import journal_search
-from admin.state.journal_search import WAITING_MAX, Found, Searches, search
+from admin.state.journal_search import WAITING_MAX, JournalSearches, SearchResult, search
 from cqs.errors import ServiceUnavailable
 from cqs.events import VERSION, EventName, Line
 from cqs.journal.files import name_of
@@ -138,14 +138,14 @@ async def test_the_journal_is_searched_once_at_a_time_and_few_wait(
     """A search uses a core for seconds: eight at once made a send twenty times slower."""
     run_concurrently: list[int] = []
     running: list[int] = []
-    searches = Searches()
+    searches = JournalSearches()
     at_once = WAITING_MAX + 1
 
-    def watched(*arguments: object) -> Found:
+    def watched(*arguments: object) -> SearchResult:
         running.append(1)
         run_concurrently.append(len(running))
         running.pop()
-        return Found([], 0, True)
+        return SearchResult([], 0, True)
 
     monkeypatch.setattr(journal_search, "search", watched)
     asked = [asyncio.create_task(searches.search(folder, MESSAGE, ACCOUNT)) for _ in range(at_once + 3)]

@@ -1,117 +1,115 @@
-"""Compiled templates on disk: used again, never stale, and not needed."""
+"""The bytecode cache of templates: reused, never stale, private, and optional."""
 
 from __future__ import annotations
 
 import os
+import shutil
 import sys
-from collections.abc import Callable
+import tempfile
 from pathlib import Path
 
-import jinja2
 import pytest
 from jinja2 import Environment, FileSystemLoader
 
+from admin.render import templates
 from admin.render.formats import FILTERS
-from admin.render.templates import TEMPLATES, KeptPages, Templates
+from admin.render.templates import TEMPLATES, Templates, open_bytecode_cache
 
 pytestmark = pytest.mark.slow
 
 PAGE = "hello.html"
 
 
-class Pages:
-    """An environment with one template, and how many templates it has compiled."""
+class Renderer(Environment):
+    """An environment with the console's bytecode cache, which counts the templates that it compiles."""
 
-    def __init__(self, folder: Path, of: bytes = b"") -> None:
+    def __init__(self, directory):
+        super().__init__(loader=FileSystemLoader(directory), bytecode_cache=open_bytecode_cache(), autoescape=True)
         self.compiled = 0
-        self._folder = folder
-        kept = KeptPages(folder / "kept", of)
-        self._environment = Environment(loader=FileSystemLoader(folder), bytecode_cache=kept, autoescape=True)
-        compile_page = self._environment.compile
 
-        def counted(*given: object, **named: object) -> object:
-            self.compiled += 1
-            return compile_page(*given, **named)  # type: ignore[call-overload]
+    def compile(self, *args, **kwargs):
+        self.compiled += 1
+        return super().compile(*args, **kwargs)
 
-        self._environment.compile = counted  # type: ignore[method-assign,assignment]
-
-    def rendered(self) -> str:
-        return self._environment.get_template(PAGE).render()
-
-    @property
-    def kept(self) -> list[Path]:
-        return list((self._folder / "kept").iterdir())
+    def render(self):
+        return self.get_template(PAGE).render(), self.compiled
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The temporary directory of the process, with one template in it."""
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     (tmp_path / PAGE).write_text("hello")
     return tmp_path
 
 
-def test_a_template_is_compiled_once(folder: Path) -> None:
-    first, second = Pages(folder), Pages(folder)
-
-    assert (first.rendered(), second.rendered()) == ("hello", "hello")
-
-    assert (first.compiled, second.compiled) == (1, 0)
-    assert [path.name for path in second.kept] == [f"{PAGE}.{sys.implementation.cache_tag}"]
+def cached(directory: Path) -> list[Path]:
+    return list(directory.glob("*/*"))
 
 
-def test_a_template_that_was_changed_is_compiled_again(folder: Path) -> None:
-    Pages(folder).rendered()
-    times = (folder / PAGE).stat()
-    (folder / PAGE).write_text("HELLO")
-    os.utime(folder / PAGE, ns=(times.st_atime_ns, times.st_mtime_ns))
+def test_a_template_is_compiled_once_into_a_private_directory(directory: Path) -> None:
+    assert [Renderer(directory).render() for _ in range(2)] == [("hello", 1), ("hello", 0)]
 
-    assert Pages(folder).rendered() == "HELLO"
+    [file] = cached(directory)
+    assert file.parent.stat().st_mode & 0o077 == 0
 
 
-@pytest.mark.parametrize("change", ["rendering", "jinja"])
-def test_what_was_compiled_by_others_is_not_used(folder: Path, monkeypatch: pytest.MonkeyPatch, change: str) -> None:
-    Pages(folder).rendered()
-    if change == "jinja":
-        monkeypatch.setattr(jinja2, "__version__", "99.0")
-    other = Pages(folder, of=b"other options" if change == "rendering" else b"")
+def test_a_changed_template_is_compiled_again(directory: Path) -> None:
+    Renderer(directory).render()
+    times = (directory / PAGE).stat()
+    (directory / PAGE).write_text("HELLO")
+    os.utime(directory / PAGE, ns=(times.st_atime_ns, times.st_mtime_ns))
 
-    assert (other.rendered(), other.compiled) == ("hello", 1)
+    assert Renderer(directory).render() == ("HELLO", 1)
 
 
-@pytest.mark.parametrize("spoil", [lambda code: b"", lambda code: code[:40], lambda code: code[:32] + b"N"])
-def test_a_broken_file_is_written_anew(folder: Path, spoil: Callable[[bytes], bytes]) -> None:
-    pages = Pages(folder)
-    pages.rendered()
-    [file] = pages.kept
+def test_code_of_another_jinja_or_other_options_is_not_used(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Renderer(directory).render()
+    monkeypatch.setattr(templates, "_COMPILER", "another")
+
+    assert Renderer(directory).render() == ("hello", 1)
+
+
+def test_a_truncated_file_is_written_again(directory: Path) -> None:
+    Renderer(directory).render()
+    [file] = cached(directory)
     whole = file.read_bytes()
-    file.write_bytes(spoil(whole))
 
-    assert Pages(folder).rendered() == "hello"
-
-    assert file.read_bytes() == whole
-
-
-def test_without_a_folder_to_write_pages_are_compiled_each_time(folder: Path) -> None:
-    (folder / "kept").write_text("a file stands where the folder would be")
-
-    pages = [Pages(folder), Pages(folder)]
-
-    assert [(one.rendered(), one.compiled) for one in pages] == [("hello", 1)] * 2
+    for length in range(0, 100, 5):
+        file.write_bytes(whole[:length])
+        assert [Renderer(directory).render() for _ in range(2)] == [("hello", 1), ("hello", 0)]
 
 
-def test_nothing_is_written_if_python_writes_no_bytecode(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_a_private_directory_templates_are_compiled_each_time(directory: Path) -> None:
+    Renderer(directory).render()
+    [file] = cached(directory)
+    shutil.rmtree(file.parent)
+    file.parent.write_text("a file stands where the directory would be")
+
+    assert [Renderer(directory).render() for _ in range(2)] == [("hello", 1)] * 2
+
+
+def test_a_cache_that_can_not_be_written_does_not_fail_a_page(directory: Path) -> None:
+    renderer = Renderer(directory)
+    [cache] = directory.glob("*/")
+    cache.rmdir()
+
+    assert renderer.render() == ("hello", 1)
+
+
+def test_nothing_is_written_if_python_writes_no_bytecode(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "dont_write_bytecode", True)
 
-    assert Pages(folder).rendered() == "hello"
+    assert Renderer(directory).render() == ("hello", 1)
 
-    assert not (folder / "kept").exists()
+    assert cached(directory) == []
 
 
-def test_each_page_of_the_console_is_kept(folder: Path) -> None:
-    Templates(folder / "kept").warm()
+def test_every_template_of_the_console_is_cached(directory: Path) -> None:
+    Templates().warm()
 
-    kept = {path.name.removesuffix(f".{sys.implementation.cache_tag}") for path in (folder / "kept").iterdir()}
-    assert kept == {str(path.relative_to(TEMPLATES)).replace("/", ".") for path in TEMPLATES.rglob("*.html")}
+    assert len(cached(directory)) == len(list(TEMPLATES.rglob("*.html")))
 
 
 def test_no_filter_runs_while_a_template_is_compiled() -> None:

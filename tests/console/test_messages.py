@@ -51,7 +51,7 @@ async def test_looking_at_every_state_changes_nothing(desk: Desk, orders: Queue)
 async def test_a_message_in_flight_says_who_holds_it_and_until_when(desk: Desk, orders: Queue) -> None:
     await desk.bench.send(orders, "one")
     delivery = (await desk.bench.receive(orders))[0]
-    desk.console.lately.received(orders, [delivery.received], is_from_store=False, receiver_id="AIDAWORKER")
+    desk.console.recent_events.received(orders, [delivery.received], is_from_store=False, receiver_id="AIDAWORKER")
 
     page = await desk.get(f"{ORDERS}/messages?state=in_flight")
 
@@ -63,7 +63,7 @@ async def test_a_receiver_that_is_a_user_is_told_by_name(desk: Desk, orders: Que
     user = await desk.accounts.add_user("worker", ACCOUNT, Role.OPERATOR)
     await desk.bench.send(orders, "one")
     delivery = (await desk.bench.receive(orders))[0]
-    desk.console.lately.received(orders, [delivery.received], is_from_store=False, receiver_id=user.user_id)
+    desk.console.recent_events.received(orders, [delivery.received], is_from_store=False, receiver_id=user.user_id)
 
     for path in ("", "/messages?state=in_flight", f"/messages/{delivery.message.message_id}"):
         assert "worker" in (await desk.get(ORDERS + path)).words, path
@@ -111,7 +111,7 @@ async def test_a_message_is_found_by_its_id(desk: Desk, orders: Queue) -> None:
 async def test_a_search_goes_on_from_step_to_step_until_all_was_looked_at(
     desk: Desk, orders: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("admin.views.messages.SCAN_A_TURN", 4)
+    monkeypatch.setattr("admin.views.messages.SCAN_CHUNK", 4)
     monkeypatch.setattr("admin.views.messages.STEP_S_MAX", 0.0)
     await desk.bench.send(orders, *["hay"] * 10, "needle")
 
@@ -129,7 +129,7 @@ async def test_a_search_goes_on_from_step_to_step_until_all_was_looked_at(
 
 
 async def test_a_search_stops_at_its_stated_limit(desk: Desk, orders: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("admin.views.messages.SCAN_A_TURN", 2)
+    monkeypatch.setattr("admin.views.messages.SCAN_CHUNK", 2)
     monkeypatch.setattr("admin.views.messages.SCAN_LIMIT", 4)
     await desk.bench.send(orders, *["hay"] * 10)
 
@@ -189,13 +189,13 @@ async def test_json_is_shown_in_lines(desk: Desk, orders: Queue) -> None:
 
 
 async def test_a_message_has_a_life(desk: Desk, orders: Queue) -> None:
-    lately = desk.console.lately
+    recent_events = desk.console.recent_events
     await desk.bench.send(orders, "one")
     message = (await there(desk, orders))[0].message
-    lately.sent(orders, [message])
+    recent_events.sent(orders, [message])
     delivery = (await desk.bench.receive(orders))[0]
-    lately.received(orders, [delivery.received], is_from_store=False, receiver_id="AIDAWORKER")
-    lately.hidden(orders, Receipt(message.address, orders.uid, 1, 1), desk.bench.clock.now_ms())
+    recent_events.received(orders, [delivery.received], is_from_store=False, receiver_id="AIDAWORKER")
+    recent_events.hidden(orders, Receipt(message.address, orders.uid, 1, 1), desk.bench.clock.now_ms())
 
     page = await desk.get(f"{ORDERS}/messages/{message.message_id}")
 
@@ -215,9 +215,9 @@ async def test_a_message_that_is_gone_is_told(desk: Desk, orders: Queue) -> None
 async def test_of_a_message_that_is_gone_its_life_is_still_told(desk: Desk, orders: Queue) -> None:
     await desk.bench.send(orders, "one")
     message = (await there(desk, orders))[0].message
-    desk.console.lately.sent(orders, [message])
+    desk.console.recent_events.sent(orders, [message])
     await discard(desk.bench.engine, orders, message.address)
-    desk.console.lately.deleted(orders, [message.address])
+    desk.console.recent_events.deleted(orders, [message.address])
 
     page = await desk.get(f"{ORDERS}/messages/{message.message_id}")
 

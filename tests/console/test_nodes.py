@@ -124,7 +124,7 @@ async def test_each_cache_server_is_told_with_its_queues() -> None:
     def place(shard: Shard) -> str:
         return "a"
 
-    desk = await make_desk(about=About(servers=servers, place=place))
+    desk = await make_desk(about=About(servers=servers, cache_server=place))
     for name in ("orders", "bills"):
         await desk.bench.send(await desk.bench.create(name), "one", "two")
     await Sampler(desk.bench.engine).sample()

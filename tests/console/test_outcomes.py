@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from admin.console import About
-from admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, drills_of
+from admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, parse_drills
 from spark_jobs.report.page import write_report
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through
@@ -72,7 +72,7 @@ async def test_drills_are_listed_and_opened_with_what_repeats_them(reader: Desk,
 def test_the_drills_of_this_project_are_read() -> None:
     content = (DOCS / "drills.json").read_bytes()
 
-    assert len(drills_of(content)) == len(json.loads(content)) > 10
+    assert len(parse_drills(content)) == len(json.loads(content)) > 10
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ async def test_files_that_are_no_outcome_are_only_files(reader: Desk, tmp_path: 
 def test_rows_are_bounded() -> None:
     rows = {str(number): {"name": "x"} for number in range(DRILLS_MAX + 1)}
 
-    assert len(drills_of(json.dumps(rows).encode())) == DRILLS_MAX
+    assert len(parse_drills(json.dumps(rows).encode())) == DRILLS_MAX
 
 
 async def test_a_file_that_is_too_large_is_not_read_for_the_list(reader: Desk, tmp_path: Path) -> None:

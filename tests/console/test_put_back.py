@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.state.pending import OFFERS_MAX, REGRET_MS, Grace
+from admin.state.pending import OFFERS_MAX, RESTORE_WINDOW_MS, PendingChanges
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from cqs.queue import Queue, QueueName
@@ -32,10 +32,10 @@ async def desk(over: asyncio.Event) -> AsyncIterator[Desk]:
     bench = await make_bench()
 
     async def pause(wait_s: float) -> None:
-        assert wait_s == REGRET_MS / 1_000
+        assert wait_s == RESTORE_WINDOW_MS / 1_000
         await over.wait()
 
-    desk = await make_desk(bench=bench, grace=Grace(bench.clock, pause=pause))
+    desk = await make_desk(bench=bench, pending_changes=PendingChanges(bench.clock, pause=pause))
     await bench.create("orders")
     yield desk
     await desk.client.close()
@@ -54,7 +54,7 @@ async def save(desk: Desk, **changes: str) -> Seen:
 
 
 def number(desk: Desk) -> int:
-    return desk.console.grace.of(ACCOUNT)[-1].number
+    return desk.console.pending_changes.in_account(ACCOUNT)[-1].number
 
 
 async def test_settings_and_tags_are_put_back_in_one_step(desk: Desk) -> None:
@@ -86,7 +86,7 @@ async def test_only_the_last_change_of_a_queue_can_be_put_back(desk: Desk) -> No
     await save(desk, visibility_ms="2 m")
     await save(desk, visibility_ms="3 m")
 
-    assert len(desk.console.grace.of(ACCOUNT)) == 1
+    assert len(desk.console.pending_changes.in_account(ACCOUNT)) == 1
     await desk.post(f"/undo/{number(desk)}")
     assert now(desk).settings.visibility_ms == 120_000
 
@@ -105,7 +105,7 @@ async def test_when_the_minute_is_over_nothing_is_put_back(desk: Desk, over: asy
     await save(desk, visibility_ms="2 m")
     last = number(desk)
     over.set()
-    await until(lambda: not desk.console.grace.of(ACCOUNT))
+    await until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
 
     assert "Too late" in (await desk.post(f"/undo/{last}")).words
     assert now(desk).settings.visibility_ms == 120_000
@@ -114,7 +114,7 @@ async def test_when_the_minute_is_over_nothing_is_put_back(desk: Desk, over: asy
 async def test_a_server_that_ends_puts_nothing_back(desk: Desk) -> None:
     await save(desk, visibility_ms="2 m")
 
-    await desk.console.grace.end()
+    await desk.console.pending_changes.end()
 
     assert now(desk).settings.visibility_ms == 120_000
 
@@ -169,13 +169,13 @@ async def test_who_may_not_change_the_queue_puts_nothing_back(desk: Desk) -> Non
 
 
 async def test_offers_are_bounded_and_never_hold_up_a_purge(desk: Desk) -> None:
-    grace = desk.console.grace
+    pending_changes = desk.console.pending_changes
 
     async def nothing() -> None:
         pass
 
     for place in range(OFFERS_MAX + 5):
-        grace.offer("changed", QueueName(ACCOUNT, f"q{place}"), nothing)
+        pending_changes.offer("changed", QueueName(ACCOUNT, f"q{place}"), nothing)
 
-    kept = grace.of(ACCOUNT)
+    kept = pending_changes.in_account(ACCOUNT)
     assert (len(kept), kept[0].queue) == (OFFERS_MAX, "q5")

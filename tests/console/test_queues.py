@@ -10,7 +10,7 @@ import tomllib
 
 import pytest
 
-from admin.queries.queue_list import ORDERS, Choice, counts_of, find, rates_of, ring_of
+from admin.queries.queue_list import ORDERS, QueueListOptions, compute_rates, find, get_counts, get_ring
 from cqs.config.queues import read_queues
 from cqs.queue import Queue, Redrive
 from cqs.runtime import declared_queues
@@ -141,8 +141,8 @@ async def test_queues_taken_away_as_toml_can_be_declared_elsewhere(desk: Desk) -
 
 def number_of(bench: Bench, queue: Queue, order: str) -> float:
     """Returns the value that a list in this order is sorted by."""
-    now_ms, counts = bench.clock.now_ms(), counts_of(bench.engine, queue)
-    sent, deleted = rates_of(ring_of(bench.engine, queue), now_ms)
+    now_ms, counts = bench.clock.now_ms(), get_counts(bench.engine, queue)
+    sent, deleted = compute_rates(get_ring(bench.engine, queue), now_ms)
     numbers: dict[str, float] = {
         "backlog": counts.ready + counts.in_flight + counts.delayed,
         "ready": counts.ready,
@@ -168,7 +168,7 @@ async def test_sorting_only_what_is_not_zero_is_sorting_all(order: str, is_up: b
             await bench.receive(queue, 1)
     await Sampler(bench.engine).sample()
 
-    found = find(bench.engine, ACCOUNT, Choice(order=order, is_up=is_up))
+    found = find(bench.engine, ACCOUNT, QueueListOptions(order=order, is_up=is_up))
 
     expected = sorted(bench.engine.registry, key=lambda queue: queue.name, reverse=order == "name" and not is_up)
     if order != "name":
@@ -179,4 +179,4 @@ async def test_sorting_only_what_is_not_zero_is_sorting_all(order: str, is_up: b
 async def test_sorting_ten_thousand_queues_asks_the_cache_for_none(desk: Desk) -> None:
     desk.bench.cache.fail("survey", AssertionError("asked"))
 
-    assert find(desk.bench.engine, ACCOUNT, Choice(order="oldest")) == []
+    assert find(desk.bench.engine, ACCOUNT, QueueListOptions(order="oldest")) == []

@@ -42,7 +42,7 @@ async def test_a_job_stops_when_its_user_is_disabled_or_may_only_read(
     monkeypatch.setattr(redrive, "resend", resend_the_last)
     monkeypatch.setattr(redrive, "AT_A_TIME", 1)
     await desk.post(f"/q/{ACCOUNT}/dead/redrive", which="matching")
-    job = desk.console.jobs.of(ACCOUNT)[0]
+    job = desk.console.jobs.in_account(ACCOUNT)[0]
     await until(lambda: not job.is_running)
 
     assert (job.status, job.done) == (JobStatus.FAILED, 1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from admin.routes import ROUTES, Action, Page
-from admin.security.roles import LOOK, MANAGE
+from admin.security.roles import MANAGE, VIEW
 from cqs.auth.policy.actions import is_in_role
 from cqs.identity import Role
 from cqs.queue import QueueName, Redrive
@@ -16,7 +16,7 @@ from tests.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 
-ACTIONS = [route for route in ROUTES if isinstance(route, Action) and route.needs not in (None, LOOK)]
+ACTIONS = [route for route in ROUTES if isinstance(route, Action) and route.needs not in (None, VIEW)]
 OTHER = "111122223333"
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from admin.security.session import AGE_MS_MAX, IDLE_MS_MAX, TOUCH_MS, Flash, Sessions
-from admin.state.change_log import Question
+from admin.state.change_log import ChangeQuery
 from cqs.identity import Role, User
 from cqs.testing.clock import ManualClock
 from tests.console.desk import PASSWORD, Desk
@@ -169,13 +169,13 @@ async def test_knocking_at_a_locked_door_fills_no_log(desk: Desk) -> None:
     for _ in range(30):
         await desk.log_in("alice", "wrong password")
 
-    lines, _ = await desk.console.actions.find(Question(), 100)
+    lines, _ = await desk.console.change_log.find(ChangeQuery(), 100)
 
     assert len(lines) == 5
 
 
 def desk_folder(desk: Desk) -> Path:
-    return Path(desk.console.actions.where)
+    return Path(desk.console.change_log.where)
 
 
 async def test_a_link_from_another_site_comes_again_with_its_cookie(alice: Desk) -> None:

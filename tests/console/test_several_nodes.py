@@ -29,13 +29,13 @@ async def pair(desk: Desk) -> AsyncIterator[tuple[Desk, Desk]]:
 
 async def test_an_undo_that_comes_to_the_wrong_node_calls_off_nothing_else(pair: tuple[Desk, Desk]) -> None:
     here, there = pair
-    (meant,) = here.console.grace.of(ACCOUNT)
+    (meant,) = here.console.pending_changes.in_account(ACCOUNT)
 
     words = (await there.post(f"/undo/{meant.number}")).words
 
     assert "Cancelled" not in words
-    assert [one.text for one in there.console.grace.of(ACCOUNT)] == ["mails will be purged"]
-    assert here.console.grace.of(ACCOUNT) == [meant]
+    assert [one.text for one in there.console.pending_changes.in_account(ACCOUNT)] == ["mails will be purged"]
+    assert here.console.pending_changes.in_account(ACCOUNT) == [meant]
 
 
 async def test_a_job_is_not_stopped_in_place_of_another_nodes(pair: tuple[Desk, Desk]) -> None:

@@ -103,7 +103,7 @@ async def test_every_command_of_the_aws_cli_is_one(copied: dict[str, list[str]])
 
 
 def test_what_aws_has_not_is_known() -> None:
-    assert {one.name for one in EXTENSIONS} - set(AWS.operation_names) == snippets.NOT_OF_AWS
+    assert {one.name for one in EXTENSIONS} - set(AWS.operation_names) == snippets.EXTENSION_ACTIONS
 
 
 @pytest.mark.parametrize("mode", ["open", "signed"])

@@ -14,7 +14,7 @@ from admin.exports import attachment
 from admin.forms.filter import at_path
 from admin.forms.queue import read_duration
 from admin.render import formats
-from admin.render.bodies import SHOWN_MAX, hex_dump, pretty_json, preview, shown
+from admin.render.bodies import SHOWN_MAX, format_body, hex_dump, pretty_json, preview
 from admin.render.paging import paged
 from admin.render.sparkline import sparkline
 from tests.console.desk import Desk
@@ -98,7 +98,7 @@ def test_a_preview_is_one_short_line(text: str) -> None:
 )
 def test_json_that_is_none_is_shown_as_text(body: str) -> None:
     assert pretty_json(body, 1_000) is None
-    assert shown(body, "json").kind == "text"
+    assert format_body(body, "json").kind == "text"
 
 
 @pytest.mark.parametrize(
@@ -107,7 +107,7 @@ def test_json_that_is_none_is_shown_as_text(body: str) -> None:
 )
 def test_of_json_that_is_long_in_lines_only_the_beginning_is_written(body: str) -> None:
     pretty = pretty_json(body, 1_000)
-    seen = shown(body, "json")
+    seen = format_body(body, "json")
 
     assert pretty is not None
     assert 990 <= len(pretty) <= 1_000
@@ -127,7 +127,7 @@ def test_a_glimpse_is_the_beginning_and_looks_no_further(text: str, monkeypatch:
 
     monkeypatch.setattr(unicodedata, "category", counted)
 
-    assert formats.glimpse(text * 50, 20) == wanted
+    assert formats.excerpt(text * 50, 20) == wanted
     assert len(looked_at) <= 21
 
 

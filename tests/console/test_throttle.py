@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from admin.security.throttle import BOOK_MAX, LOCK_MS_MAX, Throttle
+from admin.security.throttle import ENTRIES_MAX, LOCK_MS_MAX, Throttle
 from cqs.testing.clock import ManualClock
 
 pytestmark = pytest.mark.slow
@@ -58,7 +58,7 @@ def test_who_comes_from_an_unknown_address_locks_nobody_else_out() -> None:
 def test_nobody_gets_further_tries_by_making_names_up() -> None:
     throttle = Throttle(ManualClock())
     free = 0
-    for number in range(BOOK_MAX):
+    for number in range(ENTRIES_MAX):
         free += throttle.begin("alice", "192.0.2.1") == 0
         throttle.begin(f"nobody{number}", "192.0.2.1")
 
@@ -69,7 +69,7 @@ def test_who_is_locked_out_is_not_forgotten_when_many_others_try() -> None:
     throttle = Throttle(ManualClock())
     for _ in range(5):
         throttle.begin("alice", "192.0.2.1")
-    for number in range(BOOK_MAX):
+    for number in range(ENTRIES_MAX):
         throttle.begin(f"nobody{number}", f"2001:db8:{number:x}::1")
 
     assert throttle.begin("alice", "192.0.2.1") > 0

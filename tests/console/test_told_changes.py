@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.state.change_log import Line, Question
-from admin.state.pending import Grace
+from admin.state.change_log import ChangeQuery, ChangeRecord
+from admin.state.pending import PendingChanges
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import QueueName
 from cqs.service import queues
@@ -35,22 +35,22 @@ async def patient(over: asyncio.Event, tmp_path: Path) -> AsyncIterator[Desk]:
     async def pause(_: float) -> None:
         await over.wait()
 
-    desk = await make_desk(bench=bench, grace=Grace(bench.clock, pause=pause), folder=tmp_path)
+    desk = await make_desk(bench=bench, pending_changes=PendingChanges(bench.clock, pause=pause), folder=tmp_path)
     for name in ("orders", "mails"):
         await bench.create(name)
     yield desk
     await desk.client.close()
 
 
-async def told(desk: Desk, action: str) -> list[Line]:
+async def told(desk: Desk, action: str) -> list[ChangeRecord]:
     """Returns the log's lines, oldest first."""
-    lines, _ = await desk.console.actions.find(Question(action=action), 1_000)
+    lines, _ = await desk.console.change_log.find(ChangeQuery(action=action), 1_000)
     return lines[::-1]
 
 
 async def settled(desk: Desk) -> None:
-    await until(lambda: not [one for one in desk.console.grace.of(ACCOUNT) if one.task is not None])
-    await desk.console.grace.end()
+    await until(lambda: not [one for one in desk.console.pending_changes.in_account(ACCOUNT) if one.task is not None])
+    await desk.console.pending_changes.end()
 
 
 async def test_what_is_done_later_is_written_when_asked_for_and_when_done(patient: Desk, over: asyncio.Event) -> None:
@@ -81,7 +81,7 @@ async def test_what_waits_is_named(patient: Desk, names: list[str], told: str) -
 
     await patient.post("/queues/purge", {"chosen": names}, typed=typed)
 
-    assert [one.text for one in patient.console.grace.of(ACCOUNT)] == [told]
+    assert [one.text for one in patient.console.pending_changes.in_account(ACCOUNT)] == [told]
 
 
 async def test_what_fails_later_is_written_for_each_queue(patient: Desk, over: asyncio.Event) -> None:
@@ -115,7 +115,7 @@ async def test_a_change_that_breaks_is_written_as_failed(
 
 async def test_what_is_called_off_is_written_with_its_name(patient: Desk) -> None:
     await patient.post("/queues/purge", chosen="orders", typed="orders")
-    (pending,) = patient.console.grace.of(ACCOUNT)
+    (pending,) = patient.console.pending_changes.in_account(ACCOUNT)
     await patient.post(f"/undo/{pending.number}")
 
     (line,) = await told(patient, "Undo")
@@ -128,7 +128,7 @@ async def test_what_is_called_off_is_written_with_its_name(patient: Desk) -> Non
 async def test_what_a_server_that_ends_has_not_done_is_written(patient: Desk) -> None:
     await patient.post("/queues/purge", chosen="orders", typed="orders")
 
-    await patient.console.grace.end()
+    await patient.console.pending_changes.end()
 
     assert [line.error for line in await told(patient, "PurgeQueue")] == ["", "The server stopped before it was done."]
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.state.pending import FAILED_SHOWN_MS, GRACE_MS, REGRET_MS, Grace
+from admin.state.pending import FAILED_SHOWN_MS, RESTORE_WINDOW_MS, UNDO_DELAY_MS, PendingChanges
 from cqs.identity import Role
 from cqs.queue import QueueName
 from cqs.service import queues
@@ -32,10 +32,10 @@ async def patient(over: asyncio.Event) -> AsyncIterator[Desk]:
     bench = await make_bench()
 
     async def pause(wait_s: float) -> None:
-        assert wait_s in (GRACE_MS / 1_000, REGRET_MS / 1_000)
+        assert wait_s in (UNDO_DELAY_MS / 1_000, RESTORE_WINDOW_MS / 1_000)
         await over.wait()
 
-    desk = await make_desk(bench=bench, grace=Grace(bench.clock, pause=pause))
+    desk = await make_desk(bench=bench, pending_changes=PendingChanges(bench.clock, pause=pause))
     await bench.send(await bench.create("orders"), "one", "two")
     yield desk
     await desk.client.close()
@@ -48,7 +48,7 @@ async def ready(desk: Desk) -> int:
 
 
 async def done(desk: Desk) -> None:
-    await until(lambda: not desk.console.grace.of(ACCOUNT))
+    await until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
 
 
 async def purge(desk: Desk) -> str:
@@ -89,7 +89,7 @@ async def test_what_waits_is_not_done_to_a_namesake_made_meanwhile(
     await patient.bench.send(await patient.bench.create("orders"), "another")
 
     over.set()
-    await until(lambda: any(one.problem for one in patient.console.grace.of(ACCOUNT)))
+    await until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert await ready(patient) == 1
 
@@ -113,7 +113,7 @@ async def test_what_waits_is_not_done_for_a_user_who_may_not_any_more(
         await patient.accounts.set_role("bob", role)
 
     over.set()
-    await until(lambda: any(one.problem for one in patient.console.grace.of(ACCOUNT)))
+    await until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert await ready(patient) == 2
 
@@ -128,8 +128,13 @@ async def test_what_waits_ends_with_all_sessions_of_its_user_but_not_with_one(
     await patient.post(way_out)
 
     over.set()
-    await until(lambda: patient.console.grace.get(1) is None or patient.console.grace.of(ACCOUNT)[0].problem != "")
-    await patient.console.grace.end()
+    await until(
+        lambda: (
+            patient.console.pending_changes.get(1) is None
+            or patient.console.pending_changes.in_account(ACCOUNT)[0].problem != ""
+        )
+    )
+    await patient.console.pending_changes.end()
 
     assert await ready(patient) == left
 
@@ -139,8 +144,8 @@ async def test_what_waits_is_shown_in_the_account_of_its_queue(patient: Desk) ->
 
     await patient.post("/queues/purge", chosen="theirs", typed="theirs", account="111122223333")
 
-    assert [one.text for one in patient.console.grace.of("111122223333")] == ["theirs will be purged"]
-    assert not patient.console.grace.of(ACCOUNT)
+    assert [one.text for one in patient.console.pending_changes.in_account("111122223333")] == ["theirs will be purged"]
+    assert not patient.console.pending_changes.in_account(ACCOUNT)
     assert "111122223333/theirs" in (await patient.get("/changes")).words
 
 
@@ -161,7 +166,7 @@ async def test_deleting_messages_can_be_called_off_or_is_done(patient: Desk, ove
     words = (await patient.post(f"/q/{ACCOUNT}/orders/messages/chosen", {"do": "delete", "chosen": one})).words
     over.set()
     await done(patient)
-    await patient.console.grace.end()
+    await patient.console.pending_changes.end()
 
     assert "1 message of orders will be deleted in 10 seconds" in words
     assert await ready(patient) == 1
@@ -171,17 +176,17 @@ async def test_what_fails_later_is_told_for_a_while(patient: Desk, over: asyncio
     await purge(patient)
     await purge(patient)
     over.set()
-    await until(lambda: any(one.problem for one in patient.console.grace.of(ACCOUNT)))
+    await until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
 
     assert "Not done. orders will be purged: Nothing was done. Not purged" in (await patient.get("/")).words
-    patient.bench.clock.advance_ms(GRACE_MS + FAILED_SHOWN_MS + 1)
+    patient.bench.clock.advance_ms(UNDO_DELAY_MS + FAILED_SHOWN_MS + 1)
     assert "Not done." not in (await patient.get("/")).words
 
 
 async def test_a_server_that_ends_does_nothing_that_still_waits(patient: Desk) -> None:
     await purge(patient)
 
-    await patient.console.grace.end()
+    await patient.console.pending_changes.end()
 
     assert await ready(patient) == 2
 
@@ -198,4 +203,4 @@ async def test_nobody_calls_off_what_is_none_of_his_business(patient: Desk) -> N
         assert page.status == 403 or "Too late" in page.words
         assert "Undo" not in (await patient.get("/")).words
 
-    assert len(patient.console.grace.of(ACCOUNT)) == 1
+    assert len(patient.console.pending_changes.in_account(ACCOUNT)) == 1

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from admin.state.pending import Grace
+from admin.state.pending import PendingChanges
 from cqs.api.siblings import Siblings
 from cqs.identity import Role
 from tests.console.desk import Desk, make_desk
@@ -26,8 +26,8 @@ async def worker(folder: Path, number: int) -> tuple[Desk, Siblings]:
     async def pause(_: float) -> None:
         await asyncio.Event().wait()
 
-    grace = Grace(bench.clock, pause=pause, first=1_000_000 * number)
-    desk = await make_desk(bench=bench, grace=grace)
+    pending_changes = PendingChanges(bench.clock, pause=pause, first=1_000_000 * number)
+    desk = await make_desk(bench=bench, pending_changes=pending_changes)
     await siblings.start()
     await bench.create("orders")
     return desk, siblings
@@ -50,7 +50,7 @@ async def test_what_waits_at_one_worker_is_called_off_at_another(tmp_path: Path)
     one, siblings = await worker(tmp_path, 1)
     other, its_siblings = await worker(tmp_path, 2)
     await one.post("/queues/purge", chosen="orders", typed="orders")
-    (pending,) = one.console.grace.of("000000000000")
+    (pending,) = one.console.pending_changes.in_account("000000000000")
 
     words = (await other.post(f"/undo/{pending.number}")).words
     again = (await other.post(f"/undo/{pending.number}")).words
@@ -61,7 +61,7 @@ async def test_what_waits_at_one_worker_is_called_off_at_another(tmp_path: Path)
 
     assert "Cancelled: nothing was done." in words
     assert "Too late" in again
-    assert one.console.grace.of("000000000000") == []
+    assert one.console.pending_changes.in_account("000000000000") == []
 
 
 async def test_tries_to_log_in_count_at_whichever_worker_they_are_made(tmp_path: Path) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import partial
 
 from admin import console
-from admin.state.pending import Grace
+from admin.state.pending import PendingChanges
 from cqs.cli import main
 
 WAIT_MS = 600_000
 
 if __name__ == "__main__":
-    vars(console)["Grace"] = partial(Grace, wait_ms=WAIT_MS)
+    vars(console)["PendingChanges"] = partial(PendingChanges, wait_ms=WAIT_MS)
     main()

@@ -1,4 +1,4 @@
-// What a browser keeps for its person: saved views, and templates of messages.
+// Saved views and message templates, in the browser's local storage.
 "use strict";
 (() => {
   const { recall, remember, say } = window.cqs;

@@ -1,5 +1,5 @@
-// What becomes of answers that are no part of the page: a proxy's own pages, errors of the server, no answer at all.
-// What the page shows and what somebody has chosen or typed on it stays, and it is told that it is old.
+// Handles failed refreshes: a proxy's own page, a server error, or no response.
+// The page keeps its content, selection and input, and shows that it is out of date.
 "use strict";
 (() => {
   const live = document.querySelector("#live"), box = document.querySelector("#trouble");
