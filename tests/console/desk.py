@@ -148,7 +148,7 @@ async def make_desk(
     bench: Bench | None = None,
     pending_changes: PendingChanges | None = None,
 ) -> Desk:
-    """Makes a console where nobody has a password yet. Without `pending_changes`, all changes take effect at once."""
+    """Makes a console where nobody has a password yet. Without `pending_changes`, changes take effect at once."""
     bench = bench or await make_bench()
     engine = bench.engine
     identities, cipher = MemoryIdentities(), Cipher([b"k" * 32])

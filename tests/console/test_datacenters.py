@@ -185,7 +185,7 @@ async def test_a_store_that_hangs_does_not_hang_pages_and_what_was_heard_stays(
     town.clock.advance_ms(PROBE_INTERVAL_MS)
     before = await probe.get()
     let_go.set()
-    await until(lambda: probe._probe._task is not None and probe._latest._look.done())
+    await until(lambda: probe._probe._task is not None and probe._probe._task.done())
 
     assert await probe.get() is before
     assert before.asked_ms == town.clock.now_ms() - PROBE_INTERVAL_MS

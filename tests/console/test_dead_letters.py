@@ -1,23 +1,31 @@
-"""The dead-letter workshop: why messages are there, which are alike, and how they are redriven."""
+"""The dead-letter page: why messages are there, which are similar, and how they are redriven, in FIFO order too. A job
+stops when its user loses the permission."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
+from typing import Any
 
 import pytest
 
+from admin.actions import redrive
 from admin.queries.dead_letters import Kind, classify, describe_shape, explain
 from admin.state.jobs import Job, JobStatus
 from admin.views import dead_letters
 from cqs.errors import StoreUnavailable
+from cqs.identity import Role
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, Redrive
 from cqs.service import move_tasks
 from cqs.service.draft_rules import Draft
+from cqs.service.resend import resend
 from cqs.service.send import send_batch
+from cqs.store.interface import Claim, Wanted
 from tests.console.desk import Desk, Seen
-from tests.console.talk import there
+from tests.console.message_helpers import there
 from tests.engine import ACCOUNT, until
+from tests.unit.dead_letters import bury, one_pair
 
 pytestmark = pytest.mark.slow
 
@@ -55,7 +63,7 @@ async def job_ended(desk: Desk) -> Job:
     return job
 
 
-async def redrive(desk: Desk, which: str, **fields: str | list[str]) -> Seen:
+async def post_redrive(desk: Desk, which: str, **fields: str | list[str]) -> Seen:
     return await desk.post(f"{DEAD}/redrive", {"which": which, **fields})
 
 
@@ -86,7 +94,9 @@ async def test_letters_that_are_alike_are_counted_together_and_shown_alone(desk:
 async def test_chosen_letters_go_back_to_where_each_came_from(desk: Desk, dead: Queue) -> None:
     letters = {one.message.body: one.message.message_id for one in await there(desk, dead)}
 
-    page = await redrive(desk, "chosen", chosen=[letters["not json"], letters['{"to": "ada", "error": "bounced"}']])
+    page = await post_redrive(
+        desk, "chosen", chosen=[letters["not json"], letters['{"to": "ada", "error": "bounced"}']]
+    )
 
     job = await job_ended(desk)
     assert "The job has started." in page.words
@@ -99,7 +109,7 @@ async def test_chosen_letters_go_back_to_where_each_came_from(desk: Desk, dead: 
 async def test_all_that_match_go_to_a_chosen_queue(desk: Desk, dead: Queue) -> None:
     await desk.bench.create("elsewhere")
 
-    await redrive(desk, "matching", text="ORDER", target="elsewhere", **{"from": "orders"})
+    await post_redrive(desk, "matching", text="ORDER", target="elsewhere", **{"from": "orders"})
 
     job = await job_ended(desk)
     assert (job.done, job.failed) == (2, 0)
@@ -111,7 +121,7 @@ async def test_a_letter_that_can_not_go_stays_and_is_told(desk: Desk, dead: Queu
     letters = [one.message.message_id for one in await there(desk, dead)]
     desk.bench.store.fail("append", StoreUnavailable("disk full"))
 
-    await redrive(desk, "chosen", chosen=letters)
+    await post_redrive(desk, "chosen", chosen=letters)
 
     job = await job_ended(desk)
     assert job.done == 3
@@ -122,7 +132,7 @@ async def test_a_letter_that_can_not_go_stays_and_is_told(desk: Desk, dead: Queu
 
 
 async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk, dead: Queue) -> None:
-    page = await redrive(desk, "all", rate="10")
+    page = await post_redrive(desk, "all", rate="10")
 
     assert page.path.startswith("/ADMIN/moves/task?handle=")
     assert "0 of 4 moved" in page.words
@@ -135,7 +145,7 @@ async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk,
 
 
 async def test_a_move_is_stopped(desk: Desk, dead: Queue) -> None:
-    await redrive(desk, "all")
+    await post_redrive(desk, "all")
     handle = desk.bench.engine.moves.active()[0].handle
 
     page = await desk.post("/moves/task/stop", {"handle": handle})
@@ -196,7 +206,7 @@ async def test_what_a_letter_tells_is_found_out_once(desk: Desk, dead: Queue, mo
         read.append(message.body)
         return classify(message)
 
-    monkeypatch.setattr(dead_letters, "kind_of", counted)
+    monkeypatch.setattr(dead_letters, "classify", counted)
     monkeypatch.setattr("admin.state.result_cache.TTL_FACTOR", 1e9)
 
     await desk.get(f"{DEAD}/dead-letters?shape=text")
@@ -228,3 +238,78 @@ async def test_letters_are_told_apart_by_the_error_that_they_tell_of(desk: Desk,
     assert ("after 31 s" in alone.words, "after 7 s" in alone.words, "no such user 5f" in alone.words) == (
         True, True, False,
     )  # fmt: skip
+
+
+@pytest.fixture
+async def orders(desk: Desk) -> Queue:
+    """Its dead letters are a1 and a2 of the group a, and b1 and b2 of b."""
+    queue, _ = await one_pair(desk.bench, suffix=".fifo")
+    for group in "ab":
+        await bury(desk.bench, queue, f"{group}1", f"{group}2", group=group)
+    return queue
+
+
+async def redriven(desk: Desk) -> Job:
+    await desk.post(f"/q/{ACCOUNT}/dead.fifo/redrive", {"which": "matching"})
+    job = desk.console.jobs.in_account(ACCOUNT)[0]
+    await until(lambda: not job.is_running)
+    return job
+
+
+async def test_they_go_in_the_order_of_their_groups_though_the_store_takes_different_times(
+    desk: Desk, orders: Queue
+) -> None:
+    claim, turns = desk.bench.store.claim, iter((9, 0, 9, 0))
+
+    async def uneven(queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        for _ in range(next(turns)):
+            await asyncio.sleep(0)
+        return await claim(queue, wanted, window_ms)
+
+    desk.bench.store.claim = uneven  # type: ignore[method-assign]
+    job = await redriven(desk)
+
+    assert (job.done, job.failed) == (4, 0)
+    assert sorted(await desk.bench.bodies(orders), key=lambda body: body[0]) == ["a1", "a2", "b1", "b2"]
+
+
+async def test_what_is_behind_one_that_can_not_go_stays(desk: Desk, orders: Queue) -> None:
+    desk.bench.store.fail("append", StoreUnavailable("full"))
+
+    job = await redriven(desk)
+
+    assert (job.done, job.failed, job.problem) == (2, 2, "full")
+    assert await desk.bench.bodies(orders) == ["b1", "b2"]
+    (dead,) = [queue for queue in desk.bench.engine.registry if queue.name == "dead.fifo"]
+    assert await desk.bench.bodies(dead) == ["a1", "a2"]
+
+
+@pytest.mark.parametrize("role", [None, Role.READ_ONLY])
+async def test_a_job_stops_when_its_user_is_disabled_or_may_only_read(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, role: Role | None
+) -> None:
+    dead = await desk.bench.create("dead")
+    orders = await desk.bench.create("orders", redrive=Redrive(dead.arn, 1))
+    await desk.bench.send(orders, "one", "two", "three")
+    for _ in range(2):
+        await desk.bench.receive(orders, visibility_ms=0)
+    await desk.add_user("root", Role.ADMINISTRATOR)
+    await desk.add_user("bob", Role.OPERATOR)
+    await desk.log_in("bob")
+
+    async def resend_the_last(*args: Any, **more: Any) -> Any:
+        done = await resend(*args, **more)
+        if role is None:
+            await desk.accounts.set_user_enabled("bob", False)
+        else:
+            await desk.accounts.set_role("bob", role)
+        return done
+
+    monkeypatch.setattr(redrive, "resend", resend_the_last)
+    monkeypatch.setattr(redrive, "AT_A_TIME", 1)
+    await desk.post(f"/q/{ACCOUNT}/dead/redrive", which="matching")
+    job = desk.console.jobs.in_account(ACCOUNT)[0]
+    await until(lambda: not job.is_running)
+
+    assert (job.status, job.done) == (JobStatus.FAILED, 1)
+    assert len(await there(desk, dead)) == 2

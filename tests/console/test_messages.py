@@ -1,21 +1,21 @@
-"""Messages in the console, looked at without a trace: listed, found, shown in several ways, with their lives."""
+"""Viewing messages without receiving them: lists, search, body formats, history, and who may see the sender's name."""
 
 from __future__ import annotations
 
 import pytest
 
 from cqs.cache.interface import State
-from cqs.identity import Role
+from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service.draft_rules import Draft
 from cqs.service.resend import discard
-from cqs.service.send import send_batch
+from cqs.service.send import send, send_batch
 from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk
 from tests.console.hostile import PLAIN_TEXTS, let_through
-from tests.console.talk import ORDERS, ids, there
+from tests.console.message_helpers import ORDERS, ids, there
 from tests.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
@@ -234,3 +234,22 @@ async def test_a_delayed_message_of_a_fifo_queue_is_not_offered_to_be_sent_now(d
     pages = [await desk.get(messages + end) for end in ("?state=delayed", f"/{delayed.message.message_id}")]
 
     assert [("Delete" in page.words, "Send now" in page.words) for page in pages] == [(True, False)] * 2
+
+
+OTHER = "111122223333"
+
+
+@pytest.mark.parametrize("viewer", ["administrator", "operator"])
+@pytest.mark.parametrize(("sender", "account"), [("colleague", DEFAULT_ACCOUNT), ("stranger", OTHER)])
+async def test_a_user_of_another_account_is_an_id(desk: Desk, viewer: str, sender: str, account: str) -> None:
+    for role in (Role.ADMINISTRATOR, Role.OPERATOR):
+        await desk.add_user(role.value, role)
+    await desk.add_user(sender, Role.OPERATOR, account)
+    user_id = next(user.user_id for user in (await desk.accounts.identities()).users if user.name == sender)
+    sent = await send(desk.bench.engine, await desk.bench.create("orders"), Draft("x"), user_id)
+    await desk.log_in(viewer)
+
+    page = await desk.get(f"{ORDERS}/messages/{sent.message_id}")
+
+    is_known = account == DEFAULT_ACCOUNT or viewer == "administrator"
+    assert page.words.partition("Sender ")[2].split()[0] == (sender if is_known else user_id)

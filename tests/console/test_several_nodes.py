@@ -50,6 +50,6 @@ async def test_a_job_is_not_stopped_in_place_of_another_nodes(pair: tuple[Desk, 
 
     words = (await there.post(f"/moves/job/{meant.number}/stop")).words
 
-    assert "Only the node and the worker that began a job know of it." in words
+    assert "A job is known only to the worker process that started it." in words
     assert other.is_wanted
     is_over.set()

@@ -12,7 +12,7 @@ from cqs.identity import Role
 from cqs.queue import QueueName
 from cqs.service import queues
 from tests.console.desk import Desk, make_desk
-from tests.console.talk import there
+from tests.console.message_helpers import there
 from tests.engine import ACCOUNT, make_bench, until
 
 pytestmark = pytest.mark.slow
@@ -28,7 +28,7 @@ def over() -> asyncio.Event:
 
 @pytest.fixture
 async def patient(over: asyncio.Event) -> AsyncIterator[Desk]:
-    """A console with a grace period, and the queue `orders` with two messages."""
+    """A console with an undo delay, and the queue `orders` with two messages."""
     bench = await make_bench()
 
     async def pause(wait_s: float) -> None:

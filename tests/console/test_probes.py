@@ -40,7 +40,7 @@ async def test_a_store_that_hangs_does_not_hang_the_page(monkeypatch: pytest.Mon
     assert store.asked == 1
 
     store.let_go.set()
-    await until(lambda: health._probe.known != "")
+    await until(lambda: health._probe.last != "")
     assert "store does not answer: no quorum" in await health.problem()
     await health.end()
 

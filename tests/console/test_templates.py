@@ -7,6 +7,7 @@ import shutil
 import sys
 import tempfile
 from pathlib import Path
+from typing import Any
 
 import pytest
 from jinja2 import Environment, FileSystemLoader
@@ -23,15 +24,15 @@ PAGE = "hello.html"
 class Renderer(Environment):
     """An environment with the console's bytecode cache, which counts the templates that it compiles."""
 
-    def __init__(self, directory):
+    def __init__(self, directory: Path) -> None:
         super().__init__(loader=FileSystemLoader(directory), bytecode_cache=open_bytecode_cache(), autoescape=True)
         self.compiled = 0
 
-    def compile(self, *args, **kwargs):
+    def compile(self, *args: Any, **kwargs: Any) -> Any:
         self.compiled += 1
         return super().compile(*args, **kwargs)
 
-    def render(self):
+    def render(self) -> tuple[str, int]:
         return self.get_template(PAGE).render(), self.compiled
 
 

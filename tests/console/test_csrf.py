@@ -11,7 +11,7 @@ from cqs.api.http.limits import HttpLimits
 from cqs.identity import Role
 from cqs.runtime import mounts
 from tests.console.desk import PASSWORD, Desk
-from tests.console.talk import ORDERS, there
+from tests.console.message_helpers import ORDERS, there
 
 
 async def log_out(desk: Desk, token: str, **headers: str) -> int:
