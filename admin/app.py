@@ -127,7 +127,7 @@ def _action_handler(route: Action, receive: Receive) -> responses.Handler:
             try:
                 response = await _check_token_and_run(context, route, await read_form(request, upload, route.bytes_max))
             finally:
-                upload.leave()
+                upload.release()
         return responses.with_cookies(context, response)
 
     return handle

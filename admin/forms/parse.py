@@ -75,13 +75,13 @@ class Form:
 
 
 class Upload(Protocol):
-    """The body of a form being received. It counts against the server's memory budget until `leave`."""
+    """The body of a form being received. It counts against the server's memory budget until `release`."""
 
     async def read(self) -> bytes:
         """All of it; call it once. Raises TooLarge, BadInput for a body that is cut off or sent too slowly, and
         ServiceUnavailable when the budget is exhausted."""
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """Idempotent."""
 
 

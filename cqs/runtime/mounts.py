@@ -53,7 +53,7 @@ class FormUpload:
         except BadRequest as error:
             raise BadInput("The form broke off.") from error
 
-    def leave(self) -> None:
+    def release(self) -> None:
         """Idempotent."""
         self._body.release()
 

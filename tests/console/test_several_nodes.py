@@ -49,7 +49,8 @@ async def test_a_job_is_not_stopped_in_place_of_another_nodes(pair: tuple[Desk, 
     other = there.console.jobs.start("there", "local", ACCOUNT, work)
 
     words = (await there.post(f"/moves/job/{meant.number}/stop")).words
+    is_other_wanted = other.is_wanted
+    is_over.set()  # before the assertions: closing a console waits for its jobs
 
     assert "A job is known only to the worker process that started it." in words
-    assert other.is_wanted
-    is_over.set()
+    assert is_other_wanted
