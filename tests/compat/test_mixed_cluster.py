@@ -140,17 +140,22 @@ def test_change_purge_and_deletion_of_a_queue_reach_the_other_node(nodes):
 
 @both_kinds
 def test_send_wakes_a_long_poll_on_the_other_node(nodes, suffix):
+    """A poll that is not woken may still find the message when its time is up. But an earlier poll ends before that."""
     a, b = nodes
-    queue = create_queue(a, b, suffix)
+    queue, idle = create_queue(a, b, suffix), create_queue(b, b)
     send(a, queue, "fills the cache")
     delete(b, queue, receive_one(b, queue))
 
     with ThreadPoolExecutor() as pool:
-        poll = pool.submit(b.receive, queue, WaitTimeSeconds=20)
+        earlier = pool.submit(b.receive, idle, WaitTimeSeconds=20)
         wait_until(lambda: read_metric(b, "cqs_waiting_receives") == 1)
+        poll = pool.submit(b.receive, queue, WaitTimeSeconds=20)
+        wait_until(lambda: read_metric(b, "cqs_waiting_receives") == 2)
         send(a, queue, "wakes the poll")
 
         assert [message["Body"] for message in poll.result()] == ["wakes the poll"]
+        send(b, idle, "still waiting")
+        assert [message["Body"] for message in earlier.result()] == ["still waiting"]
 
 
 @both_kinds
