@@ -17,7 +17,7 @@ from cqs.journal.files import name_of
 from cqs.journal.lines import block_of
 from tests.console.desk import make_desk
 from tests.engine import ACCOUNT
-from tests.unit.journal_bench import QUEUE, JournalBench
+from tests.unit.journal.bench import QUEUE, JournalBench
 
 pytestmark = pytest.mark.slow
 

@@ -19,8 +19,8 @@ from tests.contract.cache_epochs import EpochRules
 from tests.contract.cache_fair import FairRules
 from tests.contract.cache_fifo import FifoRules
 from tests.contract.cache_fill import FillRules
+from tests.contract.cache_inspection import LookRules
 from tests.contract.cache_leases import LeaseRules
-from tests.contract.cache_looks import LookRules
 from tests.contract.cache_order import StandardRules
 from tests.contract.cache_time import TimeRules
 from tests.contract.cache_vesting import VestingRules

@@ -11,7 +11,7 @@ from cqs.store.cassandra import Options
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome
 from tests.contract.store_catalog_suite import CatalogContract
-from tests.contract.store_claims_suite import ClaimContract
+from tests.contract.store_dedup_suite import ClaimContract
 from tests.contract.store_home import Home, Maker, Store
 from tests.contract.store_leases_suite import LeaseContract, MoveContract
 from tests.contract.store_suite import StoreContract

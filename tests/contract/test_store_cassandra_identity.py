@@ -14,8 +14,8 @@ from cqs.store.identity import IdentityStore
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, LostAnswers
 from tests.needs import needs
-from tests.unit import test_accounts_store as suite
-from tests.unit.test_accounts_store import (
+from tests.unit.store import test_identity as suite
+from tests.unit.store.test_identity import (
     test_change_needs_the_version_below_it,
     test_change_of_a_dropped_user_does_not_hit_its_namesake,
     test_keys_go_with_their_user_and_no_others,

@@ -9,7 +9,7 @@ import pytest
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite_home import SqliteHome
 from tests.contract.store_catalog_suite import CatalogContract
-from tests.contract.store_claims_suite import ClaimContract
+from tests.contract.store_dedup_suite import ClaimContract
 from tests.contract.store_leases_suite import LeaseContract, MoveContract
 from tests.contract.store_suite import StoreContract
 

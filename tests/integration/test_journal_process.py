@@ -12,7 +12,7 @@ from cqs.events import EventName
 from cqs.journal.files import files_of
 from spark_jobs.replay.lossy_client import Content, LossyClient
 from tests.sdk.server_process import ServerProcess
-from tests.unit.journal_bench import lines_of
+from tests.unit.journal.bench import lines_of
 
 pytestmark = pytest.mark.slow
 

@@ -24,7 +24,7 @@ from cqs.message import Message
 from tests.integration.test_journal_process import play
 from tests.processes import children_of, command_of, runs
 from tests.sdk.server_process import ServerProcess
-from tests.unit.journal_bench import QUEUE, lines_of
+from tests.unit.journal.bench import QUEUE, lines_of
 
 pytestmark = pytest.mark.slow
 

@@ -26,7 +26,7 @@ from tests.integration.certificates import connected, make_certificate, serial_o
 from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving, until
 from tests.needs import needs
 from tests.processes import children_of, name_of, runs
-from tests.unit.journal_bench import lines_of
+from tests.unit.journal.bench import lines_of
 
 pytestmark = pytest.mark.slow
 

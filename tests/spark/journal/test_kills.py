@@ -24,7 +24,7 @@ from tests.integration.process import until
 from tests.integration.test_journal_recorder import recorders_of
 from tests.processes import hurry, is_stopped, runs
 from tests.sdk.server_process import ServerProcess
-from tests.unit.journal_bench import lines_of
+from tests.unit.journal.bench import lines_of
 
 pytestmark = pytest.mark.extended
 

@@ -21,7 +21,7 @@ from tests.spark.at_random import QUEUES, play_at_random
 from tests.spark.everything import FAULTS, play_everything
 from tests.spark.golden import Golden
 from tests.spark.oracle import order
-from tests.unit.journal_bench import lines_of
+from tests.unit.journal.bench import lines_of
 
 DELAY_MS = 135_000
 LAG_MS = 60_000

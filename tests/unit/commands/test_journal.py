@@ -15,7 +15,7 @@ from cqs.errors import CannotStart
 from cqs.events import EventName, Line
 from cqs.journal.files import files_of, finish_leftovers
 from cqs.journal.journal import BEAT_MS
-from tests.unit.journal_bench import QUEUE, JournalBench
+from tests.unit.journal.bench import QUEUE, JournalBench
 
 
 @pytest.fixture

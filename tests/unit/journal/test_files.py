@@ -1,27 +1,37 @@
-"""The journal's files: rotation, leftovers of a dead process, the disk budget."""
+"""The journal's files: rotation, leftovers of a dead process, the disk budget.
+
+A journal file is locked by its writer from its creation, even if another process looks at it then.
+
+The journal's folder or file is lost, or the disk is full, during writes: it continues and reports what is
+missing.
+"""
 
 from __future__ import annotations
 
 import errno
+import fcntl
 import gzip
 import os
 import random
+import shutil
+import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from cqs.clock import SystemClock
 from cqs.errors import CannotStart
 from cqs.events import EventName
-from cqs.journal import files
+from cqs.journal import files, writer
 from cqs.journal.files import files_of, finish_leftovers, node_name, prune
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalRules
 from cqs.journal.recorder import leave_unended
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from cqs.util.files import lock
-from tests.unit.journal_bench import QUEUE, JournalBench, lines_of
+from cqs.util.files import lock, wait_for_lock
+from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
 
 
 def test_full_file_is_finished_and_the_next_one_goes_on_counting(tmp_path: Path) -> None:
@@ -233,3 +243,165 @@ def test_where_there_is_no_fast_compressor_files_are_finished_all_the_same(
     [file] = files_of(tmp_path)
     assert file.is_finished
     assert bench.names() == ["opened", "sent", "closed"]
+
+
+def test_a_file_is_its_writers_whoever_looks_at_it_in_its_first_moment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    made, wanted = os.open, threading.Event()
+
+    def let_go(held: int) -> None:
+        wanted.wait()
+        os.close(held)
+
+    def looked_at(path: Path, *flags: int) -> int:
+        fd = made(path, *flags)
+        held = made(path, os.O_RDONLY)
+        fcntl.flock(held, fcntl.LOCK_SH)
+        threading.Thread(target=let_go, args=(held,)).start()
+        return fd
+
+    def waited_for(fd: int) -> None:
+        wanted.set()
+        wait_for_lock(fd)
+
+    monkeypatch.setattr(writer, "os", SimpleNamespace(**vars(os) | {"open": looked_at}))
+    monkeypatch.setattr(writer, "wait_for_lock", waited_for)
+    JournalBench(tmp_path)
+
+    finish_leftovers(tmp_path)
+    assert [file.is_finished for file in files_of(tmp_path)] == [False]
+
+
+def test_a_file_that_is_taken_for_a_leftover_in_its_first_moment_is_created_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    overtakers = [finish_leftovers, finish_leftovers]
+
+    def overtaken(fd: int) -> None:
+        if overtakers:
+            overtakers.pop()(tmp_path)
+        wait_for_lock(fd)
+
+    monkeypatch.setattr(writer, "wait_for_lock", overtaken)
+    bench = JournalBench(tmp_path)
+    finish_leftovers(tmp_path)
+
+    [file] = files_of(tmp_path)
+    assert (overtakers, file.file, file.is_finished) == ([], 1, False)
+    assert [line.event.value for line in bench.lines()] == ["opened"]
+
+
+def test_an_empty_file_of_a_dead_process_is_deleted(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    [file] = files_of(tmp_path)
+    bench.journal.writing.abandon()
+    os.truncate(file.path, 0)
+
+    finish_leftovers(tmp_path)
+
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_file_that_was_created_again_is_not_deleted_by_one_that_had_opened_the_first(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench = JournalBench(tmp_path)
+    [file] = files_of(tmp_path)
+    bench.journal.writing.abandon()
+    os.truncate(file.path, 0)
+    again: list[int] = []
+
+    def late(fd: int) -> bool:
+        file.path.unlink()
+        again.append(os.open(file.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
+        return lock(again[0]) and lock(fd)
+
+    monkeypatch.setattr(files, "lock", late)
+    try:
+        finish_leftovers(tmp_path)
+    finally:
+        os.close(again[0])
+
+    assert [file.path.exists() for file in files_of(tmp_path)] == [True]
+
+
+@pytest.fixture
+def bench(tmp_path: Path) -> JournalBench:
+    return JournalBench(tmp_path / "journal")
+
+
+def notes_of(bench: JournalBench) -> list[tuple[str, object]]:
+    return [(event, fields.get("reason")) for _, event, fields in bench.journal.writing.report().notes]
+
+
+def refuse(*_: object) -> None:
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
+def test_a_folder_that_was_deleted_is_made_again_and_what_was_in_its_open_file_is_missing(bench: JournalBench) -> None:
+    bench.send("lost", "lost too")
+    bench.flush()
+    shutil.rmtree(bench.folder)
+    bench.send("lost with the file")
+    bench.flush()
+    bench.send("kept")
+    bench.journal.finish()
+
+    assert bench.names() == ["opened", "dropped_events", "sent", "closed"]
+    lines = bench.lines()
+    assert lines[1].count == 3
+    assert [line.number for line in lines] == [5, 6, 7, 8]
+    assert bench.journal.writing.report().lost == 3
+
+
+def test_a_file_that_was_deleted_is_noticed_by_the_next_look(bench: JournalBench) -> None:
+    bench.send("lost")
+    bench.flush()
+    files_of(bench.folder)[0].path.unlink()
+    bench.flush()
+
+    assert bench.names() == ["opened", "dropped_events"]
+    assert notes_of(bench) == [("journal_write_failed", "its file was deleted"), ("journal_events_dropped", None)]
+
+
+def test_a_data_folder_that_is_gone_is_not_made_again_for_the_journal(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path / "data" / "journal")
+    shutil.rmtree(tmp_path / "data")
+    bench.send("lost")
+    bench.flush()
+
+    assert not (tmp_path / "data").exists()
+    assert notes_of(bench)[-1] == ("journal_write_failed", "No such file or directory")
+
+
+def test_a_full_disk_is_told_once_however_long_it_is_full(bench: JournalBench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cqs.journal.writer.os.write", refuse)
+    for _ in range(5):
+        bench.send("x")
+        bench.flush()
+        bench.clock.advance_ms(1_000)
+    monkeypatch.undo()
+    bench.send("kept")
+    bench.flush()
+    monkeypatch.setattr("cqs.journal.writer.os.write", refuse)
+    bench.send("x")
+    bench.flush()
+
+    assert [event for event, _ in notes_of(bench)] == [
+        "journal_write_failed",
+        "journal_events_dropped",
+        "journal_write_failed",
+    ]
+
+
+def test_what_a_full_disk_can_not_compress_leaves_nothing_there(
+    bench: JournalBench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench.journal.writing.abandon()
+    monkeypatch.setattr("shutil.copyfileobj", refuse)
+
+    with pytest.raises(OSError, match="No space left"):
+        finish_leftovers(bench.folder)
+
+    assert [path.name for path in bench.folder.iterdir()] == [file.path.name for file in files_of(bench.folder)]

@@ -1,4 +1,4 @@
-"""The driver's connections in our event loop, to a small fake node (`tests.unit.cassandra_node`)."""
+"""The driver's connections in our event loop, to a small fake node (`tests.unit.store.cassandra.driver.fake_node`)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cassandra.protocol import QueryMessage
 
 from cqs.store.cassandra.driver.reactor import LoopConnection, connections_of
 from tests.tls import certificate
-from tests.unit.cassandra_node import FakeNode
+from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
 _WAIT_S = 60
 

@@ -23,7 +23,7 @@ from cqs.store.cassandra.statements import Decision, Write
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import LostAnswers, OnTwoNodes
-from tests.contract.store_claims_suite import send
+from tests.contract.store_dedup_suite import send
 from tests.contract.store_home import WINDOW_MS, Maker, held
 from tests.needs import needs
 

@@ -1,4 +1,7 @@
-"""What the journal writes for each event, and what it does on overload or a failing disk."""
+"""What the journal writes for each event, and what it does on overload or a failing disk.
+
+How a reader knows up to which time the journal of a running server is complete.
+"""
 
 from __future__ import annotations
 
@@ -15,12 +18,13 @@ import pytest
 
 from cqs.cache.interface import Received
 from cqs.events import EventName
-from cqs.ids import text_of
+from cqs.ids import text_of, texts_of
 from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import files_of
+from cqs.journal.journal import BEAT_MS
 from cqs.message import Attribute, Message
 from cqs.receipt import Receipt
-from tests.unit.journal_bench import QUEUE, JournalBench
+from tests.unit.journal.bench import QUEUE, JournalBench
 
 
 @pytest.fixture
@@ -246,3 +250,51 @@ def test_text_that_is_no_unicode_is_told_as_well_as_it_goes(bench: JournalBench)
 
     sent = bench.lines()[1]
     assert (sent.sender_id, sent.tenant) == ("a?b", "?")
+
+
+def test_idle_server_says_now_and_then_that_all_before_is_written(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    bench.send("before")
+    bench.journal.received_nothing(QUEUE)
+    bench.journal.beat()
+    for _ in range(3):
+        bench.clock.advance_ms(BEAT_MS // 2)
+        bench.journal.beat()
+    bench.clock.advance_ms(-BEAT_MS)
+    bench.journal.beat()
+    bench.flush()
+
+    assert bench.names() == ["opened", "sent", "received_nothing", "alive", "alive"]
+    alive = bench.lines()[3]
+    assert (alive.number, alive.at_ms, alive.queue) == (4, bench.lines()[0].at_ms + BEAT_MS, "")
+
+
+def test_what_is_missing_is_told_before_anything_that_came_later(tmp_path: Path) -> None:
+    """A concurrent reader never sees a line after an unreported gap."""
+    bench = JournalBench(tmp_path)
+    bench.journal.buffer.miss(7)
+    bench.send("later")
+    bench.flush()
+
+    assert bench.names() == ["opened", "dropped_events", "sent"]
+
+
+def test_calls_beside_a_kind_that_can_not_be_packed_keep_their_order_and_their_messages(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    bench.journal.deleted(QUEUE, [1, 2])
+    bench.journal.expired(QUEUE, [3])
+    bench.journal.revealed(QUEUE, object())  # type: ignore[arg-type]
+    bench.journal.deleted(QUEUE, [4])
+    bench.flush()
+
+    told = sorted(bench.lines(), key=lambda line: line.number)[2:]
+    assert [line.address for line in told] == texts_of([1, 2, 3, 4])
+    assert bench.journal.dropped == 1
+
+
+def test_last_frame_that_can_not_be_packed_leaves_its_gap(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path)
+    bench.journal.deleted(QUEUE, [1, 2], object())  # type: ignore[arg-type]
+    bench.journal.finish()
+
+    assert bench.names() == ["opened", "dropped_events", "closed"]
