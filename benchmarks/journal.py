@@ -42,8 +42,8 @@ from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from cqs import __version__
 from cqs.events import EventName
-from cqs.journal.files import files_of
-from cqs.journal.reader import lines_of
+from cqs.journal.files import find_files
+from cqs.journal.reader import decode_events
 from deploy.cluster.ring import Ring
 
 MODES = ("off", "full")
@@ -113,11 +113,11 @@ def told_of(folder: Path) -> Counter[EventName]:
     """Counts the events of all files by kind. Raises AssertionError for a file that is not finished or has no closing
     line."""
     counts: Counter[EventName] = Counter()
-    for file in files_of(folder):
+    for file in find_files(folder):
         assert file.is_finished, f"{file.path} is not finished"
         with gzip.open(file.path) as texts:
             for text in texts:
-                lines = lines_of(text)
+                lines = decode_events(text)
                 event = lines[0].event
                 counts[event] += lines[0].count if event is EventName.DROPPED_EVENTS else len(lines)
         assert event is EventName.CLOSED, f"{file.path} has no closing line"

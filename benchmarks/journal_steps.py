@@ -27,7 +27,7 @@ from cqs.journal.buffer import Frame
 from cqs.journal.calls import unpack
 from cqs.journal.journal import Journal
 from cqs.journal.lines import Numberer
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from cqs.queue import Queue
 
@@ -74,7 +74,7 @@ class Steps:
 
     def tell(self) -> list[Frame]:
         """Records all events, like the event loop. Returns the frames."""
-        journal, frames = Journal(JournalRules(Path("unused"), "api-1"), self._clock), list[Frame]()
+        journal, frames = Journal(JournalOptions(Path("unused"), "api-1"), self._clock), list[Frame]()
         for at, queue in zip(range(0, len(self._messages), self._batch), cycle(self._queues), strict=False):
             to = at + self._batch
             journal.sent(queue, self._messages[at:to])
@@ -108,7 +108,7 @@ def costs_of(steps: Steps) -> str:
     told_us = steps.least_us(steps.tell)
     made_us = steps.least_us(lambda: deque(blocks_of(frames), 0))
     with tempfile.TemporaryDirectory() as folder:
-        path = Path(folder, files.name_of("api-1", "0123456789abc", 0, 1))
+        path = Path(folder, files.build_name("api-1", "0123456789abc", 0, 1))
 
         def finish() -> None:
             path.with_suffix(".gz").unlink(missing_ok=True)

@@ -28,7 +28,7 @@ from zlib import crc32
 import msgspec
 
 from benchmarks.spark import RESULTS
-from cqs.journal.files import name_of
+from cqs.journal.files import build_name
 
 DAY_MS = 86_400_000
 START_MS = 1_790_000_000_000
@@ -118,7 +118,7 @@ def write_days(folder: Path, days: int, messages: int) -> None:
         closing = {"number": [number], "at_ms": [from_ms + DAY_MS - 1], "count": [number - before - 1]}
         checked = {"file": day + 1, "checksum": sum(map(crc32, texts)), "is_last": day == days - 1}
         texts.append(msgspec.json.encode({**_HEAD, "event": "closed", **closing, **checked}))
-        path = folder / name_of("bench", _INCARNATION, START_MS, day + 1).replace(".open", ".gz")
+        path = folder / build_name("bench", _INCARNATION, START_MS, day + 1).replace(".open", ".gz")
         path.write_bytes(gzip.compress(b"\n".join(texts) + b"\n", 1))
         os.utime(path, (from_ms // 1_000 + DAY_MS // 1_000,) * 2)
 

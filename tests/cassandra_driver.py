@@ -11,7 +11,7 @@ from cassandra import OperationTimedOut
 
 from cqs.store.cassandra import Options
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.driver.reactor import connections_of
+from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.session import Session
 
 REQUEST_S = Options().request_ms / 1_000
@@ -59,7 +59,7 @@ class _Session(Session):
 def session_of(nodes: Nodes) -> Session:
     session = _Session(nodes)
     session._loop = asyncio.get_running_loop()
-    session._reactor = connections_of(session._loop)
+    session._reactor = build_connection_class(session._loop)
     session._session = cast(Any, nodes)
     session._prepared = {one: SimpleNamespace(bind=lambda _, text=one.cql: text) for one in cql.ALL}
     return session

@@ -14,8 +14,8 @@ import msgspec
 
 from cqs.errors import ServiceUnavailable
 from cqs.events import Line
-from cqs.journal.files import JournalFile, files_of
-from cqs.journal.reader import lines_of
+from cqs.journal.files import JournalFile, find_files
+from cqs.journal.reader import decode_events
 
 EVENTS_MAX = 200
 WAITING_MAX = 4
@@ -65,7 +65,7 @@ def search(directory: Path, address: str, account: str) -> SearchResult:
     budget = _Budget()
     found: list[Line] = []
     try:
-        files = files_of(directory)
+        files = find_files(directory)
     except OSError:
         files = []
     for seen, file in enumerate(reversed(files), 1):
@@ -88,7 +88,7 @@ def _matching(file: JournalFile, address: str, account: str, budget: _Budget) ->
                     return
                 if needle in raw:
                     with contextlib.suppress(msgspec.DecodeError):
-                        lines = lines_of(raw)
+                        lines = decode_events(raw)
                         yield from (one for one in lines if one.account == account and address in _named(one))
     except (OSError, EOFError, zlib.error):
         return

@@ -12,7 +12,7 @@ answer.
 Order. A standard shard is almost first-in first-out: `put` appends; a message that returns (timeout, visibility 0,
 given back) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages
 join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
-each group in sequence number order and hands out only a group's ready messages that precede its first one in flight: as
+each group in sequence number order and delivers only a group's ready messages that precede its first one in flight: as
 many of one group as it can, then of the next; a group that has had its turn goes to the end.
 """
 

@@ -16,8 +16,8 @@ from cqs.commands.server_command import table
 from cqs.config import values
 from cqs.errors import CannotStart
 from cqs.events import EventName, Line
-from cqs.journal.files import JournalFile, files_of, finish_leftovers, prune
-from cqs.journal.reader import lines_of, text_of_file
+from cqs.journal.files import JournalFile, find_files, finish_leftovers, prune
+from cqs.journal.reader import decode_events, text_of_file
 from cqs.util.plural import counted
 
 _POLL_S = 0.2
@@ -69,7 +69,7 @@ def command(ctx: click.Context, /, **place: str | None) -> None:
 def list_files(folder: Path) -> None:
     """List the files, oldest first."""
     _refuse_missing(folder)
-    found = files_of(folder)
+    found = find_files(folder)
     rows = [
         (file.start, file.node, file.incarnation, file.file, file.size, "finished" if file.is_finished else "open")
         for file in found
@@ -88,7 +88,7 @@ def list_files(folder: Path) -> None:
 def tail(folder: Path, count: int, follow: bool) -> None:
     """Print the last events of the newest file in order, one JSON object per line."""
     (_refuse_parent if follow else _refuse_missing)(folder)
-    found = sorted(files_of(folder), key=_is_open)
+    found = sorted(find_files(folder), key=_is_open)
     read = 0
     if found:
         newest = text_of_file(found[-1], 0)
@@ -145,7 +145,7 @@ def _refuse_missing(folder: Path) -> None:
 def _refuse_parent(folder: Path) -> None:
     """A data directory is not the journal that is in it."""
     inside = folder / "journal"
-    if inside.is_dir() and not files_of(folder):
+    if inside.is_dir() and not find_files(folder):
         raise CannotStart(f"{folder} has no journal files: name {inside}, which is in it.")
 
 
@@ -170,7 +170,7 @@ def _parse_events(text: bytes) -> list[Line]:
     """The events of a line of text. None for an invalid one, such as a fragment left by a crash, and no keep-alive
     events."""
     try:
-        return [line for line in lines_of(text) if line.event is not EventName.ALIVE]
+        return [line for line in decode_events(text) if line.event is not EventName.ALIVE]
     except msgspec.DecodeError:
         return []
 
@@ -194,7 +194,7 @@ def _find_ends(found: list[JournalFile], read: int) -> dict[Path, int | None]:
 def _followed(folder: Path, ends: dict[Path, int | None]) -> Iterator[str]:
     """Yields events as they are written to any file of the folder, by any worker, behind these ends."""
     while True:
-        for file in files_of(folder):
+        for file in find_files(folder):
             name = _name_of(file)
             end = ends.get(name, 0)
             if end is not None:

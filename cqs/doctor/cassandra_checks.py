@@ -9,7 +9,7 @@ from cqs.clock import Clock
 from cqs.doctor.finding import Finding, check_clock, error, ok, warning
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
-from cqs.store.cassandra.probe import Look, NodeLook, look
+from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look
 from cqs.util.plural import counted, plural
 
 COPIES_MIN = 3
@@ -30,7 +30,7 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
     return assess_cluster(part, options, found)
 
 
-def assess_cluster(part: str, options: Options, found: Look) -> list[Finding]:
+def assess_cluster(part: str, options: Options, found: ProbeResult) -> list[Finding]:
     """The findings from this look: first each node that has a problem, then the cluster as a whole."""
     wrong = [*_datacenter(part, options, found), *_keyspace(part, options, found)]
     versions = ", ".join(sorted({node.version for node in found.nodes if node.version}))
@@ -41,7 +41,7 @@ def assess_cluster(part: str, options: Options, found: Look) -> list[Finding]:
     return [*_nodes(found), *(wrong or [in_order])]
 
 
-def _nodes(found: Look) -> Iterator[Finding]:
+def _nodes(found: ProbeResult) -> Iterator[Finding]:
     for node in found.nodes:
         part = f"cassandra {node.address}"
         if node.problem:
@@ -56,7 +56,7 @@ def _nodes(found: Look) -> Iterator[Finding]:
             )
 
 
-def _datacenter(part: str, options: Options, found: Look) -> Iterator[Finding]:
+def _datacenter(part: str, options: Options, found: ProbeResult) -> Iterator[Finding]:
     known = sorted({node.datacenter for node in found.nodes if node.datacenter})
     if options.datacenter and options.datacenter not in known:
         yield error(
@@ -72,7 +72,7 @@ def _datacenter(part: str, options: Options, found: Look) -> Iterator[Finding]:
         )
 
 
-def _keyspace(part: str, options: Options, found: Look) -> Iterator[Finding]:
+def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Finding]:
     if found.schema_problem:
         yield error(part, found.schema_problem, "cqs schema apply --replicas DC=3, or the version of CQS that made it")
     if found.unread:
@@ -98,7 +98,7 @@ def _keyspace(part: str, options: Options, found: Look) -> Iterator[Finding]:
         yield from _copies(f"{part}, data centre {name}", count, nodes[name], found.nodes)
 
 
-def _to_read(options: Options, found: Look) -> str:
+def _to_read(options: Options, found: ProbeResult) -> str:
     if any(node.problem for node in found.nodes):
         return "start the nodes that do not answer (nodetool status)"
     if "permission" in found.unread:
@@ -106,7 +106,7 @@ def _to_read(options: Options, found: Look) -> str:
     return "check whether enough nodes are up for its copies (nodetool status)"
 
 
-def _copies(part: str, count: int, nodes: int, known: Sequence[NodeLook]) -> Iterator[Finding]:
+def _copies(part: str, count: int, nodes: int, known: Sequence[NodeProbe]) -> Iterator[Finding]:
     if count > nodes and all(node.datacenter for node in known):
         wanted = counted(count, "copy is", "copies are")
         there = counted(nodes, "node")

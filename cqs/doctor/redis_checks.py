@@ -7,7 +7,7 @@ import random
 from collections.abc import Iterator, Mapping
 
 from cqs.cache.redis import replies, url
-from cqs.cache.redis.health import VERSION_MIN, Look, look
+from cqs.cache.redis.health import VERSION_MIN, ProbeResult, look
 from cqs.cache.redis.replies import ConnectionLost, in_words
 from cqs.cache.redis.url import Address
 from cqs.clock import Clock
@@ -65,7 +65,7 @@ def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding
     return error(part, f"it refuses the connection: {reason}", "check its log, and correct its address in `redis`")
 
 
-def _health(part: str, found: Look, budget_bytes: int) -> list[Finding]:
+def _health(part: str, found: ProbeResult, budget_bytes: int) -> list[Finding]:
     info = found.info
     version = info.get("redis_version", "?")
     wrong: list[Finding] = []

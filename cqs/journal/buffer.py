@@ -34,11 +34,11 @@ from cqs.journal.calls import (
     Fields,
     Group,
     Place,
-    columns_of,
-    events_of,
-    frame_of,
-    members_of,
+    count_events,
+    encode_frame,
+    encode_members,
     shortened,
+    to_columns,
 )
 from cqs.message import Message
 from cqs.queue import Queue
@@ -91,7 +91,7 @@ class EventBatch:
     def fields(self) -> Fields:
         """For each field of `cqs.events.Line` one value per event, except as `cqs.journal.calls.RAW` says."""
         if len(self._names) > 1:
-            return columns_of(self._names, self.things)
+            return to_columns(self._names, self.things)
         return dict.fromkeys(self._names, self.things)
 
     def _of_rare(self, usual: dict[str, Any]) -> Fields:
@@ -99,7 +99,7 @@ class EventBatch:
             return {}
         nothing = tuple(usual.values())
         rows = [self._rare.get(place, nothing) for place in range(len(self.things))]
-        return columns_of(usual, rows)
+        return to_columns(usual, rows)
 
 
 class _Sends(EventBatch):
@@ -135,7 +135,7 @@ class _Moves(_Sends):
         super().add(queue, [new for _, new in things], common)
 
     def fields(self) -> Fields:
-        origins = columns_of(("address", "sender_id", "sent_ms"), self._origins)
+        origins = to_columns(("address", "sender_id", "sent_ms"), self._origins)
         return super().fields() | {"to_address": self.things} | origins
 
 
@@ -232,10 +232,10 @@ class Buffer:
         places, calls[_QUEUE] = _indexed(calls[_QUEUE])
         pack = places, calls, self._groups()
         try:
-            frame = Frame(frame_of(self._untold, pack), events_of(pack))
+            frame = Frame(encode_frame(self._untold, pack), count_events(pack))
         except ValueError as error:
-            self._unfit(", ".join(pack[2]), events_of(pack), error)
-            frame = Frame(frame_of(self._untold, NOTHING), 0)
+            self._unfit(", ".join(pack[2]), count_events(pack), error)
+            frame = Frame(encode_frame(self._untold, NOTHING), 0)
         if self._bytes + len(frame.data) > self._bytes_max:
             self.miss(frame.lines)
         else:
@@ -252,7 +252,7 @@ class Buffer:
             try:
                 fields = told.fields()
                 raw = {name: fields.pop(name) for name in RAW if name in fields}
-                groups[event.value] = len(told.things), members_of(shortened(fields)), raw
+                groups[event.value] = len(told.things), encode_members(shortened(fields)), raw
             except (TypeError, ValueError) as error:
                 self._unfit(event.value, len(told.things), error)
             told.clear()

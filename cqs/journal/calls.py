@@ -54,7 +54,7 @@ class Report(NamedTuple):
     """Why nothing can be written now; "" = it can."""
 
 
-def frame_of(missing: int, pack: Pack) -> bytes:
+def encode_frame(missing: int, pack: Pack) -> bytes:
     """Raises ValueError for values that marshal can't write."""
     return marshal.dumps((missing, pack), _FORMAT)
 
@@ -65,7 +65,7 @@ def unpack(data: bytes) -> tuple[int, Pack]:
     return missing, pack
 
 
-def events_of(pack: Pack) -> int:
+def count_events(pack: Pack) -> int:
     """Number of events in the pack."""
     return sum(events for events, _, _ in pack[2].values())
 
@@ -81,7 +81,7 @@ def unpack_report(data: bytes) -> Report:
 _DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(Line)}
 
 
-def columns_of(names: Iterable[str], rows: Iterable[Sequence[Any]]) -> Fields:
+def to_columns(names: Iterable[str], rows: Iterable[Sequence[Any]]) -> Fields:
     """Rows, at least one, as columns. Raises ValueError unless each has a value for each name."""
     return dict(zip(names, zip(*rows, strict=True), strict=True))
 
@@ -98,7 +98,7 @@ def shortened(columns: Fields) -> Fields:
     return found
 
 
-def members_of(columns: Fields) -> bytes:
+def encode_members(columns: Fields) -> bytes:
     """`"name":[…],"name":[…]`; empty without columns. What is not valid Unicode becomes question marks. Raises
     TypeError for a value that JSON does not have."""
     try:

@@ -1,4 +1,4 @@
-"""The journal's folder: file names, finishing, pruning. Used by the writer, and by `cqs journal` beside a running
+"""The journal's directory: file names, finishing, pruning. Used by the writer, and by `cqs journal` beside a running
 server.
 
     api-1.20260131T120000250.0f3a9c1b2d4e5.000001.jsonl.open     being written, locked (flock) by its writer
@@ -58,7 +58,7 @@ class JournalFile:
         return self.start, self.incarnation, self.file
 
 
-def name_of(node: str, incarnation: str, started_ms: int, file: int) -> str:
+def build_name(node: str, incarnation: str, started_ms: int, file: int) -> str:
     """The name of a file being written. `started_ms`, the start of the incarnation, is written in full: names sort by
     it."""
     start = datetime.fromtimestamp(started_ms // 1_000, UTC).strftime("%Y%m%dT%H%M%S")
@@ -70,7 +70,7 @@ def node_name(text: str) -> str:
     return re.sub(r"[^A-Za-z0-9._-]", "-", text)[-64:].lstrip("._") or "node"
 
 
-def files_of(folder: Path) -> list[JournalFile]:
+def find_files(folder: Path) -> list[JournalFile]:
     """All journal files, oldest first; [] without a folder. Raises OSError."""
     found: list[JournalFile] = []
     if not folder.is_dir():
@@ -89,21 +89,21 @@ def files_of(folder: Path) -> list[JournalFile]:
     return sorted(found, key=lambda file: file.order)
 
 
-def predecessor_of(folder: Path, node: str, incarnation: str) -> str:
+def find_predecessor(folder: Path, node: str, incarnation: str) -> str:
     """The node's most recent other incarnation with files in the folder; "" without one. Raises OSError."""
-    others = [file for file in files_of(folder) if file.node == node and file.incarnation != incarnation]
+    others = [file for file in find_files(folder) if file.node == node and file.incarnation != incarnation]
     return others[-1].incarnation if others else ""
 
 
 def finish_leftovers(folder: Path) -> int:
     """Finishes every `.open` file that no process has locked; returns how many. Raises OSError."""
-    return sum(_finish(file.path) for file in files_of(folder) if not file.is_finished)
+    return sum(_finish(file.path) for file in find_files(folder) if not file.is_finished)
 
 
 def prune(folder: Path, bytes_max: int) -> tuple[int, int]:
     """Deletes the oldest finished files until the rest takes at most `bytes_max`; returns the files and bytes
     deleted."""
-    finished = [file for file in files_of(folder) if file.is_finished]
+    finished = [file for file in find_files(folder) if file.is_finished]
     excess = sum(file.size for file in finished) - bytes_max
     files = freed = 0
     for file in finished:

@@ -14,7 +14,7 @@ from cqs.cache.interface import Received
 from cqs.clock import Clock
 from cqs.events import EventName
 from cqs.journal.buffer import Buffer
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.journal.recorder_process import RecorderProcess
 from cqs.message import Message
 from cqs.queue import Queue
@@ -30,7 +30,7 @@ _NO_QUEUE = Queue(account="", name="", region="", uid=0, created_ms=0, modified_
 class Journal:
     """A `cqs.events.EventListener`, for the event loop's thread."""
 
-    def __init__(self, rules: JournalRules, clock: Clock) -> None:
+    def __init__(self, rules: JournalOptions, clock: Clock) -> None:
         self._now_ms = clock.now_ms
         self._folder = rules.folder
         self._sample_every = rules.sample_every

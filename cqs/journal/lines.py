@@ -26,7 +26,7 @@ import msgspec
 
 from cqs.events import COLUMNS, INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, VERSION, EventName, Line
 from cqs.ids import joined_texts
-from cqs.journal.calls import CALL, Fields, Pack, Place, columns_of, members_of, shortened
+from cqs.journal.calls import CALL, Fields, Pack, Place, encode_members, shortened, to_columns
 from cqs.util.crc import crc32
 
 _DIGEST_BYTES = 16
@@ -55,7 +55,7 @@ def of_raw(fields: Fields) -> Iterator[bytes]:
     if digests := fields.get("md5"):
         yield b'"md5":["%b"]' % hexlify(digests, ",", _DIGEST_BYTES).replace(b",", b'","')
     if any(attributes := fields.get("attributes", ())):
-        yield members_of(shortened(_of_attributes([one or {} for one in attributes])))
+        yield encode_members(shortened(_of_attributes([one or {} for one in attributes])))
 
 
 def _of_common(event: str, common: Sequence[Any], firsts: Sequence[int]) -> Fields:
@@ -75,7 +75,7 @@ def _named(names: Sequence[str], rows: Sequence[Sequence[Any]]) -> Fields:
     """Rows as columns; equal rows as one."""
     if rows.count(rows[0]) == len(rows):
         rows = rows[:1]
-    return columns_of(names, rows)
+    return to_columns(names, rows)
 
 
 def _of_attributes(told: Sequence[dict[str, bytes]]) -> Fields:
@@ -127,7 +127,7 @@ class Numberer:
         lines = []
         for event in sorted(by_kind, key=lambda event: by_kind[event][-1]):
             _, members, raw = groups[event]
-            call_members = members_of(of_calls(event, by_kind[event]))
+            call_members = encode_members(of_calls(event, by_kind[event]))
             pieces = (f'{self._head}{event}"'.encode(), call_members, *of_raw(raw), members)
             lines.append(b",".join(filter(None, pieces)) + b"}")
         return _encoded(lines, {event: events for event, (events, _, _) in groups.items()})
@@ -144,10 +144,10 @@ class Numberer:
             at_ms=at_ms,
             **fields,
         )
-        return _encoded([block_of(line)], {event.value: 1})
+        return _encoded([encode_line(line)], {event.value: 1})
 
 
-def block_of(line: Line) -> bytes:
+def encode_line(line: Line) -> bytes:
     """One event as a line of text, without its newline."""
     fields = msgspec.to_builtins(line)
     return msgspec.json.encode({name: [value] if name in COLUMNS else value for name, value in fields.items()})

@@ -1,4 +1,4 @@
-"""The journal's settings, as server and recorder both need them."""
+"""The journal's settings, shared by the server and the recorder."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 @dataclass(frozen=True, slots=True)
-class JournalRules:
+class JournalOptions:
     """How much is written, where, and how much is kept."""
 
     folder: Path
@@ -25,7 +25,7 @@ class JournalRules:
         return json.dumps(asdict(self) | {"folder": str(self.folder)})
 
     @staticmethod
-    def unpacked(text: str) -> JournalRules:
+    def unpacked(text: str) -> JournalOptions:
         """The inverse of `packed`."""
         fields = json.loads(text)
-        return JournalRules(**fields | {"folder": Path(fields["folder"])})
+        return JournalOptions(**fields | {"folder": Path(fields["folder"])})

@@ -63,7 +63,7 @@ _REQUIRED = {field.name for field in _FIELDS if field.required and field.name in
 _decode = msgspec.json.Decoder(msgspec.defstruct("_Block", map(_field_of, _FIELDS), kw_only=True)).decode
 
 
-def lines_of(text: bytes) -> list[Line]:
+def decode_events(text: bytes) -> list[Line]:
     """The events of a line of text, in order of their numbers. Raises msgspec.DecodeError for anything else, or a line
     of another version."""
     try:

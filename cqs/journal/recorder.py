@@ -1,6 +1,6 @@
 """Writes reported events to the journal's files: the work of the recorder's process (`cqs.journal.recording`).
 
-It survives a full disk and a lost folder: it counts lost events, retries every RETRY_MS, and when a write succeeds,
+It survives a full disk and a lost directory: it counts lost events, retries every RETRY_MS, and when a write succeeds,
 writes how many are missing.
 """
 
@@ -11,18 +11,18 @@ import random
 from cqs.clock import Clock
 from cqs.events import EventName
 from cqs.journal import files
-from cqs.journal.calls import NOTHING, Note, Pack, Report, events_of, unpack
+from cqs.journal.calls import NOTHING, Note, Pack, Report, count_events, unpack
 from cqs.journal.lines import Numberer
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.journal.writer import Writer
 
 RETRY_MS = 1_000
 
 
-def leave_unended(rules: JournalRules, clock: Clock, rng: random.Random) -> None:
+def leave_unended(rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
     """If a journal was kept before, leaves a file without a closing line, for an incarnation that keeps none: its
     reader sees that events may have happened since. Does nothing in a folder without a journal. Raises OSError."""
-    if files.files_of(rules.folder):
+    if files.find_files(rules.folder):
         recorder = Recorder(rules, clock, rng)
         recorder.open()
         recorder.abandon()
@@ -31,7 +31,7 @@ def leave_unended(rules: JournalRules, clock: Clock, rng: random.Random) -> None
 class Recorder:
     """One incarnation. Frames in, files out."""
 
-    def __init__(self, rules: JournalRules, clock: Clock, rng: random.Random) -> None:
+    def __init__(self, rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
         self._rules = rules
         self._clock = clock
         self._numberer = Numberer(files.node_name(rules.node), f"{rng.getrandbits(50):013x}", rules.sample_every)
@@ -94,7 +94,7 @@ class Recorder:
     def _write(self, pack: Pack) -> None:
         """Writes how many events are missing before these calls, and the calls; if the disk fails, counts them as
         missing."""
-        lines = events_of(pack)
+        lines = count_events(pack)
         self._lines += lines
         if self._failed_ms is not None and 0 <= self._clock.now_ms() - self._failed_ms < RETRY_MS:
             self._miss(lines)

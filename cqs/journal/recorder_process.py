@@ -20,7 +20,7 @@ import structlog
 from cqs.errors import CannotStart
 from cqs.journal.buffer import Buffer
 from cqs.journal.calls import GOODBYE, unpack_report
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.util.aio import with_timeout
 from cqs.util.child_process import Child
 
@@ -34,7 +34,7 @@ _log = structlog.get_logger("cqs.journal")
 class RecorderProcess:
     """Sends the buffer's contents every FLUSH_S, or when a frame is full. Belongs to one event loop."""
 
-    def __init__(self, rules: JournalRules, buffer: Buffer, ticked: Callable[[], None]) -> None:
+    def __init__(self, rules: JournalOptions, buffer: Buffer, ticked: Callable[[], None]) -> None:
         """`ticked` is called every FLUSH_S, before the buffer's contents are sent."""
         self._rules = rules
         self._ticked = ticked

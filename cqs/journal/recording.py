@@ -1,4 +1,4 @@
-"""The recorder's process: `python -m cqs.journal.recording SOCKET RULES`, started by `cqs.journal.recorder_process`.
+"""The recorder's process: `python -m cqs.journal.recording SOCKET OPTIONS`, started by `cqs.journal.recorder_process`.
 
     SOCKET ──► frames ──► Recorder (numbers, text, checksums, files) ──► reports ──► SOCKET
 
@@ -25,7 +25,7 @@ from contextlib import suppress
 
 from cqs.clock import SystemClock
 from cqs.journal.calls import GOODBYE, pack_report
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.journal.recorder import Recorder
 from cqs.util.frames import framed, take_frames
 
@@ -90,7 +90,7 @@ def main() -> None:
         os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     gc.set_threshold(_GARBAGE_AFTER)
     with socket.socket(fileno=int(sys.argv[1])) as link:
-        serve(link, Recorder(JournalRules.unpacked(sys.argv[2]), SystemClock(), random.Random()))
+        serve(link, Recorder(JournalOptions.unpacked(sys.argv[2]), SystemClock(), random.Random()))
 
 
 if __name__ == "__main__":

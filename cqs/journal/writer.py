@@ -51,7 +51,7 @@ class Writer:
             return
         self._folder.mkdir(exist_ok=True)
         numberer = self._numberer
-        path = self._folder / files.name_of(numberer.node, numberer.incarnation, self._started_ms, self._file + 1)
+        path = self._folder / files.build_name(numberer.node, numberer.incarnation, self._started_ms, self._file + 1)
         mark = numberer.number
         names = {} if mark else self._names_before()
         self._fd = _created(path)
@@ -111,7 +111,7 @@ class Writer:
         self._forget()
 
     def _names_before(self) -> dict[str, str]:
-        before = files.predecessor_of(self._folder, self._numberer.node, self._numberer.incarnation)
+        before = files.find_predecessor(self._folder, self._numberer.node, self._numberer.incarnation)
         return {"predecessor": before} if before else {}
 
     def _forget(self) -> None:

@@ -1,4 +1,4 @@
-"""The metrics as JMX-style beans, as the CQS paper lists them, under its names and those of the first CQS.
+"""The metrics as JMX-style beans, under the names in the CQS paper and in its implementation.
 
     cqs:type=Queue,name=orders                          account 000000000000
     cqs:type=Queue,name=orders,account=111122223333     any other
@@ -19,7 +19,7 @@ from prometheus_client.registry import Collector
 from cqs.cache.interface import Counts
 from cqs.identity import DEFAULT_ACCOUNT
 from cqs.metrics.depths import age_s
-from cqs.metrics.node import ratio_of
+from cqs.metrics.node import hit_ratio
 from cqs.metrics.workers import Share
 from cqs.queue import QueueName
 
@@ -66,7 +66,7 @@ def _messages(facts: Facts) -> int:
 
 QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("CacheHitRatio", "Share of received messages that the cache served; 1 = all.",
-              lambda facts: ratio_of(facts.recent) if facts.recent else 1.0),
+              lambda facts: hit_ratio(facts.recent) if facts.recent else 1.0),
     Attribute("MessagesInQueue", "Messages visible, in flight and delayed.", _messages),
     Attribute("OldestMessageAge", "Seconds since the oldest visible message was sent; 0 = none.",
               lambda facts: age_s(facts.counts.oldest_ms, facts.now_ms)),

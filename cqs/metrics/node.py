@@ -99,10 +99,10 @@ class NodeMetrics:
     def hit_ratio(self, now_s: int) -> float:
         """Share of received messages that the cache served in the last ten minutes; 1 when none was received."""
         recent = self.ring.recent(now_s)
-        return ratio_of(recent)
+        return hit_ratio(recent)
 
 
-def ratio_of(recent: Mapping[str, float]) -> float:
+def hit_ratio(recent: Mapping[str, float]) -> float:
     """Cache hits as a share of receives, from the values of `Ring.recent`."""
     received = recent["received"]
     return 1.0 if not received else 1.0 - recent["from_store"] / received

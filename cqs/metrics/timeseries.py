@@ -1,4 +1,4 @@
-"""Charts: recent activity, in rings of fixed size, at three resolutions.
+"""Time series for charts: recent activity in ring buffers of fixed size, at three resolutions.
 
     every 5 s for 10 min      every minute for 6 h      every 30 min for 7 days
     ├──┼──┼──┼──┤ 120         ├────┼────┼────┤ 360      ├───────┼───────┤ 336

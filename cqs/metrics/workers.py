@@ -34,14 +34,14 @@ class Share(msgspec.Struct, frozen=True, kw_only=True):
     failed: dict[str, int]
 
 
-def share_of(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: int, now_s: int) -> Share:
+def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: int, now_s: int) -> Share:
     """This worker's share; `waiting`: receives that wait, by account and name of the queue."""
     calls = metrics.calls.by_action
     failed = {action: sum(stats.failures.values()) for action, stats in calls.items()}
     return Share(
         node=metrics.ring.recent(now_s),
         queues={
-            key_of(stats.account, stats.name): stats.ring.recent(now_s)
+            queue_key(stats.account, stats.name): stats.ring.recent(now_s)
             for stats in metrics.queues
             if stats.ring is not None
         },
@@ -52,7 +52,7 @@ def share_of(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: i
     )
 
 
-def key_of(account: str, name: str) -> str:
+def queue_key(account: str, name: str) -> str:
     return f"{account}/{name}"
 
 

@@ -38,7 +38,7 @@ from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
 from cqs.store.interface import Store, StoreReport
 from cqs.store.memory import MemoryStore
-from cqs.store.sqlite.data_dir import files_of
+from cqs.store.sqlite.data_dir import list_files
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 
@@ -177,7 +177,7 @@ def store_report(config: Config, store: Store) -> StoreReport:
     if config.storage.is_in_memory:
         return StoreReport()
     if not config.backends.cassandra:
-        return StoreReport(files=files_of(resolve_data_dir(config.storage) / FILE_NAME))
+        return StoreReport(files=list_files(resolve_data_dir(config.storage) / FILE_NAME))
     from cqs.store.cassandra import CassandraStore
 
     assert isinstance(store, CassandraStore)
@@ -238,7 +238,7 @@ def _build_redis(wanted: Backends, spawned: PrivateRedis | None, rng: random.Ran
 
     ca_file = wanted.redis_ca or None
     addresses = [url.parse(place, ca_file=ca_file) for place in _resolve_urls(wanted, spawned)]
-    servers = {url.name_of(one): RedisServer(one, Breaker(rng), rng, wanted.redis_memory) for one in addresses}
+    servers = {url.server_name(one): RedisServer(one, Breaker(rng), rng, wanted.redis_memory) for one in addresses}
     owner = Ring({name: 1.0 for name in servers}).owner
     listed = ServerList(wanted.redis_list_version, list(servers), owner) if wanted.cassandra else None
     for name, server in servers.items():

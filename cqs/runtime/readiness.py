@@ -92,7 +92,7 @@ class Readiness:
             found.append(Degradation("store", text))
         if isinstance(self._store, SqliteStore):
             try:
-                text, is_fatal = trouble(self._file, self._store.hands)
+                text, is_fatal = trouble(self._file, self._store.executors)
             except (OSError, CqsError) as error:
                 text, is_fatal = str(error), True
             if is_fatal:

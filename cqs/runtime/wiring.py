@@ -32,7 +32,7 @@ from cqs.event_listener import CompositeListener, EventListener
 from cqs.ids import Addresses
 from cqs.journal import recorder
 from cqs.journal.journal import Journal
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.metrics.declarations import JOURNAL_MISSING, STORE_SIZE
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
@@ -86,12 +86,12 @@ async def open_journal(journal: Journal | None, config: Config, clock: Clock, rn
         _log.warning("journal_not_marked", folder=str(rules.folder), reason=error.strerror or str(error))
 
 
-def _journal_options(config: Config) -> JournalRules:
+def _journal_options(config: Config) -> JournalOptions:
     wanted = config.journaling
     folder = (
         with_home(wanted.journal_dir).absolute() if wanted.journal_dir else resolve_data_dir(config.storage) / "journal"
     )
-    return JournalRules(
+    return JournalOptions(
         folder=folder,
         node=wanted.journal_node or socket.gethostname(),
         sample_every=wanted.journal_sample if wanted.journal == "sampled" else 1,
@@ -116,7 +116,7 @@ def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
         started_ms=clock.now_ms(),
     )
     if isinstance(store, SqliteStore):
-        store.hands.commits.observers.append(metrics.commit_done)
+        store.executors.commits.observers.append(metrics.commit_done)
         folder = resolve_data_dir(config.storage)
         metrics.watch(STORE_SIZE, lambda: _database_size(folder))
     return metrics

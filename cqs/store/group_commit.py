@@ -1,15 +1,16 @@
-"""Group commit: the jobs of many callers are done together, by a hand beside the event loop.
+"""Group commit: concurrent writes share one transaction, which an executor runs off the event loop.
 
     loop    submit(a) submit(b) │ submit(c)  submit(d)            ┌► results of a, b        ┌► results of c, d
                       end of the iteration: give([a, b])          │  give([c, d])           │
-    hand                └──────────── run ────────────────────────┘  └───────── run ────────┘
+    executor            └──────────── run ────────────────────────┘  └───────── run ────────┘
 
 A commit costs about the same for one row as for a hundred (the disk's fsync), so jobs that arrive while one runs go
 into the next. There is no timer: a lone job starts at the end of the loop iteration in which it arrived, together with
-any others of that iteration. Each commit costs one hand-over in each direction, and one future per caller.
+any others of that iteration. Each commit costs one thread or process switch in each direction, and one future per
+caller.
 
-The hand is a thread (`cqs.store.sqlite.executors`) or a process (`cqs.store.sqlite.writer_process`). The store's reader
-uses the same class: reads that arrive while one query runs share the next.
+The executor is a thread (`cqs.store.sqlite.executors`) or a process (`cqs.store.sqlite.writer_process`). The store's
+reader uses the same class: reads that arrive while one query runs share the next.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ class GroupCommit(Generic[Job, Result]):
         self.tally = CommitStats()
         self.observers: list[Callable[[int, int, int], None]] = []
         """Called after each commit with its number of jobs, how long the first one waited, and the time from the
-        hand-over to the results (ns)."""
+        thread or process switch to the results (ns)."""
         self._hand = hand
         self._jobs_max = jobs_max
         self._commit_weight_max = commit_weight_max

@@ -6,7 +6,7 @@ import random
 
 from cqs.clock import Clock
 from cqs.journal.journal import Journal
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.journal.recorder import Recorder
 
 
@@ -14,7 +14,7 @@ class JournalHere(Journal):
     """Events take the usual path, as frames, when `flush` or `finish` is called. Raises OSError when the folder can't
     be written."""
 
-    def __init__(self, rules: JournalRules, clock: Clock, rng: random.Random) -> None:
+    def __init__(self, rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
         super().__init__(rules, clock)
         self.writing = Recorder(rules, clock, rng)
         self.writing.open()

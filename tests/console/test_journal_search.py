@@ -13,8 +13,8 @@ from admin.state import journal_search
 from admin.state.journal_search import WAITING_MAX, JournalSearches, SearchResult, search
 from cqs.errors import ServiceUnavailable
 from cqs.events import VERSION, EventName, Line
-from cqs.journal.files import name_of
-from cqs.journal.lines import block_of
+from cqs.journal.files import build_name
+from cqs.journal.lines import encode_line
 from tests.console.desk import make_desk
 from tests.engine import ACCOUNT
 from tests.unit.journal.bench import QUEUE, JournalBench
@@ -30,14 +30,14 @@ def write(
 ) -> None:
     """Writes a journal file with these events."""
     lines = b"".join(
-        block_of(
+        encode_line(
             Line(v=VERSION, node="n1", incarnation="a", number=number, event=event, at_ms=file * 1_000 + number,
                  account=account, queue="orders", address=address)
         )
         + b"\n"
         for number, (event, address) in enumerate(events)
     )  # fmt: skip
-    path = folder / name_of("n1", "0123456789abc", 1_790_000_000_000, file)
+    path = folder / build_name("n1", "0123456789abc", 1_790_000_000_000, file)
     if is_finished:
         path.with_suffix(".gz").write_bytes(gzip.compress(lines))
     else:
@@ -59,8 +59,10 @@ def test_events_of_one_message_are_found_in_order(folder: Path) -> None:
 
 
 def test_a_damaged_file_hides_no_other(folder: Path) -> None:
-    (folder / name_of("n1", "0123456789abc", 1_790_000_000_000, 3)).with_suffix(".gz").write_bytes(b"\x1f\x8bnot gzip")
-    (folder / name_of("n1", "0123456789abc", 1_790_000_000_000, 4)).write_bytes(MESSAGE.encode() + b"\n\xff\n")
+    (folder / build_name("n1", "0123456789abc", 1_790_000_000_000, 3)).with_suffix(".gz").write_bytes(
+        b"\x1f\x8bnot gzip"
+    )
+    (folder / build_name("n1", "0123456789abc", 1_790_000_000_000, 4)).write_bytes(MESSAGE.encode() + b"\n\xff\n")
 
     assert len(search(folder, MESSAGE, ACCOUNT).lines) == 3
 

@@ -67,7 +67,7 @@ class SqliteHome:
 
 
 def writer_of(store: SqliteStore) -> WriterProcess:
-    writer = store.hands.writer
+    writer = store.executors.writer
     assert isinstance(writer, WriterProcess)
     return writer
 
@@ -102,7 +102,7 @@ def next_commit(store: SqliteStore) -> asyncio.Future[int]:
         if not future.done():
             future.set_result(jobs)
 
-    store.hands.commits.observers.append(observe)
+    store.executors.commits.observers.append(observe)
     return future
 
 
@@ -112,7 +112,7 @@ class BrokenConnection:
     def __init__(
         self, store: SqliteStore, prefix: str, code: int, times: int = 1, *, is_done_first: bool = False
     ) -> None:
-        writer = store.hands.writer
+        writer = store.executors.writer
         assert isinstance(writer, Writer), "the writer is a thread here"
         self._writer = writer
         self._real = self._writer._db

@@ -11,7 +11,7 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.cache.redis.breaker import FAILURES_MAX, Breaker
 from cqs.cache.redis.cache import RedisCache
-from cqs.cache.redis.connection import Link
+from cqs.cache.redis.connection import Connection
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
@@ -83,7 +83,7 @@ async def stop(process: RedisProcess, cache: RedisCache) -> None:
         await cache.state(SHARD)
 
 
-def link_of(cache: RedisCache) -> Link:
+def link_of(cache: RedisCache) -> Connection:
     """Returns the link to the server of `SHARD`."""
     server = cache.server_of(SHARD)
     assert isinstance(server, RedisServer)
@@ -178,7 +178,7 @@ async def test_a_greeting_that_meets_a_bug_is_tried_again(redis_process: RedisPr
         if tries == 1:
             raise IndexError("an answer that nobody foresaw")
 
-    link = Link(Address(path=redis_process.path), random.Random(1), greet)
+    link = Connection(Address(path=redis_process.path), random.Random(1), greet)
     async with asyncio.timeout(60):
         await link.start()
         assert "nobody foresaw" in link.reason

@@ -1,7 +1,5 @@
-"""The pipelined link to one Redis: whatever happens to calls and connections, each call gets exactly its own answer.
-
-The link gets past what guards a Redis: passwords, databases, TLS.
-"""
+"""The pipelined connection to one Redis: passwords, databases, TLS; and whatever happens, each call gets its own
+reply."""
 
 from __future__ import annotations
 
@@ -13,7 +11,7 @@ import pytest
 import redis
 
 from cqs.api.http.eager import EagerRun
-from cqs.cache.redis.connection import PENDING_MAX, Link
+from cqs.cache.redis.connection import PENDING_MAX, Connection
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.url import Address
@@ -27,8 +25,8 @@ from tests.tls import certificate
 pytestmark = needs("redis-server")
 
 
-def link_to(address: Address, timeout_s: float = 60) -> Link:
-    return Link(address, random.Random(1), timeout_s=timeout_s)
+def link_to(address: Address, timeout_s: float = 60) -> Connection:
+    return Connection(address, random.Random(1), timeout_s=timeout_s)
 
 
 @pytest.fixture
@@ -38,7 +36,7 @@ async def proxy(redis_process: RedisProcess) -> AsyncIterator[Proxy]:
 
 
 @pytest.fixture
-async def link(proxy: Proxy) -> AsyncIterator[Link]:
+async def link(proxy: Proxy) -> AsyncIterator[Connection]:
     link = link_to(Address(path=proxy.path))
     await link.start()
     await link.call(b"PING")
@@ -46,24 +44,24 @@ async def link(proxy: Proxy) -> AsyncIterator[Link]:
     await link.close()
 
 
-async def echoes(link: Link, *words: bytes) -> list[Reply]:
+async def echoes(link: Connection, *words: bytes) -> list[Reply]:
     return await asyncio.gather(*(link.call(b"ECHO", word) for word in words))
 
 
 class TestAnswers:
-    async def test_each_caller_gets_its_own_answer(self, link: Link) -> None:
+    async def test_each_caller_gets_its_own_answer(self, link: Connection) -> None:
         words = [b"%d" % number for number in range(1_000)]
 
         assert await echoes(link, *words) == words
 
-    async def test_calls_of_one_turn_go_out_together(self, link: Link, proxy: Proxy) -> None:
+    async def test_calls_of_one_turn_go_out_together(self, link: Connection, proxy: Proxy) -> None:
         before = proxy.requests
 
         await echoes(link, *[b"word"] * 100)
 
         assert proxy.requests == before + 1
 
-    async def test_cancelled_caller_does_not_shift_answers(self, link: Link, proxy: Proxy) -> None:
+    async def test_cancelled_caller_does_not_shift_answers(self, link: Connection, proxy: Proxy) -> None:
         proxy.hold()
         cancelled, other = link.call(b"ECHO", b"cancelled"), link.call(b"ECHO", b"other")
 
@@ -73,19 +71,19 @@ class TestAnswers:
         assert await other == b"other"
         assert await echoes(link, b"later") == [b"later"]
 
-    async def test_error_is_of_its_call_alone(self, link: Link) -> None:
+    async def test_error_is_of_its_call_alone(self, link: Connection) -> None:
         bad, good = link.call(b"NOSUCHCOMMAND"), link.call(b"ECHO", b"good")
 
         with pytest.raises(Refused, match="unknown command"):
             await bad
         assert await good == b"good"
 
-    async def test_binary_and_large_words_come_back_unchanged(self, link: Link) -> None:
+    async def test_binary_and_large_words_come_back_unchanged(self, link: Connection) -> None:
         words = [b"", b"\0\r\n\xff", bytes(range(256)) * 8_000]
 
         assert await echoes(link, *words) == words
 
-    async def test_no_more_calls_wait_than_a_bound(self, link: Link, proxy: Proxy) -> None:
+    async def test_no_more_calls_wait_than_a_bound(self, link: Connection, proxy: Proxy) -> None:
         proxy.hold()
         calls = [link.call(b"PING") for _ in range(PENDING_MAX)]
 
@@ -99,12 +97,12 @@ class TestAnswers:
 class TestScripts:
     SCRIPT = Script("return ARGV[1]")
 
-    async def test_script_is_sent_once(self, link: Link) -> None:
+    async def test_script_is_sent_once(self, link: Connection) -> None:
         assert await link.run(self.SCRIPT, [], [b"one"]) == b"one"
         assert await link.run(self.SCRIPT, [], [b"two"]) == b"two"
         assert await link.call(b"SCRIPT", b"EXISTS", self.SCRIPT.sha) == [1]
 
-    async def test_flushed_scripts_are_sent_again(self, link: Link) -> None:
+    async def test_flushed_scripts_are_sent_again(self, link: Connection) -> None:
         await link.run(self.SCRIPT, [], [b"one"])
         await link.call(b"SCRIPT", b"FLUSH")
 
@@ -112,7 +110,9 @@ class TestScripts:
 
 
 class TestLosses:
-    async def test_lost_connection_fails_what_is_outstanding_and_comes_back(self, link: Link, proxy: Proxy) -> None:
+    async def test_lost_connection_fails_what_is_outstanding_and_comes_back(
+        self, link: Connection, proxy: Proxy
+    ) -> None:
         proxy.hold()
         calls = [link.call(b"PING") for _ in range(3)]
         await asyncio.sleep(0)
@@ -126,7 +126,7 @@ class TestLosses:
         assert await link.connected(60)
         assert await echoes(link, b"again") == [b"again"]
 
-    async def test_a_request_that_runs_without_a_task_can_wait_for_the_connection(self, link: Link) -> None:
+    async def test_a_request_that_runs_without_a_task_can_wait_for_the_connection(self, link: Connection) -> None:
         heard: list[bool] = []
 
         async def request() -> None:
@@ -154,7 +154,7 @@ class TestLosses:
         assert await echoes(link, b"new") == [b"new"]
         await link.close()
 
-    async def test_call_without_a_connection_fails_at_once_and_says_why(self, link: Link, proxy: Proxy) -> None:
+    async def test_call_without_a_connection_fails_at_once_and_says_why(self, link: Connection, proxy: Proxy) -> None:
         await proxy.stop()
 
         with pytest.raises(CacheUnavailable, match="can't be reached"):
@@ -191,7 +191,7 @@ class TestLosses:
         server.close()
         await server.wait_closed()
 
-    async def test_closing_fails_what_is_outstanding(self, link: Link, proxy: Proxy) -> None:
+    async def test_closing_fails_what_is_outstanding(self, link: Connection, proxy: Proxy) -> None:
         proxy.hold()
         call = link.call(b"PING")
 

@@ -13,7 +13,7 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import lease_cache, statements
 from cqs.store.cassandra.dedup import batcher
 from cqs.store.cassandra.dedup.batcher import ClaimBatcher
-from cqs.store.cassandra.dedup.in_doubt import Takeovers
+from cqs.store.cassandra.dedup.in_doubt import InDoubtResolver
 from cqs.store.cassandra.dedup.rows import Call
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.lease_cache import LeaseCache
@@ -54,7 +54,7 @@ async def test_a_claim_that_meets_a_bug_leaves_nobody_waiting() -> None:
     clock = ManualClock()
     make = Maker(clock, 1)
     queue = make.queue("orders.fifo")
-    claimer = ClaimBatcher(cast(Session, Breaking()), cast(Takeovers, None), clock)
+    claimer = ClaimBatcher(cast(Session, Breaking()), cast(InDoubtResolver, None), clock)
 
     with pytest.raises(TypeError):
         await claimer.claim(Call(queue, [Wanted("", "a", make.address())], 1_000))
@@ -79,7 +79,7 @@ class Crowded:
 async def test_a_claim_that_others_are_faster_than_a_hundred_times_is_tried_once_more() -> None:
     clock = ManualClock()
     make = Maker(clock, 1)
-    claimer = ClaimBatcher(cast(Session, Crowded(100)), cast(Takeovers, None), clock)
+    claimer = ClaimBatcher(cast(Session, Crowded(100)), cast(InDoubtResolver, None), clock)
 
     claims = await claimer.claim(Call(make.queue("orders.fifo"), [Wanted("", "a", make.address())], 1_000))
 
@@ -91,7 +91,7 @@ async def test_a_claim_that_others_are_always_faster_than_is_given_up(monkeypatc
     monkeypatch.setattr(batcher, "ROUND_S_MAX", 0.0)
     clock = ManualClock()
     make = Maker(clock, 1)
-    claimer = ClaimBatcher(cast(Session, Crowded(1_000_000)), cast(Takeovers, None), clock)
+    claimer = ClaimBatcher(cast(Session, Crowded(1_000_000)), cast(InDoubtResolver, None), clock)
 
     with pytest.raises(StoreUnavailable, match="Too many nodes"):
         await claimer.claim(Call(make.queue("orders.fifo"), [Wanted("", "a", make.address())], 1_000))

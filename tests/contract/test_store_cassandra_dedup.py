@@ -15,7 +15,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import place_of, stamp_of
+from cqs.store.cassandra.addresses import split_address, write_timestamp
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
 from cqs.store.cassandra.statements import Write
@@ -186,8 +186,8 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
             await store.append(queue, [message])
         assert await store.takeovers.certain(queue, [message.address]) == {message.address}
         clock.advance_ms(WINDOW_MS)
-        place = (queue.storage_id, ids.row_of(message.address), *place_of(message.address))
-        ended = Write(cql.DELETE_CONFIRMATION, (stamp_of(message.address) + 1, *place))
+        place = (queue.storage_id, ids.row_of(message.address), *split_address(message.address))
+        ended = Write(cql.DELETE_CONFIRMATION, (write_timestamp(message.address) + 1, *place))
         await store.session.write([ended])
 
         await store.close()

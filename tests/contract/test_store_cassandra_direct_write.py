@@ -24,7 +24,7 @@ from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.connect import HEDGE_S
 from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
-from cqs.store.cassandra.driver.reactor import connections_of
+from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Write
 from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
@@ -71,7 +71,7 @@ class Replica:
         self.answers.append(answer)
 
 
-def express_of(*replicas: Replica) -> DirectWriter:
+def direct_writer_of(*replicas: Replica) -> DirectWriter:
     column = SimpleNamespace(type=SimpleNamespace(typename="bigint"))
     prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
     cluster = SimpleNamespace(
@@ -80,45 +80,45 @@ def express_of(*replicas: Replica) -> DirectWriter:
         timestamp_generator=lambda: 1,
     )
     session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas})
-    reactor = connections_of(asyncio.get_running_loop())
+    reactor = build_connection_class(asyncio.get_running_loop())
     return DirectWriter(session, reactor, dict.fromkeys(cql.FREQUENT, prepared), "cqs", "dc1")
 
 
 async def test_the_last_live_replica_of_this_data_centre_is_asked() -> None:
     replicas = [Replica(), Replica(), Replica(is_up=False), Replica(is_shutdown=True), Replica("dc2")]
 
-    await express_of(*replicas).write(WRITES, "", 0)
+    await direct_writer_of(*replicas).write(WRITES, "", 0)
 
     assert [len(one.answers) for one in replicas] == [0, 1, 0, 0, 0]
-    assert await express_of(*replicas[2:]).write(WRITES, "", 0) is Attempt.UNSENT
+    assert await direct_writer_of(*replicas[2:]).write(WRITES, "", 0) is Attempt.UNSENT
 
 
 async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_comes() -> None:
     replica = Replica()
-    express = express_of(replica)
+    writer = direct_writer_of(replica)
 
-    assert await express.write(WRITES, "", 0) is Attempt.SENT
-    assert (replica.borrowed, express.waiting) == (1, 0)
+    assert await writer.write(WRITES, "", 0) is Attempt.SENT
+    assert (replica.borrowed, writer.waiting) == (1, 0)
 
     await asyncio.to_thread(replica.answers[0], ConnectionShutdown("closed"))
     assert replica.borrowed == 0
 
 
-def with_express(nodes: Nodes, first: Callable[[], object]) -> Session:
-    """Its express attempts call `first`, and end without an answer."""
+def with_direct_writer(nodes: Nodes, first: Callable[[], object]) -> Session:
+    """Its direct attempts call `first`, and end without an answer."""
 
     async def write(*_: object) -> Attempt:
         first()
         return Attempt.SENT
 
     session = session_of(nodes)
-    session._express = cast(DirectWriter, SimpleNamespace(write=write, waiting=0))
+    session._direct_writer = cast(DirectWriter, SimpleNamespace(write=write, waiting=0))
     return session
 
 
-async def test_the_time_of_the_express_attempt_is_taken_from_the_drivers_first() -> None:
+async def test_the_time_of_the_direct_attempt_is_taken_from_the_drivers_first() -> None:
     nodes = Nodes((9.0, NO_ANSWER), is_half_down=False)
-    session = with_express(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + HEDGE_S))
+    session = with_direct_writer(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + HEDGE_S))
 
     with pytest.raises(OutcomeUnknown):
         await session.write(WRITES)
@@ -130,13 +130,13 @@ async def test_the_time_of_the_express_attempt_is_taken_from_the_drivers_first()
 async def test_a_write_that_waited_behind_a_slow_one_is_not_sent_to_the_same_replica() -> None:
     nodes = Nodes((0.1, []))
 
-    await with_express(nodes, pytest.fail).write(WRITES, nodes.now_s - HEDGE_S / 2)
+    await with_direct_writer(nodes, pytest.fail).write(WRITES, nodes.now_s - HEDGE_S / 2)
 
     assert len(nodes.asked) == 1
 
 
 async def test_a_write_that_was_sent_when_the_session_closed_may_have_happened() -> None:
-    session = with_express(Nodes((0.1, [])), lambda: setattr(session, "_session", None))
+    session = with_direct_writer(Nodes((0.1, [])), lambda: setattr(session, "_session", None))
 
     with pytest.raises(OutcomeUnknown):
         await session.write(WRITES)
@@ -148,9 +148,9 @@ class TestOnARealNode(OnCassandra):
     @pytest.fixture
     def attempts(self, store: CassandraStore, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> list[Attempt]:
         """The outcomes of first attempts, which wait as long as it takes, for messages and leases."""
-        express, found = store.session._express, list[Attempt]()
-        assert express is not None
-        write = express.write
+        writer, found = store.session._direct_writer, list[Attempt]()
+        assert writer is not None
+        write = writer.write
 
         async def noted(writes: Sequence[Write], profile: str, _: float) -> Attempt:
             attempt = await write(writes, profile, SECONDS_MAX)
@@ -159,7 +159,7 @@ class TestOnARealNode(OnCassandra):
             return attempt
 
         monkeypatch.setattr(store.session, "_hedge_s", SECONDS_MAX)
-        monkeypatch.setattr(express, "write", noted)
+        monkeypatch.setattr(writer, "write", noted)
         return found
 
     async def test_sends_leases_and_deletes_need_no_second_attempt(
@@ -187,8 +187,8 @@ class TestOnARealNode(OnCassandra):
     async def test_a_statement_that_the_node_does_not_know_is_left_to_the_driver(
         self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
     ) -> None:
-        assert store.session._express is not None
-        packer = store.session._express._packers[cql.INSERT_MESSAGE]
+        assert store.session._direct_writer is not None
+        packer = store.session._direct_writer._packers[cql.INSERT_MESSAGE]
         packer.id = packer.id[:2] + bytes(len(packer.id) - 2)
         message = make.message()
 
@@ -205,7 +205,7 @@ class TestOnARealNode(OnCassandra):
             return first
 
         session: Session = store.session
-        monkeypatch.setattr(session._express, "write", write)
+        monkeypatch.setattr(session._direct_writer, "write", write)
 
         with pytest.raises(told):
             await session.write([Write(cql.DELETE_MESSAGE, (1, 1, 1, None, None))])

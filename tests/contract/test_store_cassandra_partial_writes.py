@@ -18,7 +18,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.coordination import CassandraCoordination
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, SKEW_MS_MAX
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
-from cqs.store.cassandra.driver.reactor import connections_of
+from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision, Row, Statement, Write
 from cqs.store.coordination import Announcement
@@ -65,7 +65,7 @@ async def test_a_write_of_which_one_attempt_had_no_answer_may_have_happened(
 ) -> None:
     session, driver = Session(Options()), Driver(*failures)
     session._loop = asyncio.get_running_loop()
-    session._reactor = connections_of(session._loop)
+    session._reactor = build_connection_class(session._loop)
     session._session, session._prepared = cast(Any, driver), {cql.INSERT_LATE: driver}
 
     with pytest.raises(expected):

@@ -14,7 +14,7 @@ from cassandra.connection import ConnectionShutdown
 from cqs import ids
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import schema, statements
-from cqs.store.cassandra.addresses import address_of, place_of, stamp_of, ttl_s_of
+from cqs.store.cassandra.addresses import join_address, remaining_ttl_s, split_address, write_timestamp
 from cqs.store.cassandra.driver.errors import TooMuchToRead, translate_error
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.range_read import NARROWINGS_MAX, RangeRead
@@ -60,15 +60,15 @@ def test_a_drivers_error_is_told_in_the_stores_words(error: Exception, kind: Kin
 def test_an_address_is_found_again_in_its_columns() -> None:
     address = ids.pack(1_790_000_000_000 << 20 | 5, 77 << 50 | 12_345)
 
-    assert address_of(77, *place_of(address)) == address
-    assert stamp_of(address) == 1_790_000_000_000_000
+    assert join_address(77, *split_address(address)) == address
+    assert write_timestamp(address) == 1_790_000_000_000_000
 
 
 @pytest.mark.parametrize(
     "age_ms, ttl_s", [(0, 1_209_600), (DAY_MS, 1_123_200), (-DAY_MS, 1_209_600), (15 * DAY_MS, 60)], ids=str
 )
 def test_a_message_lives_for_fourteen_days_less_its_age(age_ms: int, ttl_s: int) -> None:
-    assert ttl_s_of(ids.pack(1_790_000_000_000 << 20, 0), 1_790_000_000_000 + age_ms) == ttl_s
+    assert remaining_ttl_s(ids.pack(1_790_000_000_000 << 20, 0), 1_790_000_000_000 + age_ms) == ttl_s
 
 
 def test_every_statement_names_tables_of_the_schema() -> None:

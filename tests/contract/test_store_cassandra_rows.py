@@ -15,7 +15,7 @@ from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import place_of
+from cqs.store.cassandra.addresses import split_address
 from cqs.store.cassandra.coordination import CassandraCoordination
 from cqs.store.cassandra.garbage import LATE_MS
 from cqs.store.cassandra.statements import Write
@@ -140,7 +140,7 @@ class TestDamageAndPurge(OnCassandra):
     ) -> None:
         first, damaged, last = messages = make.messages(3)
         await store.append(queue, messages)
-        at, incarnation = place_of(damaged.address)
+        at, incarnation = split_address(damaged.address)
         key = f"queue_id = {queue.storage_id} AND row = 0 AND at = {at} AND incarnation = {incarnation}"
         await ask(home.options, f"UPDATE messages SET body = 0x00 WHERE {key}")
 

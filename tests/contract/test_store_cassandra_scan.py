@@ -11,7 +11,7 @@ import pytest
 
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import address_of, at_of_ms
+from cqs.store.cassandra.addresses import at_of_ms, join_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
@@ -78,7 +78,7 @@ async def scanned(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool = F
 
 
 def addresses(messages: dict[int, list[int]]) -> list[int]:
-    return sorted(address_of(row, at_of_ms(ms), 0) for row, times in messages.items() for ms in times)
+    return sorted(join_address(row, at_of_ms(ms), 0) for row, times in messages.items() for ms in times)
 
 
 @pytest.mark.parametrize("is_deep", [False, True])

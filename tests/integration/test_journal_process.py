@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cqs.events import EventName
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from spark_jobs.replay.lossy_client import Content, LossyClient
 from tests.sdk.server_process import ServerProcess
 from tests.unit.journal.bench import lines_of
@@ -37,14 +37,14 @@ def test_killed_server_leaves_a_file_without_an_end_and_the_next_one_finishes_it
     server.start()
     play(server, 3)
     until_s = time.monotonic() + _WRITTEN_S_MAX
-    while len(lines_of(files_of(folder)[0].path)) < 10 and time.monotonic() < until_s:
+    while len(lines_of(find_files(folder)[0].path)) < 10 and time.monotonic() < until_s:
         time.sleep(0.02)
     server.kill()
     server.start()
     play(server, 2)
     assert server.stop() == 0
 
-    killed, ended = files_of(folder)
+    killed, ended = find_files(folder)
     assert (killed.is_finished, ended.is_finished) == (True, True)
     assert killed.incarnation != ended.incarnation
     first, second = lines_of(killed.path), lines_of(ended.path)

@@ -17,9 +17,9 @@ from cqs.clock import SystemClock
 from cqs.events import EventName, Line
 from cqs.journal import recorder_process
 from cqs.journal.buffer import LINES_MAX
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from cqs.journal.journal import Journal
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from tests.integration.test_journal_process import play
 from tests.processes import children_of, command_of, runs
@@ -40,7 +40,7 @@ def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 async def journal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Journal]:
     monkeypatch.setattr(recorder_process, "RESTART_S", 0.0)
-    journal = Journal(JournalRules(tmp_path, "api-1"), SystemClock())
+    journal = Journal(JournalOptions(tmp_path, "api-1"), SystemClock())
     await journal.open()
     yield journal
     await journal.close()
@@ -64,7 +64,7 @@ def delete(journal: Journal, count: int) -> None:
 
 def lines_in(folder: Path) -> list[list[Line]]:
     """Returns the lines of each file, oldest file first."""
-    return [lines_of(file.path) for file in files_of(folder)]
+    return [lines_of(file.path) for file in find_files(folder)]
 
 
 def events_of(lines: list[Line]) -> list[str]:
@@ -105,7 +105,7 @@ async def test_a_server_that_stops_does_not_leave_its_recorder_to_idle_time(jour
 
 
 async def test_a_signal_to_the_group_does_not_end_a_recorder_that_is_about_to_begin(tmp_path: Path) -> None:
-    journal = Journal(JournalRules(tmp_path, "api-1"), SystemClock())
+    journal = Journal(JournalOptions(tmp_path, "api-1"), SystemClock())
     opening = asyncio.create_task(journal.open())
     await asyncio.sleep(0)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -185,7 +185,7 @@ async def test_signals_to_the_whole_group_do_not_end_the_recorder(
 async def test_a_stuck_recorder_holds_up_nobody_and_costs_no_more_than_the_buffer(
     tmp_path: Path,
 ) -> None:
-    journal = Journal(JournalRules(tmp_path, "api-1", buffer_bytes_max=1_000_000), SystemClock())
+    journal = Journal(JournalOptions(tmp_path, "api-1", buffer_bytes_max=1_000_000), SystemClock())
     await journal.open()
     os.kill(pid_of(journal), signal.SIGSTOP)
     lines = 0

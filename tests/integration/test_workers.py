@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from cqs.events import EventName
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from cqs.store.cassandra import Options
 from tests.cassandra_server import to_flags
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
@@ -209,7 +209,7 @@ class TestOthers:
             server.consume(url, sent)
             assert server.stop()[0] == 0
 
-        lines = [lines_of(file.path) for file in files_of(folder)]
+        lines = [lines_of(file.path) for file in find_files(folder)]
         assert sorted(one[0].node for one in lines) == [f"api-1-{number}" for number in range(1, WORKERS + 1)]
         assert len({one[0].incarnation for one in lines}) == WORKERS
         for own in lines:

@@ -12,7 +12,7 @@ import pytest
 
 from cqs.errors import CqsError
 from cqs.queue import Queue
-from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, Ruling, Takeovers
+from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, InDoubtResolver, Ruling
 from cqs.store.cassandra.dedup.rows import Found
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
@@ -50,8 +50,8 @@ class Run:
         await asyncio.gather(*tasks, appending, return_exceptions=True)
         await self.ring.rest()
 
-    def _node(self) -> Takeovers:
-        return Takeovers(cast(Session, self.ring), cast(Messages, self.ring), self._clock)
+    def _node(self) -> InDoubtResolver:
+        return InDoubtResolver(cast(Session, self.ring), cast(Messages, self.ring), self._clock)
 
     async def _append(self) -> None:
         await self._wait()
@@ -110,7 +110,7 @@ async def test_these_runs_find_takers_without_notices(monkeypatch: pytest.Monkey
     async def unsaid(*_: object) -> bool:
         return True
 
-    monkeypatch.setattr(Takeovers, "_write", unsaid)
+    monkeypatch.setattr(InDoubtResolver, "_write", unsaid)
 
     assert any(run.is_wrong for run in await played(RUNS))
 
@@ -127,21 +127,21 @@ async def test_these_runs_find_readers_that_do_not_confirm(monkeypatch: pytest.M
 
 @pytest.mark.extended
 async def test_these_runs_find_readers_that_do_not_look_for_notices(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def kept(_: Takeovers, __: Queue, ___: int) -> bool:
+    async def kept(_: InDoubtResolver, __: Queue, ___: int) -> bool:
         return True
 
-    monkeypatch.setattr(Takeovers, "_keep", kept)
+    monkeypatch.setattr(InDoubtResolver, "_keep", kept)
 
     assert any(run.is_wrong for run in await played(RUNS))
 
 
 @pytest.mark.extended
 async def test_these_runs_find_takers_whose_notice_is_never_final(monkeypatch: pytest.MonkeyPatch) -> None:
-    write = Takeovers._write
+    write = InDoubtResolver._write
 
-    async def never_final(self: Takeovers, queue: Queue, address: int, by: int, old: Found | None) -> bool:
+    async def never_final(self: InDoubtResolver, queue: Queue, address: int, by: int, old: Found | None) -> bool:
         return by == 0 or await write(self, queue, address, by, old)
 
-    monkeypatch.setattr(Takeovers, "_write", never_final)
+    monkeypatch.setattr(InDoubtResolver, "_write", never_final)
 
     assert any(run.is_wrong for run in await played(RUNS))

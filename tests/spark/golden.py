@@ -14,7 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from cqs.cache.interface import Received
 from cqs.ids import Addresses, text_of
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, Settings
 from cqs.receipt import Receipt
@@ -43,7 +43,7 @@ class Golden:
         self.clock = ManualClock()
         self.addresses = Addresses(self.clock, self.rng)
         self.journals = [
-            JournalHere(JournalRules(folder, f"node-{name}", sample_every=sample_every), self.clock, self.rng)
+            JournalHere(JournalOptions(folder, f"node-{name}", sample_every=sample_every), self.clock, self.rng)
             for name in "ab"
         ]
         self.planted: Counter[str] = Counter()

@@ -17,7 +17,7 @@ from cqs import ids
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
-from cqs.store.cassandra.addresses import place_of, stamp_of
+from cqs.store.cassandra.addresses import split_address, write_timestamp
 from cqs.store.interface import Store
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
@@ -84,7 +84,7 @@ class InCassandra:
     async def remove(self, queue: Queue, messages: Sequence[Message]) -> None:
         where = "queue_id = %s AND row = %s AND at = %s AND incarnation = %s"
         for one in messages:
-            values = (stamp_of(one.address) + 1, *_key(queue, one))
+            values = (write_timestamp(one.address) + 1, *_key(queue, one))
             await ask(self.options, f"DELETE FROM messages USING TIMESTAMP %s WHERE {where}", values=values)
 
     async def add(self, queue: Queue, messages: Sequence[Message]) -> None:
@@ -93,14 +93,16 @@ class InCassandra:
             " USING TIMESTAMP %s"
         )
         for one in messages:
-            await ask(self.options, insert, values=(*_key(queue, one), one.body.encode(), stamp_of(one.address) + 9))
+            await ask(
+                self.options, insert, values=(*_key(queue, one), one.body.encode(), write_timestamp(one.address) + 9)
+            )
 
     async def garble(self, queue: Queue, messages: Sequence[Message]) -> None:
         await self.add(queue, [msgspec.structs.replace(one, body="garbled") for one in messages])
 
 
 def _key(queue: Queue, message: Message) -> tuple[int, ...]:
-    return queue.storage_id, ids.row_of(message.address), *place_of(message.address)
+    return queue.storage_id, ids.row_of(message.address), *split_address(message.address)
 
 
 async def plant(vandal: Vandal, journal: Path, seed: int) -> None:

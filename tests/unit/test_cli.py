@@ -177,7 +177,7 @@ def test_a_file_that_can_t_be_used_is_one_line(
     def refuse(folder: Path) -> None:
         raise PermissionError(13, "Permission denied", str(folder))
 
-    monkeypatch.setattr("cqs.commands.journal.files_of", refuse)
+    monkeypatch.setattr("cqs.commands.journal.find_files", refuse)
 
     assert fail(monkeypatch, capsys, "journal", "--dir", str(tmp_path), "list") == (
         1,

@@ -21,7 +21,7 @@ from cqs.errors import InvalidParameterValue, OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
 from cqs.metrics.declarations import CONNECTIONS
 from cqs.metrics.depths import age_s
-from cqs.metrics.node import NodeMetrics, ratio_of
+from cqs.metrics.node import NodeMetrics, hit_ratio
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, RANGES, Ring
 from cqs.queue import Queue
 from cqs.service import statistics
@@ -84,7 +84,7 @@ def _totals(recent: Mapping[str, float], counts: Counts, waiting: int, now_ms: i
         received=int(recent["received"]),
         deleted=int(recent["deleted"]),
         empty_receives=int(recent["empty_receives"]),
-        cache_hit_ratio=ratio_of(recent),
+        cache_hit_ratio=hit_ratio(recent),
         visible=counts.ready,
         in_flight=counts.in_flight,
         delayed=counts.delayed,

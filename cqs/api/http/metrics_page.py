@@ -24,7 +24,7 @@ from cqs.metrics.declarations import WORKERS
 from cqs.metrics.depths import Depth
 from cqs.metrics.jmx import Bean, BeanCollector, Facts, as_json, node_bean, queue_bean
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, Ring
-from cqs.metrics.workers import Share, gathered, key_of, share_of, together
+from cqs.metrics.workers import Share, build_share, gathered, queue_key, together
 from cqs.queue import QueueName
 from cqs.service import statistics
 from cqs.service.engine import Engine
@@ -88,9 +88,9 @@ class _Pages:
     async def _share(self) -> Share:
         engine = self._engine
         queues = [engine.registry.get(QueueName(stats.account, stats.name)) for stats in engine.metrics.queues]
-        waiting = {key_of(one.account, one.name): engine.waiters.count(one.uid) for one in queues if one is not None}
+        waiting = {queue_key(one.account, one.name): engine.waiters.count(one.uid) for one in queues if one is not None}
         now_s = engine.clock.now_ms() // 1_000
-        return await asyncio.to_thread(share_of, engine.metrics, waiting, len(engine.waiters), now_s)
+        return await asyncio.to_thread(build_share, engine.metrics, waiting, len(engine.waiters), now_s)
 
     def _text_of_beans(self, request: web.Request, depths: Sequence[Depth], whole: Share) -> tuple[bytes, str]:
         wanted = request.query.get("qry", "*")
@@ -108,7 +108,7 @@ class _Pages:
         facts = Facts(recent=whole.node, counts=counts, waiting=whole.waiting_in_all, now_ms=now_ms)
         yield node_bean(whole, facts)
         for depth in depths[:-1]:
-            key = key_of(depth.name.account, depth.name.name)
+            key = queue_key(depth.name.account, depth.name.name)
             facts = Facts(
                 recent=whole.queues.get(key, _NO_TRAFFIC),
                 counts=depth.counts,

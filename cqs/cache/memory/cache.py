@@ -5,7 +5,7 @@
          └── for all shards: body budget, tombstones, vesting index
 
 It belongs to one event loop and does not await within a step, so each call is atomic. A message takes its Entry, two
-numbers, a slot in the dict of entries and one in its line: about 230 bytes without its body.
+numbers, a slot in the dict of entries and one in its ready queue: about 230 bytes without its body.
 """
 
 from __future__ import annotations

@@ -81,23 +81,23 @@ _READY = State.READY
 
 
 class Tenant:
-    """Load and parked line of one message group (tenant)."""
+    """Load and parked queue of one message group (tenant)."""
 
-    __slots__ = ("backlog", "last_send_ms", "line", "meter", "name")
+    __slots__ = ("backlog", "last_send_ms", "meter", "name", "parked")
 
     def __init__(self, name: str, now_ms: int) -> None:
         self.name = name
         self.backlog = 0
         self.last_send_ms = 0
         self.meter = BusyMeter(0, now_ms)
-        self.line: deque[Entry] | None = None
+        self.parked: deque[Entry] | None = None
 
     def head(self) -> Entry | None:
-        """The first message of the parked line."""
-        line = self.line
-        while line and line[0].state is not _READY:
-            line.popleft()
-        return line[0] if line else None
+        """The first message of the parked queue."""
+        parked = self.parked
+        while parked and parked[0].state is not _READY:
+            parked.popleft()
+        return parked[0] if parked else None
 
 
 class Tenants:
@@ -142,12 +142,12 @@ class Tenants:
             self._forget_idle(self._tenant(entry.group))
 
     def returned(self, entry: Entry) -> bool:
-        """`arrived` for a message that returned. True: it is now at the front of its tenant's parked line."""
+        """`arrived` for a message that returned. True: it is now at the front of its tenant's parked queue."""
         self.arrived(entry)
         tenant = self._parked.get(entry.group) if entry.group is not None else None
-        if tenant is None or not tenant.line:
+        if tenant is None or not tenant.parked:
             return False
-        tenant.line.appendleft(entry)
+        tenant.parked.appendleft(entry)
         return True
 
     def started(self, entry: Entry, now_ms: int) -> None:
@@ -167,32 +167,32 @@ class Tenants:
             self._forget_idle(tenant)
 
     def pop_quiet(self, now_ms: int) -> Entry | None:
-        """Pops the oldest head among the parked lines of tenants that are quiet now."""
+        """Pops the oldest head among the parked queues of tenants that are quiet now."""
         best: Entry | None = None
         for tenant in list(self._parked.values()):
             head = tenant.head()
             if head is None:
                 del self._parked[tenant.name]
-                tenant.line = None
+                tenant.parked = None
             elif (best is None or head.address < best.address) and not self._is_passed(tenant, now_ms):
                 best = head
         return None if best is None else self._pop(best)
 
     def park_if_noisy(self, entry: Entry, now_ms: int) -> bool:
-        """True: the tenant is noisy, and the message is now at the end of its parked line."""
+        """True: the tenant is noisy, and the message is now at the end of its parked queue."""
         if entry.group is None:
             return False
         tenant = self._tenant(entry.group)
         if not self._is_passed(tenant, now_ms):
             return False
-        if tenant.line is None:
-            tenant.line = deque()
+        if tenant.parked is None:
+            tenant.parked = deque()
             self._parked[tenant.name] = tenant
-        tenant.line.append(entry)
+        tenant.parked.append(entry)
         return True
 
     def pop_noisy(self) -> Entry | None:
-        """Pops the head of the parked line whose tenant has the fewest messages in flight."""
+        """Pops the head of the parked queue whose tenant has the fewest messages in flight."""
         best: tuple[int, int] | None = None
         chosen: Entry | None = None
         for tenant in self._parked.values():
@@ -209,9 +209,9 @@ class Tenants:
         return sum(self._is_noisy(tenant, now_ms) for tenant in list(self._seen_noisy.values()))
 
     def sweep(self) -> None:
-        """Removes messages that are no longer ready from the parked lines."""
+        """Removes messages that are no longer ready from the parked queues."""
         for tenant in self._parked.values():
-            tenant.line = deque(entry for entry in tenant.line or () if entry.state is _READY)
+            tenant.parked = deque(entry for entry in tenant.parked or () if entry.state is _READY)
 
     def _tenant(self, name: str) -> Tenant:
         tenant = self._by_name.get(name)
@@ -223,9 +223,9 @@ class Tenants:
 
     def _pop(self, head: Entry) -> Entry:
         assert head.group is not None
-        line = self._parked[head.group].line
-        assert line is not None
-        return line.popleft()
+        parked = self._parked[head.group].parked
+        assert parked is not None
+        return parked.popleft()
 
     def _is_passed(self, tenant: Tenant, now_ms: int) -> bool:
         is_alone = self._ungrouped == 0 and self._backlogged <= 1
@@ -250,7 +250,7 @@ class Tenants:
         return (
             tenant.backlog == 0
             and tenant.meter.in_flight == 0
-            and not tenant.line
+            and not tenant.parked
             and tenant.meter.busy_ms(self._now_ms) <= NOISY_BUSY_MS_MIN
         )
 

@@ -1,15 +1,15 @@
-"""Order of a FIFO shard: a rotation of the groups that have messages to hand out.
+"""Order of a FIFO shard: a rotation of the groups that have messages to deliver.
 
     rotation   B  C  A          a take serves as many messages of B as it can, then C, then A; a group that still has
-                                messages to hand out, or has some again once unlocked, goes to the end
+                                messages to deliver, or has some again once unlocked, goes to the end
 
-A group whose messages are given back, as if never handed out, returns to the front. The first message in flight is
+A group whose messages are released, as if never delivered, returns to the front. The first message in flight is
 looked up once per turn, so the messages of one take do not lock each other out.
 
 Each group keeps its ready and its in-flight messages in sequence number order.
 
     sequence   1   2   3   4   5   6         of a group, only messages ready BEFORE its first one in flight may be
-               r   r   F   r   d   r         handed out: here 1 and 2. Delayed messages (d) are not in the group yet.
+               r   r   F   r   d   r         delivered: here 1 and 2. Delayed messages (d) are not in the group yet.
 
 The first slots of the list `_ready` may be used up: popping advances a mark instead of shifting the list, so a group of
 100,000 messages costs no more than a group of one, and a group of one is small.
@@ -243,7 +243,7 @@ class FifoReadyQueue:
         return group
 
     def _offer(self, group: Group, *, is_first: bool = False) -> None:
-        """Adds the group to the rotation if it has messages to hand out; forgets an empty one."""
+        """Adds the group to the rotation if it has messages to deliver; forgets an empty one."""
         if self._is_filling:
             return
         if not group.is_waiting and group.first(group.lock()) is not None:

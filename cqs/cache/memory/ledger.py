@@ -1,6 +1,6 @@
-"""The bookkeeping of one shard in memory: entries, states, counts, bodies. Order is the line's job.
+"""The bookkeeping of one shard in memory: entries, states, counts, bodies. The ready queue keeps the order.
 
-Every message is in `entries` and in exactly one of: the line (ready), or the due index (delayed or in flight, until
+Every message is in `entries` and in exactly one of: the ready queue, or the due index (delayed or in flight, until
 `visible_ms`). The methods are the few transitions between these, and each leaves the books consistent;
 `cqs.cache.memory.shard` builds the cache's operations from them.
 
@@ -92,8 +92,19 @@ class Ledger:
     """Its fields may be read freely; only its methods change them."""
 
     __slots__ = (
-        "_bodies", "_body_bytes", "_vesting", "delayed", "due", "entries", "in_flight", "line", "number", "ready",
-        "retention_ms", "shard", "vesting_ms",
+        "_bodies",
+        "_body_bytes",
+        "_vesting",
+        "delayed",
+        "due",
+        "entries",
+        "in_flight",
+        "number",
+        "order",
+        "ready",
+        "retention_ms",
+        "shard",
+        "vesting_ms",
     )  # fmt: skip
 
     def __init__(self, shard: Shard, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex) -> None:
@@ -102,7 +113,7 @@ class Ledger:
         """The last receive number issued."""
         self.vesting_ms = NEVER_MS
         self.entries: dict[int, Entry] = {}
-        self.line: ReadyQueue = FifoReadyQueue(self.entries) if shard.is_fifo else StandardReadyQueue()
+        self.order: ReadyQueue = FifoReadyQueue(self.entries) if shard.is_fifo else StandardReadyQueue()
         self.due = DueIndex(self.entries)
         self.ready = self.delayed = self.in_flight = 0
         self.retention_ms = retention_ms
@@ -114,7 +125,7 @@ class Ledger:
     def set_retention(self, retention_ms: int) -> None:
         if self.retention_ms != retention_ms:
             self.retention_ms = retention_ms
-            head = self.line.head()
+            head = self.order.head()
             if head is not None:
                 self._vesting.expect(self, head.sent_ms + retention_ms)
 
@@ -130,8 +141,8 @@ class Ledger:
             return None
         return entry
 
-    def add(self, entries: Sequence[Entry], line_up: Callable[[Entry, int], None], now_ms: int) -> None:
-        """Adds those that are not known yet: hidden until their `visible_ms`, or ready, and then given to `line_up`.
+    def add(self, entries: Sequence[Entry], enqueue: Callable[[Entry, int], None], now_ms: int) -> None:
+        """Adds those that are not known yet: hidden until their `visible_ms`, or ready, and then given to `enqueue`.
         They keep their contents while the budget lasts."""
         known, free_bytes = self.entries, self._bodies.free_bytes
         reserve = self._bodies.reserve_bytes(self._body_bytes)
@@ -149,33 +160,33 @@ class Ledger:
                 self._add_hidden(entry, now_ms)
             else:
                 self._make_ready(entry)
-                line_up(entry, now_ms)
+                enqueue(entry, now_ms)
         self._charge(self._bodies.free_bytes - free_bytes)
 
     def lease(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
-        """Puts the message that `line.next` returned in flight, under the next receive number."""
+        """Puts the message that `order.next` returned in flight, under the next receive number."""
         number = self.number = self.number + 1
         self.ready -= 1
         self.in_flight += 1
         entry.receive_number = number
         entry.state = _IN_FLIGHT
         entry.visible_ms = until_ms
-        self.line.start(entry, now_ms)
+        self.order.start(entry, now_ms)
         if until_ms > now_ms:
             self.hide(entry, until_ms)
-        return received_of(entry, now_ms)
+        return to_received(entry, now_ms)
 
     def lease_again(self, entry: Entry, until_ms: int, now_ms: int) -> None:
-        """Puts a ready message in flight from the middle of the line, under the receive number it already has. The old
-        object stays in the line, no longer ready; a copy replaces it."""
+        """Puts a ready message in flight from the middle of the ready queue, under the receive number it already has.
+        The old object stays in the ready queue, no longer ready; a copy replaces it."""
         again = copy(entry)
         self.entries[entry.address] = again
         entry.state, entry.message = _IN_FLIGHT, None
-        self.line.leave(entry, now_ms)
+        self.order.leave(entry, now_ms)
         self.ready -= 1
         self.in_flight += 1
         again.state = _IN_FLIGHT
-        self.line.start(again, now_ms)
+        self.order.start(again, now_ms)
         self.hide(again, until_ms)
 
     def hide(self, entry: Entry, until_ms: int) -> None:
@@ -186,21 +197,21 @@ class Ledger:
             self._vesting.expect(self, until_ms)
 
     def unhide(self, entry: Entry, now_ms: int) -> None:
-        """Makes a delayed or in-flight message ready; `line_up` must follow."""
+        """Makes a delayed or in-flight message ready; `enqueue` must follow."""
         if entry.state is _IN_FLIGHT:
             self.in_flight -= 1
-            self.line.finish(entry, now_ms)
+            self.order.finish(entry, now_ms)
         else:
             self.delayed -= 1
         self._make_ready(entry)
 
-    def line_up(self, entries: Sequence[Entry], now_ms: int) -> None:
-        """Places messages that have become ready in the line: those with few receives in front, all others at the back,
-        each in the given order."""
-        self.line.rejoin([entry for entry in entries if 0 < entry.receive_count < RECEIVES_BEFORE_BACK])
+    def enqueue(self, entries: Sequence[Entry], now_ms: int) -> None:
+        """Places messages that have become ready in the ready queue: those with few receives in front, all others at
+        the back, each in the given order."""
+        self.order.rejoin([entry for entry in entries if 0 < entry.receive_count < RECEIVES_BEFORE_BACK])
         for entry in entries:
             if not 0 < entry.receive_count < RECEIVES_BEFORE_BACK:
-                self.line.join(entry, now_ms)
+                self.order.join(entry, now_ms)
 
     def undo(self, entry: Entry, now_ms: int) -> None:
         """Makes an in-flight message ready in its old place, and does not count the receive."""
@@ -209,7 +220,7 @@ class Ledger:
         if entry.receive_count == 0:
             entry.first_receive_ms = 0
         self._make_ready(entry)
-        self.line.undo(entry, now_ms)
+        self.order.undo(entry, now_ms)
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
         """Removes the messages from the shard, whatever their state. Returns how many it had."""
@@ -222,24 +233,24 @@ class Ledger:
             freed_bytes += _forget(entry)
             if state is _IN_FLIGHT:
                 self.in_flight -= 1
-                self.line.finish(entry, now_ms)
+                self.order.finish(entry, now_ms)
             elif state is _READY:
                 self.ready -= 1
-                self.line.leave(entry, now_ms)
+                self.order.leave(entry, now_ms)
             else:
                 self.delayed -= 1
         self._charge(-freed_bytes)
         return before - len(known)
 
     def remove_next(self, entry: Entry) -> None:
-        """Removes the message that `line.next` returned from the shard."""
+        """Removes the message that `order.next` returned from the shard."""
         self.ready -= 1
         self._charge(-_forget(self.entries.pop(entry.address)))
 
     def next_ms(self) -> int | None:
         """When `reveal` has work: the first due message, or the expiry of the message that has waited longest."""
         due = self.due.first()
-        head = self.line.head()
+        head = self.order.head()
         due_ms = NEVER_MS if due is None else due.visible_ms
         expiry_ms = NEVER_MS if head is None else head.sent_ms + self.retention_ms
         next_ms = min(due_ms, expiry_ms)
@@ -258,7 +269,7 @@ class Ledger:
         self._charge(-self._body_bytes)
         self._vesting.settle(self, None)
         entries, self.entries = self.entries, {}
-        self.line, self.due = StandardReadyQueue(), DueIndex(self.entries)
+        self.order, self.due = StandardReadyQueue(), DueIndex(self.entries)
         return entries
 
     def _make_ready(self, entry: Entry) -> None:
@@ -271,7 +282,7 @@ class Ledger:
     def _add_hidden(self, entry: Entry, now_ms: int) -> None:
         if entry.state is _IN_FLIGHT:
             self.in_flight += 1
-            self.line.start(entry, now_ms)
+            self.order.start(entry, now_ms)
         else:
             entry.state = _DELAYED
             self.delayed += 1
@@ -288,7 +299,7 @@ def _forget(entry: Entry) -> int:
     return 0 if message is None else cost(message)
 
 
-def received_of(entry: Entry, received_ms: int) -> Received:
+def to_received(entry: Entry, received_ms: int) -> Received:
     """The answer to a receiver about a message in flight."""
     return Received(
         address=entry.address,

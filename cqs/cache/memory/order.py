@@ -1,9 +1,10 @@
 """The ready messages and their order: the part of the memory cache in which standard and FIFO shards differ.
 
-The shard owns entries, states and counts; a line owns the order. The shard reports every transition of a message:
+The shard owns entries, states and counts; a ready queue owns the order. The shard reports every transition of a
+message:
 
         join ──► │                  │ ──► next, start ──► in flight ──► finish
-      rejoin ──► │       line       │ ◄────────────────── undo ◄──┘
+      rejoin ──► │   ready queue    │ ◄────────────────── undo ◄──┘
                  │                  │ ──► leave
 """
 
@@ -35,13 +36,13 @@ class ReadyQueue(Protocol):
 
     def leave(self, entry: Entry, now_ms: int) -> None:
         """The message is no longer ready, or was removed, without having been returned by `next`. Its state already
-        says so; the object never enters the line again."""
+        says so; the object never enters the queue again."""
 
     def open_turn(self) -> None:
         """A take begins."""
 
     def next(self, now_ms: int) -> Entry | None:
-        """Takes the next message out of the line; the caller starts or drops it before the next call."""
+        """Takes the next message out of the queue; the caller starts or drops it before the next call."""
 
     def close_turn(self) -> None:
         """A take ends."""
@@ -68,10 +69,10 @@ class ReadyQueue(Protocol):
         """Number of tenants that are noisy now, of those seen by takes; 0 on a FIFO shard."""
 
 
-def first_waiting(line: Iterable[Entry]) -> Entry | None:
+def first_waiting(entries: Iterable[Entry]) -> Entry | None:
     """The first message that counts for the age of the oldest message (SQS leaves out messages received again and
     again); looks at no more than OLDEST_LOOKS_MAX."""
-    for entry in islice(line, OLDEST_LOOKS_MAX):
+    for entry in islice(entries, OLDEST_LOOKS_MAX):
         if entry.state is State.READY and entry.receive_count < RECEIVES_BEFORE_BACK:
             return entry
     return None

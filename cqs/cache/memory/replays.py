@@ -1,4 +1,4 @@
-"""Answers of takes, kept for replay.
+"""Results of takes, retained so that a repeated take returns the same messages.
 
 Only the tickets and the time are kept: an answer may be replayed only while all its leases are unchanged, and then
 everything else is still in the entries. So a kept answer holds no body in memory. Empty answers are not kept: a
@@ -13,7 +13,7 @@ from collections.abc import Sequence
 import msgspec
 
 from cqs.cache.interface import Received, TakeRequest, Ticket
-from cqs.cache.memory.ledger import Ledger, received_of
+from cqs.cache.memory.ledger import Ledger, to_received
 
 REPLAYS_MAX = 100_000
 """Maximum number of answers a shard keeps; the oldest are dropped first."""
@@ -48,7 +48,7 @@ class Replays:
             return []
         for entry in living:
             self._ledger.hide(entry, now_ms + request.visibility_ms)
-        return [received_of(entry, replay.received_ms) for entry in living]
+        return [to_received(entry, replay.received_ms) for entry in living]
 
     def keep(self, request: TakeRequest, received: Sequence[Received], now_ms: int) -> None:
         """Keeps the answer under its request id, replacing an earlier one, and drops some that are too old."""

@@ -83,18 +83,18 @@ class MemoryShard:
         for entry in entries:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
-        ledger.add(self._living(entries, removed), ledger.line.join, now_ms)
+        ledger.add(self._living(entries, removed), ledger.order.join, now_ms)
 
     def fill(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
         """Adds those of a page of the store that are neither known nor removed."""
         ledger = self._ledger
-        line_up = ledger.line.fill if self.residency is Residency.INITIALIZING else ledger.line.join
-        ledger.add(self._living(entries, removed), line_up, now_ms)
+        enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
+        ledger.add(self._living(entries, removed), enqueue, now_ms)
 
     def end_fill(self) -> None:
         """Idempotent."""
         if self.residency is Residency.INITIALIZING:
-            self._ledger.line.end_fill()
+            self._ledger.order.end_fill()
             self._ledger.settle()
             self.residency = Residency.READY
 
@@ -174,9 +174,9 @@ class MemoryShard:
             else:
                 due.append(entry)
                 ledger.unhide(entry, now_ms)
-        ledger.line_up(due, now_ms)
+        ledger.enqueue(due, now_ms)
         while len(due) + len(expired) < limit:
-            head = ledger.line.head()
+            head = ledger.order.head()
             if head is None or head.sent_ms + retention_ms > now_ms:
                 break
             expired.append(head.address)
@@ -204,14 +204,14 @@ class MemoryShard:
 
     def counts(self, now_ms: int) -> Counts:
         ledger = self._ledger
-        oldest = ledger.line.oldest()
+        oldest = ledger.order.oldest()
         return Counts(
             ready=ledger.ready,
             in_flight=ledger.in_flight,
             delayed=ledger.delayed,
             oldest_ms=None if oldest is None else oldest.sent_ms,
-            groups_in_flight=ledger.line.groups_in_flight,
-            noisy_groups=ledger.line.noisy_groups(now_ms),
+            groups_in_flight=ledger.order.groups_in_flight,
+            noisy_groups=ledger.order.noisy_groups(now_ms),
         )
 
     def close(self) -> dict[int, Entry]:
@@ -224,16 +224,16 @@ class MemoryShard:
         return [entry for entry in entries if entry.address not in removed and entry.address not in self.removed]
 
     def _take(self, request: TakeRequest, room: int, now_ms: int) -> Taken:
-        ledger, line = self._ledger, self._ledger.line
+        ledger, order = self._ledger, self._ledger.order
         received: list[Received] = []
         dead: list[Received] = []
         expired: list[int] = []
         sent_max_ms = now_ms - request.retention_ms
         until_ms = now_ms + request.visibility_ms
         receive_count_max = request.receive_count_max or NEVER_MS
-        line.open_turn()
+        order.open_turn()
         while len(received) < room and len(dead) < DEAD_BATCH_MAX and len(expired) < EXPIRED_BATCH_MAX:
-            entry = line.next(now_ms)
+            entry = order.next(now_ms)
             if entry is None:
                 break
             if entry.sent_ms <= sent_max_ms:
@@ -245,10 +245,10 @@ class MemoryShard:
                 entry.receive_count += 1
                 entry.first_receive_ms = entry.first_receive_ms or now_ms
                 received.append(ledger.lease(entry, until_ms, now_ms))
-        line.close_turn()
+        order.close_turn()
         return Taken(received=received, dead=dead, expired=expired)
 
     def _come_back(self, entries: Sequence[Entry], now_ms: int) -> None:
         for entry in entries:
             self._ledger.unhide(entry, now_ms)
-        self._ledger.line_up(entries, now_ms)
+        self._ledger.enqueue(entries, now_ms)

@@ -1,6 +1,6 @@
 """QueueCache on Redis servers: each shard lives on one of them, and each call runs a script there.
 
-    shard ──owner (rendezvous)──► server ──gate (breaker)──► link ──► script
+    shard ──owner (rendezvous)──► server ──circuit breaker──► connection ──► script
 
 When a server can't be reached, calls on its shards raise CacheUnavailable; other shards are not affected. A take whose
 answer was lost is retried once under its request id, so it returns the same messages: every take has an id. Any other
@@ -227,7 +227,7 @@ class RedisCache:
     async def vesting(self, limit: int) -> list[Shard]:
         each = max(1, limit // self.servers.count)
         names = await self.servers.run_everywhere(_VESTING, each, VESTING_LEASE_MS)
-        return [keys.shard_of(name) for found in names for name in cast("list[bytes]", found)]
+        return [keys.parse_shard(name) for found in names for name in cast("list[bytes]", found)]
 
     async def next_vesting_ms(self) -> int | None:
         times = await self.servers.run_everywhere(_NEXT_VESTING, LOOKS_MAX)

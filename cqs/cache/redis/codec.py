@@ -1,4 +1,4 @@
-"""Encodes messages, leases and answers between Python and the scripts.
+"""Encodes messages, leases and results between Python and the scripts.
 
     address    16 bytes, big-endian: byte order is numeric order
     meta       "sent_ms sequence group"                    never changes; "" = no group

@@ -30,9 +30,9 @@ PENDING_MAX = 10_000
 RECONNECT_MIN_S, RECONNECT_MAX_S = 0.05, 2.0
 
 
-class Link:
+class Connection:
     """Owns the connection and reconnects it. `on_ready` runs after each connect, before any caller's command. Every
-    failure is CacheUnavailable; a call that fails after it was written may have taken effect. `on_news` gets the
+    failure is CacheUnavailable; a call that fails after it was written may have taken effect. `on_push` gets the
     pub/sub messages of a link that uses RESP3 (HELLO 3)."""
 
     def __init__(
@@ -41,13 +41,13 @@ class Link:
         rng: random.Random,
         on_ready: Callable[[Send], Coroutine[object, object, None]] | None = None,
         timeout_s: float = 1.0,
-        on_news: Callable[[list[bytes]], None] | None = None,
+        on_push: Callable[[list[bytes]], None] | None = None,
     ) -> None:
         self.address = address
         self._rng = rng
         self._on_ready = on_ready
         self._timeout_s = timeout_s
-        self._on_news = on_news
+        self._on_push = on_push
         self._transport: asyncio.Transport | None = None
         self._is_ready = self._is_closed = self._is_watching = False
         self._reader = hiredis.Reader()
@@ -156,9 +156,9 @@ class Link:
 
     def _is_news(self, push: list[bytes]) -> bool:
         """Passes on pub/sub messages. Any other push confirms a subscription and is treated as its reply."""
-        if push[0] != b"message" or self._on_news is None:
+        if push[0] != b"message" or self._on_push is None:
             return False
-        self._on_news(push)
+        self._on_push(push)
         return True
 
     def _closed(self, transport: asyncio.Transport, reason: str) -> None:
@@ -218,7 +218,7 @@ class Link:
 class _Wire(asyncio.Protocol):
     """One TCP or unix connection. The link outlives it, and ignores a connection it has given up."""
 
-    def __init__(self, link: Link) -> None:
+    def __init__(self, link: Connection) -> None:
         self._link = link
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import cast
 
-from cqs.cache.redis.connection import Link, Send
+from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.replies import Refused, Reply
 from cqs.cache.redis.url import Address
 from cqs.clock import Clock
@@ -93,7 +93,7 @@ def count_keys(fields: dict[str, str], database: int) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class ProbeResult:
     """`info`: the fields of INFO. `settings`: those of CONFIG GET; empty when it is not permitted. `ahead_ms`: how far
     its clock is ahead of ours, corrected for the time the answer took."""
 
@@ -102,9 +102,9 @@ class Look:
     ahead_ms: float
 
 
-async def look(address: Address, rng: random.Random, clock: Clock) -> Look:
+async def look(address: Address, rng: random.Random, clock: Clock) -> ProbeResult:
     """Raises CacheUnavailable, with Redis' own words, within about PROBE_S_MAX."""
-    link = Link(address, rng, timeout_s=PROBE_S_MAX / 3)
+    link = Connection(address, rng, timeout_s=PROBE_S_MAX / 3)
     await link.start()
     try:
         if not link.is_connected:
@@ -113,12 +113,12 @@ async def look(address: Address, rng: random.Random, clock: Clock) -> Look:
         before_ms = clock.now_ms()
         seconds, micros = cast("list[bytes]", await link.call(b"TIME"))
         middle_ms = (before_ms + clock.now_ms()) / 2
-        return Look(info, await _settings(link), int(seconds) * 1_000 + int(micros) / 1_000 - middle_ms)
+        return ProbeResult(info, await _settings(link), int(seconds) * 1_000 + int(micros) / 1_000 - middle_ms)
     finally:
         await link.close()
 
 
-async def _settings(link: Link) -> dict[str, str]:
+async def _settings(link: Connection) -> dict[str, str]:
     found: dict[str, str] = {}
     for name in ("save", "appendonly", "maxmemory-policy"):
         try:

@@ -1,4 +1,4 @@
-"""Identifies the life of a Redis server that a shard belongs to. A shard of another life is absent.
+"""Identifies the incarnation of the Redis server that holds a shard. A shard of another incarnation is absent.
 
     address ──► R1 ──────────► R2, its replica ──────────► R1, which kept running
     shards      ready          another run id: absent      as they were: deleted messages present, new ones missing
@@ -14,8 +14,8 @@ restore a mark, and trusts a stored one only if other nodes kept refreshing it:
     A  suspended ────────────────► resumes before B is back
     B  served ───► served ───────────────────────────► is back
 
-A life is a run id plus a mark. As long as a server has never been out of sight it is the run id alone, as older nodes
-compute it.
+An incarnation is a run id plus a mark. As long as a server has never been out of sight it is the run id alone, as older
+nodes compute it.
 """
 
 from __future__ import annotations

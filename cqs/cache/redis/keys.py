@@ -49,7 +49,7 @@ def vesting_name(shard: Shard) -> bytes:
     return b"%b:%b" % (_tag(shard), kind(shard))
 
 
-def shard_of(name: bytes) -> Shard:
+def parse_shard(name: bytes) -> Shard:
     """The shard with this name in the vesting index."""
     storage_id, number, letter = name.split(b":")
     return Shard(int(storage_id, 36), letter == _FIFO, int(number))

@@ -1,7 +1,7 @@
-"""One Redis server as the cache sees it: a link, its gate, its identity and its memory.
+"""One Redis server as the cache sees it: its connection, circuit breaker, identity and memory.
 
-Each new connection greets the server before any other command: it determines which life of the server this is
-(`cqs.cache.redis.incarnation`), and refuses a server that is unfit (`cqs.cache.redis.health`), with the reason. The
+Each new connection greets the server before any other command: it determines which incarnation of the server this is
+(`cqs.cache.redis.incarnation`), and rejects an unhealthy server (`cqs.cache.redis.health`), with the reason. The
 server is checked again every LOOK_S: if it has become a replica or has started to evict keys, it is given up within a
 second and its shards are served from the store until it is fixed.
 
@@ -23,7 +23,7 @@ import msgspec
 import structlog
 
 from cqs.cache.interface import ServerReport
-from cqs.cache.redis.connection import Link, Send
+from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.health import (
     count_keys,
     disk_warnings,
@@ -76,7 +76,7 @@ class RedisServer:
         name: str = "",
     ) -> None:
         self.address = address
-        self.link = Link(address, rng, self._greet, timeout_s)
+        self.link = Connection(address, rng, self._greet, timeout_s)
         self.name = name or str(address)
         self.list: ServerList | None = None
         """The list of servers it belongs to, where nodes share it; set before `start`."""

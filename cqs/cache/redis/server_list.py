@@ -8,12 +8,12 @@ queue from two servers.
     looks: 2 is newer than its own ─────► gives x up, and answers no more from it
                                                                    serves; drops shards its list places elsewhere
 
-Without the wait, A would serve a queue from x while C already has it on z: C misses what A sends, and hands out what A
+Without the wait, A would serve a queue from x while C already has it on z: C misses what A sends, and delivers what A
 deletes.
 
 Shards that a list places on other servers stay to be dropped until a node of that list has dropped them, no matter
 which node recorded the list. If another list is recorded before that, or a list that is not the direct successor, nodes
-of a list in between may have served those shards elsewhere: a new life of the server begins in the same step
+of a list in between may have served those shards elsewhere: a new incarnation of the server begins in the same step
 (`cqs.cache.redis.incarnation`).
 
 Two lists may have no server in common, or none that a node of the newer one can reach. So nodes also announce their
@@ -149,8 +149,9 @@ class ServerList:
         self._younger.update(others)
 
     async def note(self, send: Send, name: str, run_id: str, new_mark: str) -> Noted:
-        """Records the list in the named server; `new_mark` is the mark for a new life of it. Raises CacheUnavailable
-        when nodes with another list use the server, or when other nodes reach another server by its name."""
+        """Records the list in the named server; `new_mark` is the mark for a new incarnation of it. Raises
+        CacheUnavailable when nodes with another list use the server, or when other nodes reach another server by its
+        name."""
         self.run_ids[name] = run_id
         if self._younger.pop(name, run_id) != run_id:
             raise CacheUnavailable(_ELSEWHERE)

@@ -73,7 +73,7 @@ def parse(url: str, *, ca_file: str | None = None) -> Address:
     )
 
 
-def name_of(address: Address) -> str:
+def server_name(address: Address) -> str:
     """The server's name, which depends neither on the spelling of its address nor on the credentials."""
     if address.name:
         return address.name

@@ -1,8 +1,9 @@
 """Wake-ups over Redis pub/sub. The scripts publish (`scripts/waiters.lua`); this node receives here.
 
-Besides the link for scripts, each server has one connection that subscribes to this node's channel and to the broadcast
-channel, once, when it connects. Subscriptions are not per queue, so a long poll costs no command. It is a separate
-connection because Redis closes a subscriber with 32 MiB of unread output, which a few large receives can reach.
+Besides the connection for scripts, each server has one connection that subscribes to this node's channel and to the
+broadcast channel, once, when it connects. Subscriptions are not per queue, so a long poll costs no command. It is a
+separate connection because Redis closes a subscriber with 32 MiB of unread output, which a few large receives can
+reach.
 
 A connection that was lost, or silent for PING_S plus the timeout of a call, may have missed notifications. Until it is
 back, and once more then, one receive of each shard is woken every PING_S to look.
@@ -19,7 +20,7 @@ from functools import partial
 import structlog
 
 from cqs.cache.redis import keys
-from cqs.cache.redis.connection import Link, Send
+from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.router import Router
 from cqs.cache.redis.scripts import load
@@ -30,7 +31,7 @@ from cqs.sharding.shard import Shard
 
 PING_S = 1.0
 _FORWARD = load("forward_wakeup")
-_log = structlog.get_logger("cqs.bells")
+_log = structlog.get_logger("cqs.redis")
 
 
 class RedisWakeups:
@@ -96,12 +97,12 @@ class RedisWakeups:
             return
         word, _, rest = news.partition(b" ")
         if channel != keys.NEWS:
-            shard, count = keys.shard_of(word), int(rest)
+            shard, count = keys.parse_shard(word), int(rest)
             woken = self._sleepers.wake(shard, count)
             if woken < count:
                 self.forward(shard, count - woken)
         elif word == b"filled":
-            self._sleepers.wake_all(keys.shard_of(rest))
+            self._sleepers.wake_all(keys.parse_shard(rest))
         elif word == b"ended":
             self._sleepers.end(int(rest))
 
@@ -116,7 +117,7 @@ class _Subscriber:
     def __init__(self, address: Address, rng: random.Random, node: bytes, hear: Callable[[bytes, bytes], None]) -> None:
         self._channels = (keys.WAKE + node, keys.NEWS)
         self._connections = 0
-        self.link = Link(address, rng, self._subscribe, on_news=lambda push: hear(push[1], push[2]))
+        self.link = Connection(address, rng, self._subscribe, on_push=lambda push: hear(push[1], push[2]))
 
     async def watch(self, ping_s: float, wake_first: Callable[[], None]) -> None:
         """Runs forever: checks the connection, and nudges when a notification may have been missed."""

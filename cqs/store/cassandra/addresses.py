@@ -1,4 +1,4 @@
-"""A message's address as the columns of its row, and the write timestamps (stamps) of its statements.
+"""A message's address as the columns of its row, and the write timestamps of its statements.
 
     queue_id, row  │  at = milliseconds (42), counter (20)  │  incarnation (50)
     partition key  │  clustering, in order of time          │  clustering
@@ -26,11 +26,11 @@ Place = tuple[int, int]
 """(at, incarnation)"""
 
 
-def place_of(address: int) -> Place:
+def split_address(address: int) -> Place:
     return ids.key_of(address), address & INCARNATION_MASK
 
 
-def address_of(row: int, at: int, incarnation: int) -> int:
+def join_address(row: int, at: int, incarnation: int) -> int:
     return ids.pack(at, row << ids.INCARNATION_BITS | incarnation)
 
 
@@ -39,12 +39,12 @@ def at_of_ms(ms: int) -> int:
     return max(0, ms) << ids.COUNTER_BITS
 
 
-def stamp_of(address: int) -> int:
+def write_timestamp(address: int) -> int:
     """The insert's stamp; the delete's is one more."""
     return ids.ms_of(address) * 1_000
 
 
-def ttl_s_of(address: int, now_ms: int) -> int:
+def remaining_ttl_s(address: int, now_ms: int) -> int:
     """Seconds until the address is older than any retention."""
     return max(TTL_S_MIN, min(RETENTION_S_MAX, RETENTION_S_MAX - (now_ms - ids.ms_of(address)) // 1_000))
 

@@ -2,25 +2,25 @@
 
     lease, unexpired ──► leases, by queue and minute of expiry ─────────────────────┐ read: the unexpired minutes
               │                     (ends by TTL)                                   ├──► the newest of a message
-              └─► keeper: waits in memory ── expired, message still there ─────┐    │
-    lease that has ended (visibility 0, given back) ───────────────────────────┴──► receives, beside the messages
+              └─► cache:  waits in memory ── expired, message still there ─────┐    │
+    lease that has ended (visibility 0, released) ─────────────────────────────┴──► receives, beside the messages
                                                                                      (kept as long as the message)
 
 Receives of one queue at one moment expire in the same minute, so they are one mutation; and a message that is deleted
 in time, as most are, costs nothing more. The newest lease is the one with the highest receive number and, for equal
-numbers, the one handed to a store last, which is its stamp. The stamp is needed because writes may be late, as the
-keeper's are:
+numbers, the one given to a store last, by its write timestamp. The timestamp is needed because writes may be late, as
+the lease cache's are:
 
-    node A, which received m             node B                        without the stamp
+    node A, which received m             node B                        without the timestamp
     ────────────────────────             ──────
-    handed: m until 1:30, in the keeper
-                                         handed: m until 10:00
+    leased: m until 1:30, in memory
+                                         leased: m until 10:00
     2:02 the minute is over, m still
-    exists: writes "m until 1:30"                                      the newest of m has expired: m is handed out
+    exists: writes "m until 1:30"                                      the newest of m has expired: m is delivered
                                                                        again while its consumer keeps extending it
 
-When a node is killed, the receives of the leases in its keeper are no longer counted if the cache is lost as well, and
-refilled more than a few minutes after those leases expired.
+When a node is killed, the receives of the leases in its lease cache are no longer counted if the cache is lost as well,
+and refilled more than a few minutes after those leases expired.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from cqs import ids
 from cqs.clock import Clock
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import INCARNATION_MASK, address_of, by_row, place_of, ttl_s_of
+from cqs.store.cassandra.addresses import INCARNATION_MASK, by_row, join_address, remaining_ttl_s, split_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Row, Write, whole
@@ -127,8 +127,8 @@ class Leases:
         rows: dict[int, list[Write]] = {}
         for one in leases:
             row = ids.row_of(one.address)
-            key = (storage_id, row, *place_of(one.address))
-            until = (ttl_s_of(one.address, now_ms), one.handed_us)
+            key = (storage_id, row, *split_address(one.address))
+            until = (remaining_ttl_s(one.address, now_ms), one.handed_us)
             rest = (one.hidden_until_ms, one.receive_count, one.first_receive_ms, *until)
             lane = rows.setdefault(row, [])
             lane.append(Write(cql.INSERT_RECEIVE, (*key, one.receive_number, *rest)))
@@ -178,7 +178,9 @@ class Leases:
         ]
         asked = [(row, some) for chunk in chunks for row, some in by_row(chunk).items()]
         receives = [
-            partial(self._session.read, cql.FIND_RECEIVES, (storage_id, row, [place_of(address) for address in some]))
+            partial(
+                self._session.read, cql.FIND_RECEIVES, (storage_id, row, [split_address(address) for address in some])
+            )
             for row, some in asked
         ]
         answers = await run_concurrently([*leases, *receives], READS_AT_ONCE)
@@ -201,4 +203,4 @@ def _from_lease(columns: Row) -> Seen:
 
 def _from_receive(row: int, columns: Row) -> Seen:
     at, incarnation, number, hidden_until_ms, count, first_ms, written_us = columns
-    return Seen(number, written_us, Lease(address_of(row, at, incarnation), hidden_until_ms, count, first_ms, number))
+    return Seen(number, written_us, Lease(join_address(row, at, incarnation), hidden_until_ms, count, first_ms, number))

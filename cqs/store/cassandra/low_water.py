@@ -27,7 +27,7 @@ from cqs.errors import CqsError
 from cqs.limits import RETENTION_S_MAX
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import address_of, at_of_ms, by_row, place_of
+from cqs.store.cassandra.addresses import at_of_ms, by_row, join_address, split_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.range_read import RangeRead
@@ -86,7 +86,7 @@ class LowWaterMarks:
         for row, at in whole(marks):
             known.saved[row] = max(at, known.saved.get(row, 0))
             known.marks[row] = max(at, known.marks.get(row, 0))
-        by_rows = by_row([address_of(*columns) for columns in late])
+        by_rows = by_row([join_address(*columns) for columns in late])
         known.late = {row: set(addresses) for row, addresses in by_rows.items()}
         known.missed = {at: ms for at, ms in known.missed.items() if at in known.late.get(ids.row_of(at), ())}
         known.loaded_ms = now_ms
@@ -134,7 +134,7 @@ class LowWaterMarks:
         if not late:
             return
         for row, some in by_row(late).items():
-            writes = [Write(cql.INSERT_LATE, (storage_id, row, *place_of(address))) for address in some]
+            writes = [Write(cql.INSERT_LATE, (storage_id, row, *split_address(address))) for address in some]
             await self._session.write(writes)
             self._of(storage_id).late.setdefault(row, set()).update(some)
 
@@ -147,7 +147,7 @@ class LowWaterMarks:
                 continue
             del known.missed[address]
             known.late.get(row, set()).discard(address)
-            values = (queue.storage_id, row, *place_of(address))
+            values = (queue.storage_id, row, *split_address(address))
             self._start(self._session.write([Write(cql.DELETE_LATE, values)]), "late_arrival_not_forgotten")
 
     def count_deleted(self, queue: Queue, addresses: Sequence[int]) -> None:

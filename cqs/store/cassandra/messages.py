@@ -19,11 +19,11 @@ from cqs.queue import Queue
 from cqs.store import rows
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import (
-    address_of,
     by_row,
-    place_of,
-    stamp_of,
-    ttl_s_of,
+    join_address,
+    remaining_ttl_s,
+    split_address,
+    write_timestamp,
 )
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
@@ -65,8 +65,8 @@ class Messages:
             lane.append(_insert(storage_id, row, message, now_ms))
             weight.append(message.weight)
             if confirmed_s:
-                place = (storage_id, row, *place_of(message.address))
-                lane.append(Write(cql.INSERT_CONFIRMATION, (*place, stamp_of(message.address), confirmed_s)))
+                place = (storage_id, row, *split_address(message.address))
+                lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
                 weight.append(0)
         await self._write(storage_id, writes, weights)
 
@@ -76,7 +76,7 @@ class Messages:
         for row, some in by_row(addresses).items():
             lane = writes[row] = []
             for address in some:
-                values = (stamp_of(address) + 1, storage_id, row, *place_of(address))
+                values = (write_timestamp(address) + 1, storage_id, row, *split_address(address))
                 lane.append(Write(cql.DELETE_MESSAGE, values))
                 if is_unsaid:
                     lane.append(Write(cql.DELETE_CONFIRMATION, values))
@@ -86,7 +86,10 @@ class Messages:
         """Durable when it returns; has no effect on a message that was deleted as if it had never been stored."""
         writes = {
             row: [
-                Write(cql.INSERT_CONFIRMATION, (storage_id, row, *place_of(address), stamp_of(address), kept_s))
+                Write(
+                    cql.INSERT_CONFIRMATION,
+                    (storage_id, row, *split_address(address), write_timestamp(address), kept_s),
+                )
                 for address in some
             ]
             for row, some in by_row(addresses).items()
@@ -123,12 +126,12 @@ class Messages:
             asked += [(row, some[start : start + at_once]) for start in range(0, len(some), at_once)]
         answers = await asyncio.gather(
             *[
-                self._session.read(statement, (storage_id, row, [place_of(address) for address in some]), profile)
+                self._session.read(statement, (storage_id, row, [split_address(address) for address in some]), profile)
                 for row, some in asked
             ]
         )
         return {
-            address_of(row, columns[0], columns[1]): columns
+            join_address(row, columns[0], columns[1]): columns
             for (row, _), answer in zip(asked, answers, strict=True)
             for columns in answer
         }
@@ -144,7 +147,7 @@ class Messages:
         while not walk.is_over and living < limit:
             for columns in await walk.next(limit - living):
                 first_at = columns[0] if first_at is None else first_at
-                address = address_of(row, columns[0], columns[1])
+                address = join_address(row, columns[0], columns[1])
                 message = _decode(storage_id, address, columns)
                 if message is not None:
                     found[address] = message
@@ -171,7 +174,7 @@ class Messages:
             columns = await walk.next(limit)
             if columns and first_at is None:
                 first_at = columns[0][0]
-            page = {address_of(row, one[0], one[1]): one for one in columns}
+            page = {join_address(row, one[0], one[1]): one for one in columns}
             if is_first:
                 page = dict(sorted({**late, **page}.items()))
                 is_first = False
@@ -212,7 +215,7 @@ def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
     values = (
         storage_id,
         row,
-        *place_of(address),
+        *split_address(address),
         UNSET if sent_ms is None else sent_ms,
         visible_ms or UNSET,
         UNSET if group is None else group,
@@ -220,8 +223,8 @@ def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
         checksum,
         UNSET if meta is None else meta,
         body,
-        stamp_of(address),
-        ttl_s_of(address, now_ms),
+        write_timestamp(address),
+        remaining_ttl_s(address, now_ms),
     )
     return Write(cql.INSERT_MESSAGE, values)
 

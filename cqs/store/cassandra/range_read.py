@@ -1,4 +1,4 @@
-"""Walks along a row in order, past any tombstones.
+"""Reads a range of a row in order, past any tombstones.
 
 A read that meets too many tombstones fails, and so may one that takes too long. That means neither "empty" nor
 "broken":

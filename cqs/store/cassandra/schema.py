@@ -14,7 +14,7 @@ from enum import StrEnum
 from importlib import resources
 
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra.driver.connect import Link
+from cqs.store.cassandra.driver.connect import ClusterConnection
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import whole
 
@@ -65,7 +65,7 @@ async def apply(options: Options, replicas: dict[str, int]) -> Outcome:
     reachable or has another version; and, where the schema is not in place, when the keyspace has a different
     replication, or more replicas are requested than there are nodes. If the schema is in place, the replication is not
     checked: an operator may have changed it since."""
-    link = Link(options)
+    link = ClusterConnection(options)
     await link.connect()
     try:
         graces = await graces_of(link, options)
@@ -83,7 +83,7 @@ async def apply(options: Options, replicas: dict[str, int]) -> Outcome:
         await link.close()
 
 
-async def _update(link: Link, options: Options, statements: list[str]) -> Outcome:
+async def _update(link: ClusterConnection, options: Options, statements: list[str]) -> Outcome:
     if not statements:
         return Outcome.IN_PLACE
     for statement in (f'USE "{options.keyspace}"', *statements):
@@ -91,12 +91,12 @@ async def _update(link: Link, options: Options, statements: list[str]) -> Outcom
     return Outcome.UPDATED
 
 
-async def graces_of(link: Link, options: Options) -> dict[str, int]:
+async def graces_of(link: ClusterConnection, options: Options) -> dict[str, int]:
     """gc_grace_seconds of the keyspace's tables, by name; {} = there is no keyspace. Raises StoreUnavailable."""
     return {name: grace for name, grace in await link.ask(_GRACES, (options.keyspace,))}
 
 
-async def secret(link: Link, options: Options) -> bytes:
+async def secret(link: ClusterConnection, options: Options) -> bytes:
     """The cluster's secret. Raises StoreUnavailable."""
     rows = whole(await link.ask(f'SELECT value FROM "{options.keyspace}".meta WHERE name = %s', (_SECRET_NAME,)))
     if not rows:
@@ -104,13 +104,13 @@ async def secret(link: Link, options: Options) -> bytes:
     return bytes.fromhex(rows[0][0])
 
 
-async def datacenters(link: Link, options: Options) -> list[str]:
+async def datacenters(link: ClusterConnection, options: Options) -> list[str]:
     """The data centres that hold replicas of the keyspace. Raises StoreUnavailable."""
     found = await _replication(link, options)
     return sorted(key for key in found if key not in ("class", "replication_factor"))
 
 
-async def _replication(link: Link, options: Options) -> dict[str, str]:
+async def _replication(link: ClusterConnection, options: Options) -> dict[str, str]:
     """As Cassandra reports it; {} when there is no such keyspace."""
     rows = await link.ask(
         "SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = %s", (options.keyspace,)
@@ -118,7 +118,7 @@ async def _replication(link: Link, options: Options) -> dict[str, str]:
     return dict(rows[0][0]) if rows else {}
 
 
-async def check(link: Link, options: Options) -> None:
+async def check(link: ClusterConnection, options: Options) -> None:
     """Raises WrongSchema unless the keyspace has all tables of this version's schema; StoreUnavailable when that can't
     be read."""
     graces = await graces_of(link, options)
@@ -143,7 +143,7 @@ def _check(found: str, options: Options) -> None:
         )
 
 
-async def _version(link: Link, options: Options, graces: Mapping[str, int]) -> str | None:
+async def _version(link: ClusterConnection, options: Options, graces: Mapping[str, int]) -> str | None:
     """None when the keyspace, or the table with the version, does not exist."""
     if "meta" not in graces:
         return None
@@ -157,7 +157,7 @@ def _table_of(statement: str) -> str:
     return found[1]
 
 
-async def _check_copies(link: Link, options: Options, replicas: dict[str, int]) -> None:
+async def _check_copies(link: ClusterConnection, options: Options, replicas: dict[str, int]) -> None:
     nodes = Counter(host.datacenter for host in link.hosts())
     for datacenter, count in replicas.items():
         if datacenter not in nodes:

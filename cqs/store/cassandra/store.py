@@ -19,7 +19,7 @@ from cqs.store.cassandra import schema
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.catalog import Catalog, MoveTasks
 from cqs.store.cassandra.clock import EarlierClock
-from cqs.store.cassandra.dedup.in_doubt import Takeovers
+from cqs.store.cassandra.dedup.in_doubt import InDoubtResolver
 from cqs.store.cassandra.dedup.window import Claims
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.garbage import GarbageCollector
@@ -53,7 +53,7 @@ class CassandraStore:
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)
         self._soon = LeaseBuffers(self._write_leases)
-        self.takeovers = Takeovers(self.session, self.messages, clock)
+        self.takeovers = InDoubtResolver(self.session, self.messages, clock)
         self._claims = Claims(self.session, self.takeovers, clock)
         self._catalog = Catalog(self.session, clock)
         self._tasks = MoveTasks(self.session)

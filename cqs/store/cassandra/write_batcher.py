@@ -6,7 +6,7 @@
                  = one mutation     └─────────────────────────────────────────────┘
 
 There is no timer: a lone write is sent at the end of the event loop iteration in which it arrived, with any others of
-that iteration. In a batch of 64, a statement costs the client a twelfth of a single one. Stamps rather than order
+that iteration. In a batch of 64, a statement costs the client a twelfth of a single one. Timestamps rather than order
 decide which write wins, so batches may mix inserts and deletes, and lanes need keep no order beyond one batch at a
 time.
 """

@@ -18,7 +18,7 @@ from cqs.store.tombstones import Tombstones
 Result = object
 
 
-def bytes_of(encoded: Sequence[rows.Row]) -> int:
+def count_bytes(encoded: Sequence[rows.Row]) -> int:
     """How many bytes of bodies and attributes the rows hold."""
     size = 0
     for row in encoded:
@@ -58,7 +58,7 @@ class Plan:
             return
         self._starts.append((len(self.rows), place))
         self.rows += encoded
-        self._bytes += bytes_of(encoded)
+        self._bytes += count_bytes(encoded)
         for (storage_id, scope, dedup_id), held in job.claims:
             key, tail = ids.key_of(held.address), ids.tail_of(held.address)
             self.claims.append((key, storage_id, tail, held.sequence, held.expires_ms, scope, dedup_id))

@@ -28,7 +28,7 @@ _VERSION_AT, _NOT_IN_WAL_MODE = 18, b"\x01"
 before it creates a WAL, but not in what `VACUUM INTO` and `.recover` make."""
 
 
-def files_of(file: Path) -> tuple[StoreFile, ...]:
+def list_files(file: Path) -> tuple[StoreFile, ...]:
     """Those files of the database at this path that exist now."""
     found = []
     for suffix in _SUFFIXES:
@@ -166,7 +166,7 @@ def _is_alive(pid: int) -> bool:
     return True
 
 
-def identity_of(file: Path) -> tuple[int, int] | None:
+def identify_file(file: Path) -> tuple[int, int] | None:
     """Identifies the file at the path, if there is one."""
     try:
         status = os.stat(file)

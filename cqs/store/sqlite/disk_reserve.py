@@ -34,7 +34,7 @@ class DiskReserve:
 
     def make(self) -> None:
         """Reserves the space if there is enough; idempotent. If files can't be created for other reasons than space,
-        there is no ballast, and nothing is refused for lack of it."""
+        there is no reserve, and nothing is refused for lack of it."""
         try:
             self._bytes = self._bytes or max(_BYTES_MIN, min(BYTES_MAX, self._free() // FREE_PART))
             file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -54,7 +54,7 @@ class DiskReserve:
             os.close(file)
 
     def give_up(self) -> bool:
-        """Whether there was any ballast to give up."""
+        """Whether there was any reserve to give up."""
         self.is_spent = True
         try:
             self._path.unlink()

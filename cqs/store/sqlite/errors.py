@@ -25,18 +25,18 @@ class DiskFull(StoreUnavailable):
     """Nothing was written for lack of space."""
 
 
-def code_of(error: sqlite3.Error) -> int:
+def primary_code(error: sqlite3.Error) -> int:
     """The primary result code."""
     return int(getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR)) & 0xFF
 
 
 def is_damage(error: sqlite3.Error) -> bool:
-    return code_of(error) in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
+    return primary_code(error) in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
 
 
 def translate_error(error: sqlite3.Error, file: Path, *, is_commit: bool = False) -> StoreUnavailable | OutcomeUnknown:
     """The error to raise `from error`. `is_commit`: a COMMIT failed, or a statement that was its own transaction."""
-    code = code_of(error)
+    code = primary_code(error)
     is_full = code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and _has_no_space(file))
     is_refused = is_full and getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_IOERR_WRITE
     if is_commit and code not in _NOTHING_DONE_AT_COMMIT and not is_refused:

@@ -23,7 +23,7 @@ from cqs.queue import Queue
 from cqs.store.group_commit import Executor, GroupCommit
 from cqs.store.interface import Move
 from cqs.store.sqlite.disk_reserve import DiskReserve
-from cqs.store.sqlite.errors import code_of
+from cqs.store.sqlite.errors import primary_code
 from cqs.store.sqlite.jobs import WORK_PAGES, Job, Relocate, Work, run_batch
 from cqs.store.sqlite.reader import Query, ReadBodies, Reader, ReadJob
 from cqs.store.sqlite.schema import connect
@@ -86,7 +86,7 @@ class WriterState(Protocol):
         """Roughly how many pages were written to the WAL since it last started over."""
 
     @property
-    def is_ballast_spent(self) -> bool:
+    def is_reserve_spent(self) -> bool:
         """The disk was full, and is not known to have space again."""
 
     @property
@@ -165,10 +165,13 @@ class Executors:
 
 
 def _connect_first(file: Path) -> sqlite3.Connection:
-    """Works even on a full disk, by giving up the ballast's space."""
+    """Works even on a full disk, by giving up the reserve's space."""
     try:
         return connect(file)
     except sqlite3.Error as error:
-        if code_of(error) not in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR) or not DiskReserve(file.parent).give_up():
+        if (
+            primary_code(error) not in (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR)
+            or not DiskReserve(file.parent).give_up()
+        ):
             raise
         return connect(file)

@@ -13,17 +13,17 @@ STUCK_S = 10.0
 """No commit and no read takes this long, unless the disk or the writer hangs."""
 
 
-def trouble(file: Path, hands: Executors) -> tuple[str, bool]:
+def trouble(file: Path, executors: Executors) -> tuple[str, bool]:
     """The problem in words, "" = none; and whether writing is impossible altogether. Without space, deletes still
     work."""
-    writer = hands.writer
+    writer = executors.writer
     if writer.is_gone():
         return gone_text(file), True
-    busy_s = max(hands.commits.busy_s, hands.reads.busy_s)
+    busy_s = max(executors.commits.busy_s, executors.reads.busy_s)
     if busy_s > STUCK_S:
         return f"{file} has not answered for {busy_s:.0f} s: its disk or its writer hangs. Calls wait for it.", True
     status = os.statvfs(file.parent)
-    if writer.is_ballast_spent or status.f_bavail * status.f_frsize < FREE_BYTES_MIN:
+    if writer.is_reserve_spent or status.f_bavail * status.f_frsize < FREE_BYTES_MIN:
         return full_text(file).replace("Nothing was written.", "Sends are refused, deletes still work."), False
     if writer.failing:
         return f"The last write failed. {writer.failing}", False

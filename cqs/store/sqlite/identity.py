@@ -39,43 +39,45 @@ _keys = Definitions(AccessKey)
 
 
 class HasThreads(Protocol):
-    """The owner of the file and its hands."""
+    """The owner of the file and its executors."""
 
     @property
-    def hands(self) -> Executors: ...
+    def executors(self) -> Executors: ...
 
 
 class SqliteIdentities:
-    """An `IdentityStore` that uses the file and hands of a `SqliteStore` or an `IdentityFile`, which is opened before
-    it and closed after it."""
+    """An `IdentityStore` that uses the file and executors of a `SqliteStore` or an `IdentityFile`, which is opened
+    before it and closed after it."""
 
     def __init__(self, store: HasThreads) -> None:
         self._store = store
 
     async def open(self) -> None:
         """Creates the table if missing; must be awaited before anything else."""
-        await self._store.hands.write(_make_tables)
+        await self._store.executors.write(_make_tables)
 
     async def identities_version(self) -> int:
-        return await self._store.hands.read(_version)
+        return await self._store.executors.read(_version)
 
     async def identities(self) -> Identities:
-        return await self._store.hands.read(_identities)
+        return await self._store.executors.read(_identities)
 
     async def save_account(self, account: Account) -> bool:
-        return await self._store.hands.write(partial(_save, kind="account", name=account.account_id, record=account))
+        return await self._store.executors.write(
+            partial(_save, kind="account", name=account.account_id, record=account)
+        )
 
     async def save_user(self, user: User) -> bool:
-        return await self._store.hands.write(partial(_save, kind="user", name=user.name, record=user))
+        return await self._store.executors.write(partial(_save, kind="user", name=user.name, record=user))
 
     async def save_key(self, key: AccessKey) -> bool:
-        return await self._store.hands.write(partial(_save, kind="key", name=key.key_id, record=key))
+        return await self._store.executors.write(partial(_save, kind="key", name=key.key_id, record=key))
 
     async def drop_user(self, name: str) -> bool:
-        return await self._store.hands.write(partial(_drop, kind="user", name=name))
+        return await self._store.executors.write(partial(_drop, kind="user", name=name))
 
     async def drop_key(self, key_id: str) -> bool:
-        return await self._store.hands.write(partial(_drop, kind="key", name=key_id))
+        return await self._store.executors.write(partial(_drop, kind="key", name=key_id))
 
 
 class IdentityFile:
@@ -84,33 +86,33 @@ class IdentityFile:
 
     def __init__(self, path: Path) -> None:
         self._folder = DataDirectory(path)
-        self._hands: Executors | None = None
+        self._executors: Executors | None = None
 
     @property
-    def hands(self) -> Executors:
+    def executors(self) -> Executors:
         """Raises StoreUnavailable when it is not open."""
-        if self._hands is None:
+        if self._executors is None:
             raise StoreUnavailable(CLOSED)
-        return self._hands
+        return self._executors
 
     async def open(self) -> None:
         """Creates the folder and the tables if missing. Raises DataInUse, StoreUnavailable."""
         self._folder.take()
         file = self._folder.file
         try:
-            self._hands = await asyncio.to_thread(Executors, file, lambda db: create_or_check(db, file))
+            self._executors = await asyncio.to_thread(Executors, file, lambda db: create_or_check(db, file))
         except BaseException as error:
             self._folder.give_up()
             if isinstance(error, sqlite3.Error):
                 raise translate_error(error, file) from error
             raise
-        await self._hands.open()
+        await self._executors.open()
 
     async def close(self) -> None:
         """Idempotent."""
-        if self._hands is not None:
-            await self._hands.close()
-            self._hands = None
+        if self._executors is not None:
+            await self._executors.close()
+            self._executors = None
         self._folder.give_up()
 
 

@@ -1,7 +1,7 @@
 """Jobs and their results as bytes, between the server and its writer process.
 
     to the writer      marshal of [job, …]
-    back               marshal of (wal pages, is the ballast spent, why it fails, None or pickle of [result, …])
+    back               marshal of (wal pages, is the reserve spent, why it fails, None or pickle of [result, …])
 
                        job = (APPEND, storage id, [fields of a message, …], [claim, …])
                              (DELETE, [address, …])   (LEASES, [fields of a lease, …])   (OTHER, pickle)
@@ -32,7 +32,7 @@ class Reply(NamedTuple):
     """The results of a batch, and the writer's state after it."""
 
     wal_pages: int
-    is_ballast_spent: bool
+    is_reserve_spent: bool
     failing: str
     results: Sequence[object] | None
     """None: every result is None."""
@@ -57,8 +57,8 @@ def pack_reply(reply: Reply) -> bytes:
 
 def unpack_reply(data: bytes) -> Reply:
     """The inverse of `pack_reply`."""
-    wal_pages, is_ballast_spent, failing, results = marshal.loads(data)
-    return Reply(wal_pages, is_ballast_spent, failing, None if results is None else pickle.loads(results))
+    wal_pages, is_reserve_spent, failing, results = marshal.loads(data)
+    return Reply(wal_pages, is_reserve_spent, failing, None if results is None else pickle.loads(results))
 
 
 def _flat(job: Job) -> tuple[Any, ...]:

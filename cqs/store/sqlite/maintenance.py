@@ -45,9 +45,9 @@ _log = structlog.get_logger("cqs.store")
 class Maintenance:
     """One task of the event loop between `start` and `stop`; woken by `commit_done` and `sweep`."""
 
-    def __init__(self, hands: Executors) -> None:
-        self._hands = hands
-        self._writer = hands.writer
+    def __init__(self, executors: Executors) -> None:
+        self._executors = executors
+        self._writer = executors.writer
         self._thread = ThreadPoolExecutor(1, "cqs-checkpoint")
         self._garbage: set[int] = set()
         self._gone_claims: Sequence[int] = ()
@@ -109,48 +109,48 @@ class Maintenance:
             self._wake.clear()
 
     async def _once(self) -> None:
-        if self._writer.wal_pages >= WAL_PAGES_MAX or self._writer.is_ballast_spent:
+        if self._writer.wal_pages >= WAL_PAGES_MAX or self._writer.is_reserve_spent:
             await self._checkpoint()
         while self._garbage:
             await self._collect(sorted(self._garbage)[:GARBAGE_QUEUES_MAX])
         while self._free_to_leave is not None:
-            before = await self._hands.read(_free_pages)
-            await self._hands.commits.submit(Trim(VACUUM_PAGES))
+            before = await self._executors.read(_free_pages)
+            await self._executors.commits.submit(Trim(VACUUM_PAGES))
             if self._writer.wal_pages >= WAL_PAGES_MAX:
                 await self._checkpoint()
-            free = await self._hands.read(_free_pages)
+            free = await self._executors.read(_free_pages)
             if free <= self._free_to_leave or free >= before:
                 self._free_to_leave = None
 
     async def _write(self, work: Callable[[sqlite3.Connection], object]) -> None:
-        await self._hands.write(work, GARBAGE_BATCH // 4)
+        await self._executors.write(work, GARBAGE_BATCH // 4)
         if self._writer.wal_pages >= WAL_PAGES_MAX:
             await self._checkpoint()
 
     async def _checkpoint(self) -> None:
         free, pages = await asyncio.get_running_loop().run_in_executor(self._thread, self._copy_wal)
-        await self._hands.commits.submit(Checkpoint())
+        await self._executors.commits.submit(Checkpoint())
         limit = max(FREE_PAGES_MIN, pages // FREE_PART)
         if free >= limit and self._free_to_leave is None:
             self._free_to_leave = limit // 2
 
     def _copy_wal(self) -> tuple[int, int]:
         """In the checkpoint thread. Returns how many pages are free, and how many there are."""
-        connection = self._hands.copying
+        connection = self._executors.copying
         connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
         return _free_pages(connection), connection.execute("PRAGMA page_count").fetchone()[0]
 
     async def _collect(self, storage_ids: Sequence[int]) -> None:
         after: int | None = -1
         while after is not None:
-            keys, after = await self._hands.read(partial(_find_garbage, storage_ids, after))
+            keys, after = await self._executors.read(partial(_find_garbage, storage_ids, after))
             for start in range(0, len(keys), GARBAGE_BATCH):
                 await self._write(partial(_delete, storage_ids, keys[start : start + GARBAGE_BATCH]))
         self._garbage.difference_update(storage_ids)
 
     async def _delete_leftovers(self) -> None:
         """Deletes what a crash or a deleted queue left in the side tables."""
-        leases = await self._hands.read(_orphaned_leases)
+        leases = await self._executors.read(_orphaned_leases)
         for start in range(0, len(leases), GARBAGE_BATCH):
             await self._write(partial(_delete_leases, leases[start : start + GARBAGE_BATCH]))
         for start in range(0, len(self._gone_claims), GARBAGE_BATCH):

@@ -10,7 +10,7 @@ from cqs.store.sqlite.schema import FILE_NAME, SCHEMA_VERSION
 
 
 @dataclass(frozen=True, slots=True)
-class FileLook:
+class ProbeResult:
     """The database of a data folder. `problem` says what is wrong with it; "" = nothing."""
 
     path: Path
@@ -18,7 +18,7 @@ class FileLook:
     problem: str = ""
 
 
-def look(folder: Path) -> FileLook | None:
+def look(folder: Path) -> ProbeResult | None:
     """None when there is no database yet. Reads the whole file (PRAGMA quick_check): about a second a GB."""
     path = folder / FILE_NAME
     try:
@@ -26,13 +26,13 @@ def look(folder: Path) -> FileLook | None:
     except FileNotFoundError:
         return None
     except OSError as error:
-        return FileLook(path, 0, f"it can't be read: {error.strerror}")
+        return ProbeResult(path, 0, f"it can't be read: {error.strerror}")
     if size == 0:
-        return FileLook(path, 0, "it is empty")
+        return ProbeResult(path, 0, "it is empty")
     try:
-        return FileLook(path, size, _problem(path))
+        return ProbeResult(path, size, _problem(path))
     except sqlite3.Error as error:
-        return FileLook(path, size, str(error))
+        return ProbeResult(path, size, str(error))
 
 
 def _problem(path: Path) -> str:

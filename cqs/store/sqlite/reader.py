@@ -175,7 +175,7 @@ def head_step(storage_id: int, after: int, limit: int, connection: sqlite3.Conne
     return [ids.pack(key, tail) for key, tail in found], end
 
 
-def leases_of(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> list[Lease | None]:
+def read_leases(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> list[Lease | None]:
     """For a `Query`: the last lease of each message that has one. A purge leaves leases behind for a while."""
     keys = [ids.key_of(address) for address in addresses]
     columns = "id, hidden_until_ms, receive_count, first_receive_ms, receive_number"

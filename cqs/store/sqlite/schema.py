@@ -149,6 +149,6 @@ def create_or_check(connection: sqlite3.Connection, path: Path) -> None:
     connection.executescript(INDEXES)
 
 
-def secret_of(connection: sqlite3.Connection) -> bytes:
+def read_secret(connection: sqlite3.Connection) -> bytes:
     secret: bytes = connection.execute("SELECT value FROM meta WHERE name = 'secret'").fetchone()[0]
     return secret

@@ -45,33 +45,33 @@ class SqliteStore:
         self._parts: dict[int, startup_scan.Part] = {}
         self._secret = b""
         self._is_open = False
-        self._hands: Executors | None = None
-        self._upkeep: Maintenance | None = None
+        self._executors: Executors | None = None
+        self._maintenance: Maintenance | None = None
 
     @property
     def commits(self) -> CommitStats:
         """Statistics of the group commit so far."""
-        return self.hands.commits.tally
+        return self.executors.commits.tally
 
     @property
-    def hands(self) -> Executors:
+    def executors(self) -> Executors:
         """Raises StoreUnavailable when the store is closed."""
-        if not self._is_open or self._hands is None:
+        if not self._is_open or self._executors is None:
             raise StoreUnavailable(CLOSED)
-        return self._hands
+        return self._executors
 
     async def open(self) -> None:
-        assert self._hands is None, "a store is opened once"
+        assert self._executors is None, "a store is opened once"
         self._folder.take()
         try:
             writer_lock = self._folder.lock if self._has_writer_process else None
-            self._hands = await asyncio.to_thread(Executors, self._folder.file, self._prepare, writer_lock)
-            await self._hands.open()
-            await self._load(self._hands)
+            self._executors = await asyncio.to_thread(Executors, self._folder.file, self._prepare, writer_lock)
+            await self._executors.open()
+            await self._load(self._executors)
         except BaseException as error:
-            if self._hands is not None:
-                await self._hands.close()
-                self._hands = None
+            if self._executors is not None:
+                await self._executors.close()
+                self._executors = None
             self._folder.give_up()
             if isinstance(error, sqlite3.Error):
                 raise translate_error(error, self._folder.file) from error
@@ -80,34 +80,34 @@ class SqliteStore:
 
     def _prepare(self, connection: sqlite3.Connection) -> None:
         schema.create_or_check(connection, self._folder.file)
-        self._secret = schema.secret_of(connection)
+        self._secret = schema.read_secret(connection)
 
-    async def _load(self, hands: Executors) -> None:
-        living = {queue.storage_id for queue in await hands.read(catalog.queues)}
-        found = await hands.read(lambda db: startup_scan.take(db, living))
-        gone = await hands.read(lambda db: dedup.load(db, living, self._claims))
+    async def _load(self, executors: Executors) -> None:
+        living = {queue.storage_id for queue in await executors.read(catalog.queues)}
+        found = await executors.read(lambda db: startup_scan.take(db, living))
+        gone = await executors.read(lambda db: dedup.load(db, living, self._claims))
         for queue_uid, sequence in found.last_sequences.items():
             self._claims.raise_sequence(queue_uid, sequence)
         self._parts = found.parts
-        self._upkeep = Maintenance(hands)
-        self._upkeep.start(found.garbage, gone)
-        hands.commits.observers.append(self._upkeep.commit_done)
+        self._maintenance = Maintenance(executors)
+        self._maintenance.start(found.garbage, gone)
+        executors.commits.observers.append(self._maintenance.commit_done)
 
     async def close(self) -> None:
-        if not self._is_open or self._hands is None or self._upkeep is None:
+        if not self._is_open or self._executors is None or self._maintenance is None:
             return
         self._leases_soon.flush()
         self._is_open = False
-        await self._upkeep.stop()
-        await self._hands.close()
+        await self._maintenance.stop()
+        await self._executors.close()
         self._claims.release_all()
         self._folder.give_up()
 
     async def highest_address(self) -> int:
-        return await self.hands.read(reader.highest_address)
+        return await self.executors.read(reader.highest_address)
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        commits = self.hands.commits
+        commits = self.executors.commits
         storage_id = queue.storage_id
         if self._parts:
             self._parts.pop(storage_id, None)
@@ -126,7 +126,7 @@ class SqliteStore:
         self._claims.confirm(addresses)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        commits = self.hands.commits
+        commits = self.executors.commits
         expired = self._claims.pop_expired()
         if expired.addresses:
             commits.post(Work(partial(dedup.forget, expired)))
@@ -141,30 +141,30 @@ class SqliteStore:
     async def _find_stored(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
         """Which of the claimed addresses were stored: a claim is written in its message's commit, and outlives the
         message."""
-        return await self.hands.read(lambda db: sql.present(db, "claims", storage_id, addresses))
+        return await self.executors.read(lambda db: sql.present(db, "claims", storage_id, addresses))
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        commits = self.hands.commits
+        commits = self.executors.commits
         self._leases_soon.discard(addresses)
         if self._parts:
             self._parts.pop(queue.storage_id, None)
         await commits.submit(Delete(addresses), _ROW_WEIGHT * len(addresses))
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
-        hands = self.hands
+        executors = self.executors
         self._leases_soon.discard([move.old_address for move in moves])
         for queue in (source, target):
             self._parts.pop(queue.storage_id, None)
-        return await hands.move(source.storage_id, target, moves)
+        return await executors.move(source.storage_id, target, moves)
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        return await self.hands.read_messages(queue.storage_id, addresses)
+        return await self.executors.read_messages(queue.storage_id, addresses)
 
     async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
         found, after = list[int](), -1 if row == 0 else None
         while after is not None and len(found) < limit:
             step = partial(reader.head_step, queue.storage_id, after, limit - len(found))
-            addresses, after = await self.hands.read(step)
+            addresses, after = await self.executors.read(step)
             found += addresses
         return await self.read(queue, found) if found else []
 
@@ -172,7 +172,7 @@ class SqliteStore:
         return [0] if 0 in rows else []
 
     async def scan(self, queue: Queue) -> AsyncIterator[list[Stored]]:
-        hands = self.hands
+        executors = self.executors
         part = self._parts.pop(queue.storage_id, None)
         if part is not None:
             for page in part.pages():
@@ -181,15 +181,15 @@ class SqliteStore:
             return
         after: int | None = -1
         while after is not None:
-            stored, after = await hands.read(partial(reader.scan_step, queue.storage_id, after))
+            stored, after = await executors.read(partial(reader.scan_step, queue.storage_id, after))
             if stored:
                 yield stored
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
-        return await self.hands.read(partial(reader.leases_of, queue.storage_id, addresses))
+        return await self.executors.read(partial(reader.read_leases, queue.storage_id, addresses))
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
-        commits = self.hands.commits
+        commits = self.executors.commits
         self._leases_soon.overtake(leases)
         self._parts.pop(queue.storage_id, None)
         await commits.submit(Leases(leases), _ROW_WEIGHT * len(leases))
@@ -201,28 +201,28 @@ class SqliteStore:
             self._leases_soon.add(leases)
 
     def _post_leases(self, leases: list[Lease]) -> None:
-        self.hands.commits.post(Leases(leases), _ROW_WEIGHT * len(leases))
+        self.executors.commits.post(Leases(leases), _ROW_WEIGHT * len(leases))
 
     async def secret(self) -> bytes:
         return self._secret
 
     async def queues(self) -> list[Queue]:
-        return await self.hands.read(catalog.queues)
+        return await self.executors.read(catalog.queues)
 
     async def find(self, key: QueueName) -> Queue | None:
-        return await self.hands.read(lambda db: catalog.find(db, key))
+        return await self.executors.read(lambda db: catalog.find(db, key))
 
     async def create(self, queue: Queue) -> Queue:
-        return await self.hands.write(partial(catalog.create, queue=queue))
+        return await self.executors.write(partial(catalog.create, queue=queue))
 
     async def save(self, queue: Queue) -> bool:
-        replaced = await self.hands.write(partial(catalog.save, queue=queue))
+        replaced = await self.executors.write(partial(catalog.save, queue=queue))
         if replaced is not None and replaced != queue.storage_id:
             self._sweep(replaced)
         return replaced is not None
 
     async def drop(self, queue: Queue, now_ms: int) -> bool:
-        garbage = await self.hands.write(partial(catalog.drop, queue=queue, now_ms=now_ms))
+        garbage = await self.executors.write(partial(catalog.drop, queue=queue, now_ms=now_ms))
         self._claims.forget(queue.uid)
         if garbage is not None:
             self._sweep(garbage)
@@ -230,20 +230,20 @@ class SqliteStore:
 
     def _sweep(self, storage_id: int) -> None:
         self._parts.pop(storage_id, None)
-        if self._upkeep is not None:
-            self._upkeep.sweep([storage_id])
+        if self._maintenance is not None:
+            self._maintenance.sweep([storage_id])
 
     async def dropped_ms(self, key: QueueName) -> int:
         now_ms = self._clock.now_ms()
-        return await self.hands.read(lambda db: catalog.dropped_ms(db, key, now_ms))
+        return await self.executors.read(lambda db: catalog.dropped_ms(db, key, now_ms))
 
     async def move_tasks(self) -> list[MoveTask]:
-        return await self.hands.read(catalog.move_tasks)
+        return await self.executors.read(catalog.move_tasks)
 
     async def save_move_task(self, task: MoveTask) -> None:
-        await self.hands.write(partial(catalog.save_move_task, task=task))
+        await self.executors.write(partial(catalog.save_move_task, task=task))
 
     async def swept(self) -> None:
         """Returns when no background work is left."""
-        if self._upkeep is not None:
-            await self._upkeep.rest()
+        if self._maintenance is not None:
+            await self._maintenance.rest()

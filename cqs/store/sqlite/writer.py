@@ -3,7 +3,7 @@
     jobs ──► plan (encode rows; a job that can't be encoded fails alone) ──► BEGIN ─ rows ─ COMMIT ──► results
                                                                               │
                     disk full: checkpoint (frees the WAL), then deletes and the rest (if necessary in the space of
-                    `ballast`), then, unless the ballast had to go, appends in a commit of their own
+                    `disk_reserve`), then, unless the reserve had to go, appends in a commit of their own
 
 Nothing is reported as done that was not committed. After a failed statement everything was rolled back and nothing was
 written (StoreUnavailable); a failed COMMIT may have reached the disk (OutcomeUnknown). After any failure the next
@@ -24,8 +24,8 @@ from cqs.message import Message
 from cqs.store import rows
 from cqs.store.interface import Lease, TargetGone
 from cqs.store.sqlite import catalog, sql
-from cqs.store.sqlite.batch import Plan, Result, bytes_of
-from cqs.store.sqlite.data_dir import identity_of
+from cqs.store.sqlite.batch import Plan, Result, count_bytes
+from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.disk_reserve import DiskReserve
 from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, translate_error
 from cqs.store.sqlite.jobs import Append, Checkpoint, Job, Relocate, Trim
@@ -79,7 +79,7 @@ class LeasedIds:
 
 
 class Writer:
-    """Belongs to one thread, except `wal_pages`, `is_ballast_spent` and `failing`, which any thread may read."""
+    """Belongs to one thread, except `wal_pages`, `is_reserve_spent` and `failing`, which any thread may read."""
 
     def __init__(self, connection: sqlite3.Connection, file: Path) -> None:
         self._db = connection
@@ -88,9 +88,9 @@ class Writer:
         self._leased = LeasedIds(connection)
         self._gone: list[int] = []
         self._is_at_commit = False
-        self._opened = identity_of(file)
-        self.ballast = DiskReserve(file.parent)
-        self.ballast.make()
+        self._opened = identify_file(file)
+        self.reserve = DiskReserve(file.parent)
+        self.reserve.make()
         self.wal_pages = 0
         """Roughly how many pages were written to the WAL since it last started over."""
         self.failing = ""
@@ -101,10 +101,10 @@ class Writer:
         """The group commit's work."""
         if self.is_gone():
             return [StoreUnavailable(gone_text(self._file))] * len(jobs)
-        if self.ballast.is_spent:
-            self.ballast.make()
+        if self.reserve.is_spent:
+            self.reserve.make()
         results: list[Result | Exception] = []
-        if not self.ballast.is_spent:
+        if not self.reserve.is_spent:
             results = self._attempt(jobs)
         if not results or any(isinstance(result, DiskFull) for result in results):
             results = self._attempt_apart(jobs)
@@ -116,13 +116,13 @@ class Writer:
         return results
 
     @property
-    def is_ballast_spent(self) -> bool:
+    def is_reserve_spent(self) -> bool:
         """The disk was full, and is not known to have space again."""
-        return self.ballast.is_spent
+        return self.reserve.is_spent
 
     def is_gone(self) -> bool:
         """Whether the opened file is no longer at its path (deleted or replaced). Any thread may ask."""
-        return identity_of(self._file) != self._opened
+        return identify_file(self._file) != self._opened
 
     def _attempt(self, jobs: Sequence[Job]) -> list[Result | Exception]:
         plan = Plan(jobs, self._tombstones)
@@ -144,11 +144,11 @@ class Writer:
         results: list[Result | Exception] = [DiskFull(full_text(self._file))] * len(jobs)
         for is_append in (False, True):
             places = [place for place, job in enumerate(jobs) if isinstance(job, Append) is is_append]
-            if not places or (is_append and self.ballast.is_spent):
+            if not places or (is_append and self.reserve.is_spent):
                 continue
             wanted = [jobs[place] for place in places]
             done = self._attempt(wanted)
-            if not is_append and isinstance(done[0], DiskFull) and self.ballast.give_up():
+            if not is_append and isinstance(done[0], DiskFull) and self.reserve.give_up():
                 self._checkpoint()
                 done = self._attempt(wanted)
             for place, result in zip(places, done, strict=True):
@@ -235,7 +235,7 @@ class Writer:
         new_rows = [rows.encode(job.target_id, move.message) for move in leaving]
         for _ in sql.insert(self._db, _INSERT_MESSAGES, new_rows):
             pass
-        self.wal_pages += bytes_of(new_rows) // PAGE_BYTES
+        self.wal_pages += count_bytes(new_rows) // PAGE_BYTES
         arrived = self._existing(job.target_id, [move.message.address for move in job.moves])
         for move in leaving:
             if move.message.address not in arrived:

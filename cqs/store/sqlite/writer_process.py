@@ -24,7 +24,7 @@ from pathlib import Path
 import structlog
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.sqlite.data_dir import identity_of
+from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.errors import gone_text
 from cqs.store.sqlite.ipc import pack_jobs, unpack_reply
 from cqs.store.sqlite.jobs import Job
@@ -40,14 +40,14 @@ _Done = Callable[[Sequence[object]], None]
 
 
 class WriterProcess:
-    """A `Hand`. Belongs to one event loop, except `wal_pages`, `is_ballast_spent` and `failing`, which any thread may
-    read."""
+    """An `Executor`. Belongs to one event loop, except `wal_pages`, `is_reserve_spent` and `failing`, which any thread
+    may read."""
 
     def __init__(self, file: Path, lock: int) -> None:
         """`lock` is the descriptor of the data directory's lock."""
         self._file = file
         self._lock = lock
-        self._opened = identity_of(file)
+        self._opened = identify_file(file)
         self._child: Child | None = None
         self._is_ready = False
         self._trouble: Exception | None = None
@@ -56,7 +56,7 @@ class WriterProcess:
         self._is_hurried = False
         self._deadline: asyncio.TimerHandle | None = None
         self.wal_pages = 0
-        self.is_ballast_spent = False
+        self.is_reserve_spent = False
         self.failing = ""
 
     @property
@@ -66,7 +66,7 @@ class WriterProcess:
 
     def is_gone(self) -> bool:
         """Whether the opened file is no longer at its path (deleted or replaced). Any thread may ask."""
-        return identity_of(self._file) != self._opened
+        return identify_file(self._file) != self._opened
 
     async def open(self) -> None:
         """Returns when the process is ready. Raises StoreUnavailable when it can't start."""
@@ -122,7 +122,7 @@ class WriterProcess:
             elif self._opening is not None:
                 self._opening.set_result(None)
             return
-        self.wal_pages, self.is_ballast_spent, self.failing = reply[:-1]
+        self.wal_pages, self.is_reserve_spent, self.failing = reply[:-1]
         count, done = self._take_given()
         done([None] * count if reply.results is None else reply.results)
 

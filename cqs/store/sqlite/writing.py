@@ -43,7 +43,7 @@ def serve(link: socket.socket, file: Path) -> None:
         held += incoming
         for data in take_frames(held):
             results = run_batch(writer.run, unpack_jobs(data), traceback.print_exc)
-            _answer(link, Reply(writer.wal_pages, writer.is_ballast_spent, writer.failing, results))
+            _answer(link, Reply(writer.wal_pages, writer.is_reserve_spent, writer.failing, results))
 
 
 def _answer(link: socket.socket, reply: Reply) -> None:

@@ -132,7 +132,7 @@ async def test_only_the_owner_may_read_what_is_stored(home: SqliteHome, store: S
 async def test_every_commit_is_synced_to_the_disk_before_it_is_answered(store: SqliteStore) -> None:
     pragmas = ("synchronous", "journal_mode", "page_size", "secure_delete", "wal_autocheckpoint")
 
-    found = await store.hands.write(lambda db: [db.execute(f"PRAGMA {name}").fetchone()[0] for name in pragmas])
+    found = await store.executors.write(lambda db: [db.execute(f"PRAGMA {name}").fetchone()[0] for name in pragmas])
 
     assert found == [2, "wal", 8_192, 0, 0]
 
@@ -192,7 +192,7 @@ async def test_a_damaged_page_costs_only_the_messages_on_it(
 ) -> None:
     messages = [make.message(f"{number:04}" * 700) for number in range(40)]
     await store.append(queue, messages)
-    while not await store.hands.commits.submit(Checkpoint()):
+    while not await store.executors.commits.submit(Checkpoint()):
         pass
     wreck_page_of(home, messages[20].body)
 

@@ -1,7 +1,5 @@
-"""The maintenance of the SQLite store: sweeps, checkpoints, freeing of disk space, and removal of old records.
-
-Upkeep outlives what the machine refuses it: threads, and space.
-"""
+"""Maintenance of the SQLite store: sweeps, checkpoints, freeing disk space and old records, even without threads or
+space."""
 
 from __future__ import annotations
 
@@ -61,7 +59,7 @@ async def test_what_a_dropped_queue_left_is_swept_also_after_a_crash(
     fifo = await store.create(make.fifo())
     for number in range(20):
         await send(store, fifo, make, str(number))
-    monkeypatch.setattr(store._upkeep, "sweep", lambda storage_ids: None)
+    monkeypatch.setattr(store._maintenance, "sweep", lambda storage_ids: None)
     await store.drop(fifo, 1)
 
     crashed = await home.crash(store)
@@ -152,7 +150,7 @@ async def test_sequences_that_an_earlier_version_left_of_deleted_queues_are_dele
 ) -> None:
     fifo = await store.create(make.fifo())
     for uid in (1, fifo.uid):
-        await store.hands.write(partial(forget, Expired([], {uid: 7})))
+        await store.executors.write(partial(forget, Expired([], {uid: 7})))
 
     reopened = await home.reopen(store)
     await reopened.swept()
@@ -263,7 +261,7 @@ async def test_without_a_thread_for_a_while_the_log_is_written_back_later(
     await store.append(queue, [make.message("x" * 1_000_000)])
     await store.swept()
 
-    assert store.hands.writer.wal_pages < 100
+    assert store.executors.writer.wal_pages < 100
     await home.close()
 
 
@@ -274,18 +272,18 @@ async def test_space_goes_back_to_the_disk_while_it_is_full_though_nothing_more_
     monkeypatch.setattr(maintenance, "FREE_PAGES_MIN", 32)
     monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
     store = await home.open()
-    writer = store.hands.writer
+    writer = store.executors.writer
     assert isinstance(writer, Writer)
     await store.swept()
     queue = await store.create(make.queue())
     messages = [make.message("x" * 20_000) for _ in range(100)]
     await store.append(queue, messages)
-    await store.hands.commits.submit(Checkpoint())
+    await store.executors.commits.submit(Checkpoint())
     full = home.file.stat().st_size
     await store.delete(queue, addresses_of(messages))
-    monkeypatch.setattr(writer.ballast, "make", lambda: None)
+    monkeypatch.setattr(writer.reserve, "make", lambda: None)
 
-    writer.ballast.give_up()
+    writer.reserve.give_up()
 
     assert full > MIB
     async with asyncio.timeout(5):
@@ -298,7 +296,7 @@ async def test_space_goes_back_to_the_disk_while_it_is_full_though_nothing_more_
 async def test_a_stop_just_after_new_work_ends(home: SqliteHome, make: Maker, steps: int) -> None:
     """On Python 3.11 upkeep missed being cancelled in one of these steps, and the store was never closed."""
     store = await home.open()
-    upkeep = Maintenance(store.hands)
+    upkeep = Maintenance(store.executors)
     upkeep.start([], [])
     await upkeep.rest()
 

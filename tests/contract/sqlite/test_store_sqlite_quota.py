@@ -22,7 +22,7 @@ def over_quota(*_: int) -> None:
 
 
 def trouble_of(home: SqliteHome, store: SqliteStore) -> str:
-    text, is_fatal = health.trouble(home.file, store.hands)
+    text, is_fatal = health.trouble(home.file, store.executors)
     assert not is_fatal
     return text
 

@@ -63,9 +63,9 @@ async def test_a_writer_that_hangs_is_told_as_long_as_it_does(
     await asyncio.sleep(0)
     await asyncio.sleep(0)
 
-    text, is_fatal = health.trouble(home.file, store.hands)
+    text, is_fatal = health.trouble(home.file, store.executors)
     os.kill(pid_of(store), signal.SIGCONT)
     await sending
 
     assert is_fatal and "its disk or its writer hangs" in text
-    assert health.trouble(home.file, store.hands) == ("", False)
+    assert health.trouble(home.file, store.executors) == ("", False)

@@ -165,7 +165,7 @@ async def test_work_that_no_other_process_can_do_fails_and_the_store_goes_on(
     store: SqliteStore, queue: Queue, make: Maker
 ) -> None:
     with pytest.raises(StoreUnavailable, match="unexpectedly"):
-        await store.hands.commits.submit(Work(lambda connection: None))
+        await store.executors.commits.submit(Work(lambda connection: None))
 
     await store.append(queue, [make.message()])
 
@@ -174,7 +174,7 @@ async def test_a_failure_that_nobody_thought_of_is_the_jobs_and_the_writer_lives
     store: SqliteStore, queue: Queue, make: Maker
 ) -> None:
     with pytest.raises(StoreUnavailable, match="unexpectedly"):
-        await store.hands.commits.submit(Append(queue.storage_id, [make.message(sent_ms="never")]))
+        await store.executors.commits.submit(Append(queue.storage_id, [make.message(sent_ms="never")]))
 
     await store.append(queue, [make.message()])
 

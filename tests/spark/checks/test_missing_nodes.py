@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State
 from tests.spark.golden import Golden
@@ -61,7 +61,7 @@ class Pair:
         self.golden.journals = [self.a, self.b]
         self.golden.close()
         self.here.mkdir()
-        for file in files_of(self.whole):
+        for file in find_files(self.whole):
             if "node-a" in file.path.name:
                 shutil.copy(file.path, self.here)
 

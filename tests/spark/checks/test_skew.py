@@ -7,7 +7,7 @@ from pathlib import Path
 from pyspark.sql import SparkSession
 
 from cqs.ids import text_of
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from spark_jobs.checks.deliveries import find_hidden_too_short, find_resurrected
@@ -24,7 +24,7 @@ def test_message_shown_by_a_node_whose_clock_is_ahead_was_hidden_long_enough(
 ) -> None:
     golden = Golden(tmp_path / "journal", seed=2)
     ahead = ManualClock(golden.clock.now_ms() + 40)
-    other = JournalHere(JournalRules(tmp_path / "journal", "ahead"), ahead, golden.rng)
+    other = JournalHere(JournalOptions(tmp_path / "journal", "ahead"), ahead, golden.rng)
     orders = golden.queue("orders")
     [message] = golden.send(orders, 1)
     [received] = golden.receive(orders, message)
@@ -45,7 +45,7 @@ def test_deletes_of_a_node_whose_clock_is_behind_are_no_faults(spark: SparkSessi
     golden = Golden(tmp_path / "journal", seed=2)
     golden.clock.advance_ms(1_000)
     behind = ManualClock(golden.clock.now_ms() - 40)
-    other = JournalHere(JournalRules(tmp_path / "journal", "node-behind"), behind, golden.rng)
+    other = JournalHere(JournalOptions(tmp_path / "journal", "node-behind"), behind, golden.rng)
     payments = golden.queue("payments.fifo")
     messages = golden.send(payments, 3, "g")
     for message in messages:

@@ -14,7 +14,7 @@ from pyspark.sql import SparkSession
 
 from cqs.events import EventName, Line
 from cqs.journal.buffer import LINES_MAX
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State, format_verdict_line
 from spark_jobs.journal.integrity import GapKind
@@ -46,7 +46,7 @@ def server(tmp_path: Path) -> Iterator[ServerProcess]:
 
 
 def journal_of(server: ServerProcess) -> list[Line]:
-    return [line for file in files_of(server._data_dir / "journal") for line in lines_of(file.path)]
+    return [line for file in find_files(server._data_dir / "journal") for line in lines_of(file.path)]
 
 
 def addresses(lines: list[Line], event: EventName) -> set[str]:

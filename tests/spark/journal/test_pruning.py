@@ -13,7 +13,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from cqs.ids import text_of
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from spark_jobs.audit import Audit
 from spark_jobs.checks.window import Window, count_too_old
 from spark_jobs.journal.integrity import FileSummary, GapKind
@@ -149,7 +149,7 @@ class Days:
         for journal in self.golden.journals:
             journal.beat()
             journal.flush()
-        for file in files_of(self.folder):
+        for file in find_files(self.folder):
             if file.is_finished:
                 self.finished.setdefault(file.path, self.golden.clock.now_ms())
 

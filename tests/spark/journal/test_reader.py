@@ -12,8 +12,8 @@ import pytest
 from pyspark.sql import SparkSession
 
 from cqs.events import EventName
-from cqs.journal.files import files_of, node_name
-from cqs.journal.options import JournalRules
+from cqs.journal.files import find_files, node_name
+from cqs.journal.options import JournalOptions
 from cqs.testing.journal import JournalHere
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.verdict import State
@@ -35,7 +35,7 @@ def play(folder: Path, count: int, *, is_killed: bool = False) -> list[Path]:
     golden.flush()
     if not is_killed:
         golden.close()
-    return [file.path for file in files_of(folder)]
+    return [file.path for file in find_files(folder)]
 
 
 def rewritten(path: Path, change: tuple[bytes, bytes] | None = None, *, cut: int = 0, tail: bytes = b"") -> None:
@@ -218,12 +218,12 @@ SENDS = 4
 def play_two(folder: Path, names: tuple[str, str] = ("a", "b")) -> list[Path]:
     """Writes files of two nodes, each with its own sends."""
     golden = Golden(folder.parent / "unused", seed=33)
-    golden.journals = [JournalHere(JournalRules(folder, name), golden.clock, golden.rng) for name in names]
+    golden.journals = [JournalHere(JournalOptions(folder, name), golden.clock, golden.rng) for name in names]
     queue = golden.queue("orders")
     for journal in golden.journals:
         journal.sent(queue, [golden.message(queue) for _ in range(SENDS)])
     golden.close()
-    return [file.path for file in files_of(folder)]
+    return [file.path for file in find_files(folder)]
 
 
 def sends(spark: SparkSession, folder: Path) -> tuple[int, Journal]:
@@ -268,7 +268,7 @@ def test_streaming_audit_reads_folders_whose_names_look_like_patterns_by_links(
     names = ("a [1], b", "c {2}*")
     golden = Golden(tmp_path / "unused", seed=34)
     for name, node in zip(names, "ab", strict=True):
-        journal = JournalHere(JournalRules(tmp_path / name, node), golden.clock, golden.rng)
+        journal = JournalHere(JournalOptions(tmp_path / name, node), golden.clock, golden.rng)
         journal.sent(golden.queue(node), [golden.message(golden.queue(node))])
         journal.finish()
         (tmp_path / f"{node}, node").symlink_to(tmp_path / name)

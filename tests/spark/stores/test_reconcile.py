@@ -13,7 +13,7 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from cqs import ids
-from cqs.store.cassandra.addresses import place_of
+from cqs.store.cassandra.addresses import split_address
 from spark_jobs.__main__ import _arguments
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State
@@ -95,7 +95,7 @@ def test_invalid_place_is_refused() -> None:
 def test_addresses_are_written_as_the_journal_does(spark: SparkSession) -> None:
     rng = random.Random(1)
     addresses = [0, (1 << 122) - 1, *(rng.getrandbits(122) for _ in range(500))]
-    rows = [(ids.text_of(one), ids.row_of(one), *place_of(one)) for one in addresses]
+    rows = [(ids.text_of(one), ids.row_of(one), *split_address(one)) for one in addresses]
     table = spark.createDataFrame(rows, "text string, row short, at long, incarnation long")
 
     told = address_text(F.col("at"), F.col("row"), F.col("incarnation"))

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from pyspark.sql import SparkSession
 
-from cqs.journal.files import files_of
-from cqs.journal.lines import block_of
+from cqs.journal.files import find_files
+from cqs.journal.lines import encode_line
 from spark_jobs.audit import Audit
 from spark_jobs.common.errors import JobError
 from spark_jobs.streaming import say_verdict
@@ -47,7 +47,7 @@ class Stream:
         self._spark = spark
         self._here, self.output = folder / "here", folder / "live"
         self._here.mkdir()
-        self._lines = {file.path.name: lines_of(file.path) for file in files_of(journal)}
+        self._lines = {file.path.name: lines_of(file.path) for file in find_files(journal)}
         self._fed = 0
 
     def feed(self, until_ms: int = 1 << 62, lag_ms: int = 0, delay_ms: int = DELAY_MS) -> dict[str, Any]:
@@ -59,7 +59,7 @@ class Stream:
             own = [line for line in lines if line.at_ms <= mark_ms]
             if own:
                 (self._here / name.replace(".jsonl", f"-{self._fed}.jsonl")).write_bytes(
-                    gzip.compress(b"\n".join(map(block_of, own)))
+                    gzip.compress(b"\n".join(map(encode_line, own)))
                 )
             self._lines[name] = lines[len(own) :]
         start(self._spark, [str(self._here)], str(self.output), is_once=True, delay_ms=delay_ms).awaitTermination()

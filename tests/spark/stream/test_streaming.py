@@ -16,8 +16,8 @@ import pytest
 from pyspark.sql import SparkSession
 
 from cqs.ids import text_of
-from cqs.journal.files import files_of
-from cqs.journal.options import JournalRules
+from cqs.journal.files import find_files
+from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
@@ -39,7 +39,7 @@ def test_parts_give_the_figures_of_the_whole(spark: SparkSession, tmp_path: Path
     golden.close()
     part = tmp_path / "part"
     part.mkdir()
-    written = [file.path for file in files_of(tmp_path / "journal")]
+    written = [file.path for file in find_files(tmp_path / "journal")]
     shutil.copy(written[0], part)
     run(spark, part, output=tmp_path / "out")
 
@@ -93,7 +93,7 @@ def test_delete_of_a_node_whose_clock_is_behind_is_no_resurrection(spark: SparkS
     golden = Golden(tmp_path / "journal", seed=9)
     golden.clock.advance_ms(1_000)
     behind = ManualClock(golden.clock.now_ms() - 40)
-    other = JournalHere(JournalRules(tmp_path / "journal", "node-behind"), behind, golden.rng)
+    other = JournalHere(JournalOptions(tmp_path / "journal", "node-behind"), behind, golden.rng)
     orders = golden.queue("orders")
     [message] = golden.send(orders, 1)
     golden.receive(orders, message)
@@ -107,7 +107,7 @@ def test_delete_of_a_node_whose_clock_is_behind_is_no_resurrection(spark: SparkS
     assert (strict["totals"]["resurrected"], strict["verdict"]["state"]) == (1, "violated")
     assert (told["totals"]["resurrected"], told["verdict"]["state"]) == (0, "proven")
 
-    golden.journals = [JournalHere(JournalRules(tmp_path / "journal", "node-late"), behind, golden.rng)]
+    golden.journals = [JournalHere(JournalOptions(tmp_path / "journal", "node-late"), behind, golden.rng)]
     golden.consume(orders, *golden.send(orders, 1))
     golden.close()
     seen = run(spark, tmp_path / "journal", output=tmp_path / "strict")
@@ -120,7 +120,7 @@ def test_delete_of_a_node_whose_clock_is_behind_is_no_resurrection(spark: SparkS
 def test_stream_refuses_another_version_in_a_line(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     golden = Golden(tmp_path / "journal", seed=1)
     golden.close()
-    path = files_of(tmp_path / "journal")[0].path
+    path = find_files(tmp_path / "journal")[0].path
     path.write_bytes(gzip.compress(gzip.decompress(path.read_bytes()).replace(b'{"v":2', b'{"v":9')))
     command = [sys.executable, "-m", "spark_jobs.streaming", str(tmp_path / "journal"), "--once"]
 
@@ -245,7 +245,7 @@ def test_whole_file_after_one_that_was_cut_is_kept_once(spark: SparkSession, tmp
     golden.journals = golden.journals[:1]
     golden.send(golden.queue("orders"), 3)
     golden.close()
-    [whole] = [file.path for file in files_of(folder) if file.is_finished]
+    [whole] = [file.path for file in find_files(folder) if file.is_finished]
     (part := tmp_path / "part").mkdir()
     *lines, _ = gzip.decompress(whole.read_bytes()).splitlines(keepends=True)
     (part / "cut.jsonl.gz").write_bytes(gzip.compress(b"".join(lines)))
@@ -332,7 +332,7 @@ def test_receive_that_is_read_before_its_send_waits_for_it(spark: SparkSession, 
     nodes = [tmp_path / "node-a", tmp_path / "node-b"]
     for node in nodes:
         node.mkdir()
-        for file in files_of(tmp_path / "journal"):
+        for file in find_files(tmp_path / "journal"):
             if node.name in file.path.name:
                 copy = shutil.copy(file.path, node)
                 if node.name == "node-a":

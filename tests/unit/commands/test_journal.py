@@ -13,7 +13,7 @@ from cqs.cli import cli
 from cqs.commands import journal as command
 from cqs.errors import CannotStart
 from cqs.events import EventName, Line
-from cqs.journal.files import files_of, finish_leftovers
+from cqs.journal.files import find_files, finish_leftovers
 from cqs.journal.journal import BEAT_MS
 from tests.unit.journal.bench import QUEUE, JournalBench
 
@@ -61,7 +61,7 @@ def test_tail_prints_what_is_written_now_though_the_clock_was_ahead_before(tmp_p
     ahead.flush()
     ahead.journal.writing.abandon()
     finish_leftovers(tmp_path)
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     file.path.rename(tmp_path / file.path.name.replace(file.start, "20991231T235959999"))
     now = JournalBench(tmp_path, seed=2)
     now.send("now")
@@ -69,11 +69,11 @@ def test_tail_prints_what_is_written_now_though_the_clock_was_ahead_before(tmp_p
 
     (line,) = run(tmp_path, "tail", "-n", "1").splitlines()
 
-    assert msgspec.json.decode(line, type=Line).incarnation == files_of(tmp_path)[0].incarnation
+    assert msgspec.json.decode(line, type=Line).incarnation == find_files(tmp_path)[0].incarnation
 
 
 def test_tail_of_a_damaged_file_says_so(tmp_path: Path, folder: Path) -> None:
-    files = files_of(folder)
+    files = find_files(folder)
     files[-1].path.unlink()
     files[0].path.write_bytes(files[0].path.read_bytes()[:50])
 
@@ -84,9 +84,9 @@ def test_tail_of_a_damaged_file_says_so(tmp_path: Path, folder: Path) -> None:
 def test_tail_of_a_file_that_is_finished_meanwhile_goes_on_with_the_finished_one(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    listed = files_of(folder)
+    listed = find_files(folder)
     finish_leftovers(folder)
-    monkeypatch.setattr(command, "files_of", lambda _: listed)
+    monkeypatch.setattr(command, "find_files", lambda _: listed)
 
     assert '"event":"sent"' in run(folder, "tail", "-n", "1")
 
@@ -99,7 +99,7 @@ def test_tail_tells_events_in_the_order_of_their_numbers(tmp_path: Path) -> None
     bench.flush()
     bench.send("last")
     bench.flush()
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     with file.path.open("ab") as torn:
         torn.write(b'{"v":2,"node"')
 
@@ -127,12 +127,12 @@ def test_tail_leaves_out_what_says_nothing_but_that_the_server_lives(tmp_path: P
 
 def test_what_is_followed_begins_where_the_latest_events_ended(folder: Path) -> None:
     """A line that was only partly written then is shown completely."""
-    latest = files_of(folder)[-1]
+    latest = find_files(folder)[-1]
     raw = latest.path.read_bytes()
     last = raw.rstrip(b"\n").rfind(b"\n") + 1
 
     shown, read = command._shown(raw[: last + 20], 100)
-    followed = command._followed(folder, command._find_ends(files_of(folder), read))
+    followed = command._followed(folder, command._find_ends(find_files(folder), read))
 
     assert read == last
     assert len(shown) == raw.count(b"\n") - 1
@@ -144,7 +144,7 @@ def test_nothing_is_left_out_where_one_file_ends_and_the_next_begins(tmp_path: P
     bench = JournalBench(tmp_path, file_bytes_max=500)
     bench.send("first")
     bench.flush()
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     followed = command._followed(tmp_path, {})
     told = [next(followed), next(followed)]
 
@@ -162,8 +162,8 @@ def test_the_events_of_all_workers_are_followed_and_no_older_ones(tmp_path: Path
     for worker in workers:
         worker.send("before")
         worker.flush()
-    _, read = command._shown(files_of(tmp_path)[-1].path.read_bytes(), 0)
-    followed = command._followed(tmp_path, command._find_ends(files_of(tmp_path), read))
+    _, read = command._shown(find_files(tmp_path)[-1].path.read_bytes(), 0)
+    followed = command._followed(tmp_path, command._find_ends(find_files(tmp_path), read))
 
     for worker in workers:
         worker.send("after")
@@ -183,7 +183,7 @@ def test_files_that_begin_and_end_between_two_looks_are_followed(tmp_path: Path)
 
     told = [msgspec.json.decode(next(followed), type=Line).number for _ in range(30)]
 
-    assert len(files_of(tmp_path)) > 3
+    assert len(find_files(tmp_path)) > 3
     assert told == list(range(1, 31))
 
 
@@ -197,10 +197,10 @@ def test_folder_that_is_not_there_is_no_empty_journal(tmp_path: Path, given: lis
 
 def test_prune_finishes_what_was_left_and_keeps_what_was_asked_for(folder: Path) -> None:
     assert run(folder, "prune", "--keep", "1GB") == "deleted 0 files, 0 bytes\n"
-    assert [file.is_finished for file in files_of(folder)] == [True, True]
+    assert [file.is_finished for file in find_files(folder)] == [True, True]
     assert CliRunner().invoke(cli, ["journal", "--dir", str(folder), "prune"]).exit_code == 2
     assert run(folder, "prune", "--keep", "0").startswith("deleted 2 files, ")
-    assert files_of(folder) == []
+    assert find_files(folder) == []
 
 
 def test_size_that_is_none_is_refused(folder: Path) -> None:

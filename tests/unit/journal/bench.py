@@ -11,8 +11,8 @@ from typing import Any
 from cqs.events import Line
 from cqs.ids import Addresses
 from cqs.journal import reader
-from cqs.journal.files import files_of
-from cqs.journal.options import JournalRules
+from cqs.journal.files import find_files
+from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.testing.clock import ManualClock
@@ -29,7 +29,7 @@ class JournalBench:
         self.clock = ManualClock()
         self.rng = random.Random(seed)
         self.addresses = Addresses(self.clock, self.rng)
-        self.rules = replace(JournalRules(folder, "api-1"), **rules)
+        self.rules = replace(JournalOptions(folder, "api-1"), **rules)
         self.journal = JournalHere(self.rules, self.clock, self.rng)
 
     def message(self, body: str = "hello") -> Message:
@@ -44,7 +44,7 @@ class JournalBench:
         self.journal.flush()
 
     def lines(self) -> list[Line]:
-        return [line for file in files_of(self.folder) for line in lines_of(file.path)]
+        return [line for file in find_files(self.folder) for line in lines_of(file.path)]
 
     def names(self) -> list[str]:
         return [line.event.value for line in self.lines()]
@@ -53,5 +53,5 @@ class JournalBench:
 def lines_of(path: Path) -> list[Line]:
     """Returns a file's events in the order of their numbers."""
     raw = gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
-    lines = [line for text in raw.splitlines() for line in reader.lines_of(text)]
+    lines = [line for text in raw.splitlines() for line in reader.decode_events(text)]
     return sorted(lines, key=lambda line: line.number)

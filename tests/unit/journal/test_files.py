@@ -1,10 +1,4 @@
-"""The journal's files: rotation, leftovers of a dead process, the disk budget.
-
-A journal file is locked by its writer from its creation, even if another process looks at it then.
-
-The journal's folder or file is lost, or the disk is full, during writes: it continues and reports what is
-missing.
-"""
+"""The journal's files: rotation, locks, leftovers of a dead process, the disk budget, a lost directory, a full disk."""
 
 from __future__ import annotations
 
@@ -24,9 +18,9 @@ from cqs.clock import SystemClock
 from cqs.errors import CannotStart
 from cqs.events import EventName
 from cqs.journal import files, writer
-from cqs.journal.files import files_of, finish_leftovers, node_name, prune
+from cqs.journal.files import find_files, finish_leftovers, node_name, prune
 from cqs.journal.journal import Journal
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.journal.recorder import leave_unended
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
@@ -41,7 +35,7 @@ def test_full_file_is_finished_and_the_next_one_goes_on_counting(tmp_path: Path)
     bench.send("y")
     bench.flush()
 
-    first, second = files_of(tmp_path)
+    first, second = find_files(tmp_path)
     assert (first.is_finished, first.file, second.is_finished, second.file) == (True, 1, False, 2)
     assert [line.number for line in lines_of(first.path)] == [1, 2, 3, 4, 5, 6, 7]
     assert [(line.number, line.event.value) for line in lines_of(second.path)] == [(8, "opened"), (9, "sent")]
@@ -49,7 +43,7 @@ def test_full_file_is_finished_and_the_next_one_goes_on_counting(tmp_path: Path)
 
 def test_a_finished_file_is_readable_by_those_who_could_read_it_before(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     bench.journal.writing.abandon()
     os.chmod(file.path, 0o640)
     if os.geteuid() == 0:
@@ -58,7 +52,7 @@ def test_a_finished_file_is_readable_by_those_who_could_read_it_before(tmp_path:
 
     finish_leftovers(tmp_path)
 
-    after = files_of(tmp_path)[0].path.stat()
+    after = find_files(tmp_path)[0].path.stat()
     assert (after.st_mode, after.st_uid, after.st_gid) == (before.st_mode, before.st_uid, before.st_gid)
 
 
@@ -80,12 +74,12 @@ def test_old_file_is_finished_unless_nothing_was_told(tmp_path: Path) -> None:
     bench.journal.beat()
     bench.flush()
     assert bench.names() == ["opened", "alive"]
-    assert len(files_of(tmp_path)) == 1
+    assert len(find_files(tmp_path)) == 1
 
     bench.send("x")
     bench.flush()
 
-    assert [file.is_finished for file in files_of(tmp_path)] == [True, False]
+    assert [file.is_finished for file in find_files(tmp_path)] == [True, False]
 
 
 def test_file_of_a_dead_process_is_finished_without_a_closing_line(tmp_path: Path) -> None:
@@ -96,7 +90,7 @@ def test_file_of_a_dead_process_is_finished_without_a_closing_line(tmp_path: Pat
 
     JournalBench(tmp_path)
 
-    first, second = sorted(files_of(tmp_path), key=lambda file: not file.is_finished)
+    first, second = sorted(find_files(tmp_path), key=lambda file: not file.is_finished)
     assert (first.is_finished, second.is_finished) == (True, False)
     assert [line.event.value for line in lines_of(first.path)] == ["opened", "sent"]
 
@@ -105,12 +99,12 @@ def test_file_of_a_living_process_is_left_alone(tmp_path: Path) -> None:
     JournalBench(tmp_path)
 
     assert finish_leftovers(tmp_path) == 0
-    assert [file.is_finished for file in files_of(tmp_path)] == [False]
+    assert [file.is_finished for file in find_files(tmp_path)] == [False]
 
 
 def test_crash_between_rename_and_unlink_leaves_one_file(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
-    [opened] = files_of(tmp_path)
+    [opened] = find_files(tmp_path)
     bench.journal.writing.abandon()
     raw = opened.path.read_bytes()
     finish_leftovers(tmp_path)
@@ -118,7 +112,7 @@ def test_crash_between_rename_and_unlink_leaves_one_file(tmp_path: Path) -> None
 
     finish_leftovers(tmp_path)
 
-    assert [file.is_finished for file in files_of(tmp_path)] == [True]
+    assert [file.is_finished for file in find_files(tmp_path)] == [True]
 
 
 def test_oldest_finished_files_go_first_and_the_journal_says_how_many(tmp_path: Path) -> None:
@@ -128,7 +122,7 @@ def test_oldest_finished_files_go_first_and_the_journal_says_how_many(tmp_path: 
         bench.flush()
     bench.journal.finish()
 
-    kept = files_of(tmp_path)
+    kept = find_files(tmp_path)
     assert sum(file.size for file in kept) <= 1_500
     assert kept[0].file > 1
     assert [file.file for file in kept] == list(range(kept[0].file, kept[0].file + len(kept)))
@@ -143,20 +137,20 @@ def test_pruning_to_nothing_spares_the_file_being_written(tmp_path: Path) -> Non
     count, freed = prune(tmp_path, 0)
 
     assert (count, freed > 0) == (1, True)
-    assert [file.is_finished for file in files_of(tmp_path)] == [False]
+    assert [file.is_finished for file in find_files(tmp_path)] == [False]
 
 
 def test_incarnation_names_the_one_before_of_its_node_and_once(tmp_path: Path) -> None:
     clock, rng = ManualClock(), random.Random(1)
     for node in ("api-1", "api-2", "api-1", "api-1"):
         clock.advance_ms(1)
-        journal = JournalHere(JournalRules(tmp_path, node, file_bytes_max=1), clock, rng)
+        journal = JournalHere(JournalOptions(tmp_path, node, file_bytes_max=1), clock, rng)
         for _ in range(2):
             journal.revealed(QUEUE, 1)
             journal.flush()
         journal.writing.abandon()
 
-    opened = [line for file in files_of(tmp_path) for line in lines_of(file.path) if line.event is EventName.OPENED]
+    opened = [line for file in find_files(tmp_path) for line in lines_of(file.path) if line.event is EventName.OPENED]
     first, other, second, third = dict.fromkeys(line.incarnation for line in opened)
     named = [(line.incarnation, line.predecessor) for line in opened if line.file == 1]
     assert named == [(first, ""), (other, ""), (second, first), (third, second)]
@@ -164,7 +158,7 @@ def test_incarnation_names_the_one_before_of_its_node_and_once(tmp_path: Path) -
 
 
 def test_start_without_a_journal_where_one_was_kept_leaves_a_file_without_an_end(tmp_path: Path) -> None:
-    clock, rng, rules = ManualClock(), random.Random(1), JournalRules(tmp_path / "journal", "api-1")
+    clock, rng, rules = ManualClock(), random.Random(1), JournalOptions(tmp_path / "journal", "api-1")
     leave_unended(rules, clock, rng)
     assert not rules.folder.exists()
     JournalHere(rules, clock, rng).finish()
@@ -172,12 +166,12 @@ def test_start_without_a_journal_where_one_was_kept_leaves_a_file_without_an_end
 
     leave_unended(rules, clock, rng)
 
-    kept, silent = files_of(rules.folder)
+    kept, silent = find_files(rules.folder)
     assert [line.event for line in lines_of(silent.path)] == [EventName.OPENED]
     clock.advance_ms(1)
     later = JournalHere(rules, clock, rng)
     later.finish()
-    assert lines_of(files_of(rules.folder)[-1].path)[0].predecessor == silent.incarnation
+    assert lines_of(find_files(rules.folder)[-1].path)[0].predecessor == silent.incarnation
     assert lines_of(kept.path)[-1].is_last
 
 
@@ -192,22 +186,22 @@ def test_full_disk_leaves_no_empty_files(tmp_path: Path, monkeypatch: pytest.Mon
         bench.flush()
         bench.clock.advance_ms(1_000)
 
-    assert len(files_of(tmp_path)) == 1
+    assert len(find_files(tmp_path)) == 1
 
 
 def test_foreign_files_are_no_journal(tmp_path: Path) -> None:
     for name in ("notes.txt", "a.jsonl.gz", "api.20260131T120000250.0123456789abc.000001.jsonl.gz.part"):
         (tmp_path / name).write_text("x")
 
-    assert files_of(tmp_path) == []
+    assert find_files(tmp_path) == []
     assert prune(tmp_path, 0) == (0, 0)
-    assert files_of(tmp_path / "missing") == []
+    assert find_files(tmp_path / "missing") == []
 
 
 async def test_folder_that_is_none_stops_the_start_with_a_reason(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
 
-    journal = Journal(JournalRules(tmp_path / "file" / "journal", "api-1"), SystemClock())
+    journal = Journal(JournalOptions(tmp_path / "file" / "journal", "api-1"), SystemClock())
 
     with pytest.raises(CannotStart, match=r"journal can't be written to .*: Not a directory"):
         await journal.open()
@@ -240,7 +234,7 @@ def test_where_there_is_no_fast_compressor_files_are_finished_all_the_same(
     bench.send("x")
     bench.journal.finish()
 
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     assert file.is_finished
     assert bench.names() == ["opened", "sent", "closed"]
 
@@ -270,7 +264,7 @@ def test_a_file_is_its_writers_whoever_looks_at_it_in_its_first_moment(
     JournalBench(tmp_path)
 
     finish_leftovers(tmp_path)
-    assert [file.is_finished for file in files_of(tmp_path)] == [False]
+    assert [file.is_finished for file in find_files(tmp_path)] == [False]
 
 
 def test_a_file_that_is_taken_for_a_leftover_in_its_first_moment_is_created_again(
@@ -287,14 +281,14 @@ def test_a_file_that_is_taken_for_a_leftover_in_its_first_moment_is_created_agai
     bench = JournalBench(tmp_path)
     finish_leftovers(tmp_path)
 
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     assert (overtakers, file.file, file.is_finished) == ([], 1, False)
     assert [line.event.value for line in bench.lines()] == ["opened"]
 
 
 def test_an_empty_file_of_a_dead_process_is_deleted(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path)
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     bench.journal.writing.abandon()
     os.truncate(file.path, 0)
 
@@ -307,7 +301,7 @@ def test_a_file_that_was_created_again_is_not_deleted_by_one_that_had_opened_the
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench = JournalBench(tmp_path)
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     bench.journal.writing.abandon()
     os.truncate(file.path, 0)
     again: list[int] = []
@@ -323,7 +317,7 @@ def test_a_file_that_was_created_again_is_not_deleted_by_one_that_had_opened_the
     finally:
         os.close(again[0])
 
-    assert [file.path.exists() for file in files_of(tmp_path)] == [True]
+    assert [file.path.exists() for file in find_files(tmp_path)] == [True]
 
 
 @pytest.fixture
@@ -358,7 +352,7 @@ def test_a_folder_that_was_deleted_is_made_again_and_what_was_in_its_open_file_i
 def test_a_file_that_was_deleted_is_noticed_by_the_next_look(bench: JournalBench) -> None:
     bench.send("lost")
     bench.flush()
-    files_of(bench.folder)[0].path.unlink()
+    find_files(bench.folder)[0].path.unlink()
     bench.flush()
 
     assert bench.names() == ["opened", "dropped_events"]
@@ -404,4 +398,4 @@ def test_what_a_full_disk_can_not_compress_leaves_nothing_there(
     with pytest.raises(OSError, match="No space left"):
         finish_leftovers(bench.folder)
 
-    assert [path.name for path in bench.folder.iterdir()] == [file.path.name for file in files_of(bench.folder)]
+    assert [path.name for path in bench.folder.iterdir()] == [file.path.name for file in find_files(bench.folder)]

@@ -1,7 +1,4 @@
-"""What the journal writes for each event, and what it does on overload or a failing disk.
-
-How a reader knows up to which time the journal of a running server is complete.
-"""
+"""What the journal writes for each event and as heartbeats, and what it does on overload or a failing disk."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ from cqs.cache.interface import Received
 from cqs.events import EventName
 from cqs.ids import text_of, texts_of
 from cqs.journal.buffer import LINES_MAX
-from cqs.journal.files import files_of
+from cqs.journal.files import find_files
 from cqs.journal.journal import BEAT_MS
 from cqs.message import Attribute, Message
 from cqs.receipt import Receipt
@@ -154,7 +151,7 @@ def test_numbers_have_no_gap_and_the_closing_line_counts_and_checks(bench: Journ
     assert [line.number for line in lines] == [1, 2, 3, 4, 5, 6]
     closed = lines[-1]
     assert (closed.event, closed.count, closed.counts) == (EventName.CLOSED, 5, {"opened": 1, "sent": 4})
-    [file] = files_of(bench.folder)
+    [file] = find_files(bench.folder)
     raw = gzip.decompress(file.path.read_bytes()).splitlines()
     assert closed.checksum == sum(map(crc32, raw[:-1]))
 

@@ -1,7 +1,4 @@
-"""Lines of the journal's text, and the events in them.
-
-`cqs journal tail` on a finished file that is damaged.
-"""
+"""Reading the journal: its lines, the events in them, and damaged files."""
 
 from __future__ import annotations
 
@@ -21,9 +18,9 @@ from cqs.errors import CannotStart
 from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of
 from cqs.journal.buffer import LINES_MAX
-from cqs.journal.files import files_of, finish_leftovers
-from cqs.journal.lines import block_of
-from cqs.journal.reader import lines_of
+from cqs.journal.files import find_files, finish_leftovers
+from cqs.journal.lines import encode_line
+from cqs.journal.reader import decode_events
 from cqs.message import Attribute
 from tests.unit.journal.bench import QUEUE, JournalBench
 
@@ -42,7 +39,7 @@ def test_what_happened_meanwhile_elsewhere_stands_in_one_line_with_its_kind(tmp_
     bench.journal.sent(QUEUE, [first, second])
     bench.flush()
 
-    [opened, deleted, sent] = files_of(bench.folder)[0].path.read_bytes().splitlines()
+    [opened, deleted, sent] = find_files(bench.folder)[0].path.read_bytes().splitlines()
     told = msgspec.json.decode(sent)
     assert (b"opened" in opened, b"deleted" in deleted, told["number"]) == (True, True, [2, 4, 5, 6])
     assert (told["queue"], told["bytes"]) == (["orders", "other", "orders", "orders"], [1, 2, 1, 2])
@@ -66,8 +63,8 @@ def test_long_call_becomes_lines_of_so_many_events(tmp_path: Path) -> None:
     bench.journal.expired(QUEUE, range(1, 2 * LINES_MAX + 2))
     bench.flush()
 
-    _, *texts = files_of(bench.folder)[0].path.read_bytes().splitlines()
-    assert [len(lines_of(text)) for text in texts] == [LINES_MAX, LINES_MAX, 1]
+    _, *texts = find_files(bench.folder)[0].path.read_bytes().splitlines()
+    assert [len(decode_events(text)) for text in texts] == [LINES_MAX, LINES_MAX, 1]
     assert [line.number for line in bench.lines()] == list(range(1, 2 * LINES_MAX + 3))
     assert bench.lines()[-1].address == text_of(2 * LINES_MAX + 1)
 
@@ -80,8 +77,8 @@ def test_call_that_fills_a_line_stays_whole_and_ends_it(tmp_path: Path) -> None:
     bench.journal.expired(QUEUE, range(1, LINES_MAX + 2))
     bench.flush()
 
-    _, *texts = files_of(bench.folder)[0].path.read_bytes().splitlines()
-    assert [len(lines_of(text)) for text in texts] == [1, LINES_MAX + 5, LINES_MAX, 1]
+    _, *texts = find_files(bench.folder)[0].path.read_bytes().splitlines()
+    assert [len(decode_events(text)) for text in texts] == [1, LINES_MAX + 5, LINES_MAX, 1]
     assert [line.number for line in bench.lines()] == list(range(1, 2 * LINES_MAX + 9))
 
 
@@ -108,7 +105,7 @@ def test_long_attribute_is_cut_between_characters(tmp_path: Path) -> None:
 def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
     text = f'{HEAD},"number":[4,9],"at_ms":[7],"queue":["orders"],"bytes":[10,20]}}'.encode()
 
-    lines = lines_of(text)
+    lines = decode_events(text)
 
     assert [(line.number, line.at_ms, line.queue, line.bytes, line.index) for line in lines] == [
         (4, 7, "orders", 10, -1),
@@ -132,17 +129,17 @@ def test_column_has_a_value_for_each_event_or_one_for_all() -> None:
 )
 def test_columns_that_do_not_fit_are_no_line(columns: str) -> None:
     with pytest.raises(msgspec.DecodeError):
-        lines_of(f"{HEAD},{columns}}}".encode())
+        decode_events(f"{HEAD},{columns}}}".encode())
 
 
 def test_bytes_that_are_no_text_are_no_line() -> None:
     with pytest.raises(msgspec.DecodeError):
-        lines_of(f'{HEAD},"number":[1],"at_ms":[7],"queue":["'.encode() + b'\xff"]}')
+        decode_events(f'{HEAD},"number":[1],"at_ms":[7],"queue":["'.encode() + b'\xff"]}')
 
 
 def test_line_of_another_version_is_none() -> None:
     with pytest.raises(msgspec.DecodeError, match="version 9, but version 2 is expected"):
-        lines_of(f'{HEAD},"number":[1],"at_ms":[7]}}'.replace('"v":2', '"v":9').encode())
+        decode_events(f'{HEAD},"number":[1],"at_ms":[7]}}'.replace('"v":2', '"v":9').encode())
 
 
 def test_every_field_comes_back() -> None:
@@ -153,7 +150,7 @@ def test_every_field_comes_back() -> None:
     values["v"] = 2
     line = Line(**values)
 
-    assert lines_of(block_of(line)) == [line]
+    assert decode_events(encode_line(line)) == [line]
     assert {*COLUMNS} == {*Line.__struct_fields__} - {*Head.__struct_fields__}
 
 
@@ -183,7 +180,7 @@ def folder(tmp_path: Path, request: pytest.FixtureRequest) -> Path:
     bench.flush()
     bench.journal.writing.abandon()
     finish_leftovers(tmp_path)
-    [file] = files_of(tmp_path)
+    [file] = find_files(tmp_path)
     file.path.write_bytes(damage(gzip.decompress(file.path.read_bytes())))
     return tmp_path
 

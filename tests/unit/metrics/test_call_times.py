@@ -13,7 +13,7 @@ from cqs.errors import ReceiptHandleIsInvalid
 from cqs.metrics.histogram import BUCKETS, CallTimes
 from cqs.metrics.queues import QueueStats
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, QUEUE_TIMES, Ring
-from cqs.metrics.workers import share_of, together
+from cqs.metrics.workers import build_share, together
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
 from cqs.service.draft_rules import Draft
@@ -204,7 +204,7 @@ async def test_of_several_workers_the_slowest_stands_and_counts_add_up() -> None
         stats.look_at_times()
         stats.send_times.observe(took_ms * MS)
         await Sampler(bench.engine).sample()
-        shares.append(share_of(bench.engine.metrics, {}, 0, bench.clock.now_ms() // 1_000))
+        shares.append(build_share(bench.engine.metrics, {}, 0, bench.clock.now_ms() // 1_000))
 
     (recent,) = together(shares).queues.values()
 

@@ -11,7 +11,7 @@ import pytest
 from cqs.config import load
 from cqs.config.settings import Config, Journaling, Storage
 from cqs.errors import ConfigError
-from cqs.journal.options import JournalRules
+from cqs.journal.options import JournalOptions
 from cqs.runtime import wiring
 from cqs.runtime.backends import resolve_data_dir
 from cqs.testing.clock import ManualClock
@@ -20,7 +20,7 @@ from cqs.testing.journal import JournalHere
 
 async def test_a_server_in_memory_leaves_the_journal_of_another_server_alone(tmp_path: Path) -> None:
     clock, rng = ManualClock(), random.Random(1)
-    JournalHere(JournalRules(tmp_path / "journal", "api-1"), clock, rng).finish()
+    JournalHere(JournalOptions(tmp_path / "journal", "api-1"), clock, rng).finish()
     before = os.listdir(tmp_path / "journal")
 
     here = load({"in_memory": True, "data_dir": str(tmp_path)}, {}).config

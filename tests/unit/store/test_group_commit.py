@@ -1,7 +1,4 @@
-"""The group commit: batching, backpressure, errors, closing. A gate blocks the thread where a test wants it.
-
-A group commit that can't begin a batch.
-"""
+"""Group commit: batching, backpressure, errors, closing. A gate blocks the thread where a test wants it."""
 
 from __future__ import annotations
 

@@ -14,9 +14,9 @@ from cqs.clock import SystemClock
 from cqs.config.load import load
 from cqs.errors import ConfigError
 from cqs.runtime.backends import build_store, store_report
-from cqs.store.cassandra.driver.connect import hosts_of
+from cqs.store.cassandra.driver.connect import list_hosts
 from cqs.store.interface import StoreHost, StoreReport
-from cqs.store.sqlite.data_dir import files_of
+from cqs.store.sqlite.data_dir import list_files
 from cqs.store.sqlite.schema import FILE_NAME
 
 
@@ -36,7 +36,7 @@ def test_a_path_that_is_no_unicode_is_told_with_escapes(tmp_path: Path) -> None:
     folder.mkdir()
     (folder / FILE_NAME).touch()
 
-    (file,) = files_of(folder / FILE_NAME)
+    (file,) = list_files(folder / FILE_NAME)
 
     assert file.path == f"{tmp_path}/\\xff/{FILE_NAME}"
 
@@ -64,7 +64,7 @@ def test_hosts_are_told_by_data_centre_with_what_the_driver_knows() -> None:
     ]
     cluster = SimpleNamespace(metadata=SimpleNamespace(all_hosts=lambda: known), sessions=())
 
-    found = hosts_of(cast(Cluster, cluster))
+    found = list_hosts(cast(Cluster, cluster))
 
     assert found == (
         StoreHost(address="10.0.1.1", datacenter="dc1", rack="r1", is_up=True),

@@ -27,7 +27,7 @@ import asyncio
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra.dedup import rows
-from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, Ruling, Takeovers
+from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, InDoubtResolver, Ruling
 from cqs.store.cassandra.dedup.rows import Call, Found, Id, Plan, Refused
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision
@@ -44,7 +44,7 @@ SEQUENCES_KEPT = 10_000
 class ClaimBatcher:
     """Belongs to one event loop."""
 
-    def __init__(self, session: Session, takeovers: Takeovers, clock: Clock) -> None:
+    def __init__(self, session: Session, takeovers: InDoubtResolver, clock: Clock) -> None:
         self._session = session
         self._takeovers = takeovers
         self._clock = clock
@@ -94,7 +94,7 @@ class _Round:
     def __init__(
         self,
         session: Session,
-        takeovers: Takeovers,
+        takeovers: InDoubtResolver,
         clock: Clock,
         last: dict[int, int | None],
         calls: list[Call],

@@ -1,19 +1,19 @@
-"""Decides whether a FIFO message of unknown outcome counts as stored, so that nobody hands out one that does not.
+"""Decides whether a FIFO message of unknown outcome counts as stored; only then may it be delivered.
 
 An append that failed in part may have left its message on a minority of the replicas. One quorum then finds the
 message, another does not find its confirmation, and whoever takes its claim over may fence off a message that a cache
-already hands out. So both sides write before they read; each write is on a quorum, hence at least one sees the other's:
+already delivers. So both sides write before they read; each write is on a quorum, hence at least one sees the other's:
 
     reader (fills or repairs a cache)                taker (wants the deduplication id)
     ─────────────────────────────────                ──────────────────────────────────
     finds the message
     makes sure of its confirmation                   puts up a notice
-    a notice? none: hands the message out            confirmed? yes: takes its notice down; the message is the answer
-              its notice: takes it down, hands out              no: makes the notice final, fences the message off,
+    a notice? none: delivers the message             confirmed? yes: takes its notice down; the message is the answer
+              its notice: takes it down, delivers               no: makes the notice final, fences the message off,
               final: fences the message off                         takes the claim
 
 Notices change by conditional writes, so of a reader that takes one down and a taker that makes it final one succeeds.
-The other begins anew. So wherever a node pauses or dies, anybody can go on, and no message is both handed out and
+The other begins anew. So wherever a node pauses or dies, anybody can go on, and no message is both delivered and
 fenced off. Only a taker that meets the notice of another one waits, for PENDING_MS, lest two hinder each other.
 
 Notices are rows of claims, in a scope that is no group's name. Final ones stay for some minutes, for readers that found
@@ -64,7 +64,7 @@ class Ruling(Enum):
     UNDECIDED = 3
 
 
-class Takeovers:
+class InDoubtResolver:
     """Belongs to one event loop."""
 
     def __init__(self, session: Session, messages: Messages, clock: Clock) -> None:

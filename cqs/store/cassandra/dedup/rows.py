@@ -1,4 +1,4 @@
-"""Claims as rows: taking, taking over and giving up, all by conditional batches in the queue's one partition.
+"""Claims as rows: acquired, taken over and released by conditional batches in the queue's one partition.
 
 UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence = 1040      ┐ all
 INSERT INTO claims … dedup 'a', sequence 1041 … IF NOT EXISTS                           │ or

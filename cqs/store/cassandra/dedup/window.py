@@ -34,7 +34,7 @@ from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra.dedup import rows
 from cqs.store.cassandra.dedup.batcher import ClaimBatcher
-from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, PENDING_MS, SKEW_MS_MAX, Ruling, Takeovers
+from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, PENDING_MS, SKEW_MS_MAX, InDoubtResolver, Ruling
 from cqs.store.cassandra.dedup.rows import Call, Id, Refused
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.interface import Claim, Wanted
@@ -63,7 +63,7 @@ class _Pending:
 class Claims:
     """Belongs to one event loop."""
 
-    def __init__(self, session: Session, takeovers: Takeovers, clock: Clock) -> None:
+    def __init__(self, session: Session, takeovers: InDoubtResolver, clock: Clock) -> None:
         self._session = session
         self._takeovers = takeovers
         self._clock = clock

@@ -1,4 +1,4 @@
-"""The connection to a Cassandra cluster: found, asked with plain CQL at start-up, and closed. Here the driver works in
+"""The connection to a Cassandra cluster: discovery, plain CQL at start-up, and closing. Here the driver works in
 threads of its own; `session` sends prepared requests from the event loop.
 
 There are five profiles. PLAIN, for reads and stamped writes: when a node has not answered within HEDGE_S, a second one
@@ -48,7 +48,7 @@ from cassandra.query import dict_factory, tuple_factory
 
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.errors import reason_of_node, translate_error
-from cqs.store.cassandra.driver.reactor import LoopConnection, connections_of
+from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Kind
 from cqs.store.group_commit import CLOSED
@@ -135,7 +135,7 @@ def _profile(
     )
 
 
-def hosts_of(cluster: Cluster) -> tuple[StoreHost, ...]:
+def list_hosts(cluster: Cluster) -> tuple[StoreHost, ...]:
     """By data centre and address. Queries no host: one of them notifies the driver of changes, and for hosts it has
     connections to, the driver knows by itself whether they answer. A host whose connection broke is not asked any more,
     but the driver calls it down only when one of its two threads has time, which may be after the outage."""
@@ -154,7 +154,7 @@ def hosts_of(cluster: Cluster) -> tuple[StoreHost, ...]:
 
 
 def is_half_down(session: Session, datacenter: str) -> bool:
-    """Whether half of that data centre's hosts or more are down, as `hosts_of` would tell. Cheap enough for each
+    """Whether half of that data centre's hosts or more are down, as `list_hosts` would tell. Cheap enough for each
     request."""
     down = [_is_down(session, host) for host in session.cluster.metadata.all_hosts() if host.datacenter == datacenter]
     return 2 * sum(down) >= len(down) > 0
@@ -168,7 +168,7 @@ def _is_down(session: Session, host: Any) -> bool:
 PER_NODE_S = 10.0
 
 
-class Link:
+class ClusterConnection:
     """Belongs to one event loop. Calls raise StoreUnavailable, never a driver's error. `reaches_all`: connects to the
     nodes of all data centres, and `connect` waits for each of them."""
 
@@ -191,7 +191,7 @@ class Link:
     async def connect(self) -> None:
         """Finds the cluster, without using a keyspace yet. Raises StoreUnavailable within about `connect_ms` a host."""
         self._loop = asyncio.get_running_loop()
-        self._reactor = connections_of(self._loop)
+        self._reactor = build_connection_class(self._loop)
         with quiet_driver():
             try:
                 self._cluster = make_cluster(self._options, self._reactor, reaches_all=self._reaches_all)
@@ -230,7 +230,7 @@ class Link:
 
     def hosts(self) -> tuple[StoreHost, ...]:
         """As the driver knows them now; queries no host. Empty when closed."""
-        return hosts_of(self._cluster) if self._cluster is not None else ()
+        return list_hosts(self._cluster) if self._cluster is not None else ()
 
     @property
     def is_half_down(self) -> bool:

@@ -1,4 +1,4 @@
-"""The first attempt of a write of messages or leases: packed here, and sent over one of the driver's connections.
+"""The first attempt of a write of messages or leases: encoded here, and sent over one of the driver's connections.
 
 Nearly all requests are such writes, and nearly all succeed at once. For each, the driver would build a bound statement,
 a query plan and a future with locks, a third of the process's time. So only success is handled here:
@@ -8,8 +8,8 @@ a query plan and a future with locks, a third of the process's time. So only suc
                 │    └─────────► any other error, or no answer in time        SENT ───┼─► the driver tries, as it does
                 └── none, or the write is large or does not fit its columns   UNSENT ─┘   for every other statement
 
-These writes are idempotent by their stamps, so an attempt that was given up may still arrive. The driver asks the first
-replica, and this attempt goes to the last: when one is slow, the driver's attempt is the speculative one.
+These writes are idempotent by their timestamps, so an attempt that was given up may still arrive. The driver asks the
+first replica, and this attempt goes to the last: when one is slow, the driver's attempt is the speculative one.
 
 Requests are packed in Cassandra's native protocol, version 4.
 

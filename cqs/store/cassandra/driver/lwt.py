@@ -1,4 +1,4 @@
-"""Conditional writes whose answer may be lost.
+"""Conditional writes (lightweight transactions) whose response may be lost.
 
 A conditional write that timed out may have happened. Retrying is safe, since the condition then no longer holds; but
 "not applied" may then mean "applied by my own first attempt". So the caller says how to recognize its own write.

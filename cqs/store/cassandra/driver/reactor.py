@@ -61,7 +61,7 @@ class LoopTimer:
 
 
 class LoopConnection(Connection):  # type: ignore[misc]
-    """One socket to one node. `connections_of` makes the class for a loop."""
+    """One socket to one node. `build_connection_class` makes the class for a loop."""
 
     loop: ClassVar[asyncio.AbstractEventLoop]
     thread: ClassVar[int]
@@ -206,7 +206,7 @@ class LoopConnection(Connection):  # type: ignore[misc]
         self._is_full = is_wanted
 
 
-def connections_of(loop: asyncio.AbstractEventLoop) -> type[LoopConnection]:
+def build_connection_class(loop: asyncio.AbstractEventLoop) -> type[LoopConnection]:
     """The class of connections that the running loop serves. Must be called in its thread."""
     return type("LoopConnection", (LoopConnection,), {"loop": loop, "thread": threading.get_ident()})
 

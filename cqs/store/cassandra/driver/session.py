@@ -1,8 +1,8 @@
-"""Sends requests through the driver from the event loop, and hands its answers to those who wait for them.
+"""Sends requests through the driver from the event loop, and returns the responses to the waiting callers.
 
-Reads and plain writes are idempotent by their stamps: they are also sent to a second node when the first one is slow,
-and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes for as
-long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
+Reads and plain writes are idempotent by their timestamps: they are also sent to a second node when the first one is
+slow, and retried once when an attempt ends without an answer. Each attempt gets `request_ms`, so a pause of all nodes
+for as long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
 get two thirds of it in all, less what a write has waited for others to its partition. Conditional writes are sent once.
 Writes of messages and leases are first tried in a cheaper way (`direct_write`), within the same time.
 """
@@ -25,7 +25,15 @@ from cassandra.query import BatchStatement, BatchType
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
-from cqs.store.cassandra.driver.connect import CATALOGUE, DECIDE, HEDGE_S, MESSAGES, PLAIN, WAITING_MAX, Link
+from cqs.store.cassandra.driver.connect import (
+    CATALOGUE,
+    DECIDE,
+    HEDGE_S,
+    MESSAGES,
+    PLAIN,
+    WAITING_MAX,
+    ClusterConnection,
+)
 from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.reactor import settle
@@ -44,7 +52,7 @@ class _Answer(NamedTuple):
     paging_state: bytes | None
 
 
-class Session(Link):
+class Session(ClusterConnection):
     """A link with prepared requests. Calls raise StoreUnavailable, and writes also OutcomeUnknown."""
 
     def __init__(self, options: Options, now_s: Callable[[], float] = time.monotonic) -> None:
@@ -55,7 +63,7 @@ class Session(Link):
         self._silence = Breaker(options.place, self._probe, now_s)
         self._probes = count()
         self._prepared: dict[Statement, Any] = {}
-        self._express: DirectWriter | None = None
+        self._direct_writer: DirectWriter | None = None
         self._waiting: set[asyncio.Future[list[Any]]] = set()
 
     async def prepare(self) -> None:
@@ -74,11 +82,13 @@ class Session(Link):
             self._prepared = await asyncio.to_thread(prepare_all)
         except Exception as error:
             raise translate_error(error, Kind.READ, self._place) from error
-        self._express = DirectWriter(session, self._reactor, self._prepared, self._options.keyspace, self.datacenter)
+        self._direct_writer = DirectWriter(
+            session, self._reactor, self._prepared, self._options.keyspace, self.datacenter
+        )
 
     async def close(self) -> None:
         """Callers that wait get StoreUnavailable. Idempotent."""
-        self._express = None
+        self._direct_writer = None
         await self._silence.close()
         await super().close()
         for waiter in list(self._waiting):
@@ -115,8 +125,8 @@ class Session(Link):
         first caller began to wait, by this session's clock; now if None."""
         profile = PLAIN if statements.MESSAGES.isdisjoint(self._admitted(writes)) else MESSAGES
         began_s, attempt = self._now_s(), Attempt.UNSENT
-        if self._express is not None and began_s - (since_s or began_s) < self._hedge_s / 2:
-            attempt = await self._express.write(writes, profile, self._hedge_s)
+        if self._direct_writer is not None and began_s - (since_s or began_s) < self._hedge_s / 2:
+            attempt = await self._direct_writer.write(writes, profile, self._hedge_s)
         if attempt is Attempt.DONE:
             self._silence.answered()
             return
@@ -142,7 +152,7 @@ class Session(Link):
         found = [one.statement for one in asked]
         if statements.EVEN_IN_SILENCE.isdisjoint(found):
             self._silence.check()
-        waiting = len(self._waiting) + (self._express.waiting if self._express is not None else 0)
+        waiting = len(self._waiting) + (self._direct_writer.waiting if self._direct_writer is not None else 0)
         if waiting >= WAITING_MAX and statements.VITAL.isdisjoint(found):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} requests wait for an answer.")
         return found
@@ -174,7 +184,7 @@ class Session(Link):
         since_s: float | None = None,
         was_sent: bool = False,
     ) -> _Answer:
-        """At most so many attempts, each as long as `_left_s` tells before it. `began_s`, `was_sent`: of an express
+        """At most so many attempts, each as long as `_left_s` tells before it. `began_s`, `was_sent`: of a direct
         attempt, whose time is taken from the first of these."""
         now_s = self._now_s()
         began_s = began_s or now_s

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.cache.redis.connection import Link, Send
+from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.replies import PROTECTED
 from cqs.cache.redis.url import Address
 from tests.engine import until
@@ -31,7 +31,7 @@ async def reason_of(path: Path, first: bytes, *, is_early: bool) -> str:
         await send(b"PING")
 
     server = await asyncio.start_unix_server(refuse, path)
-    link = Link(Address(path=str(path)), random.Random(1), on_ready=greet, timeout_s=60)
+    link = Connection(Address(path=str(path)), random.Random(1), on_ready=greet, timeout_s=60)
     await link.start()
     reason = link.reason
     await link.close()

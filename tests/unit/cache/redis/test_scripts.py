@@ -61,7 +61,7 @@ def test_keys_are_the_same_on_both_sides() -> None:
 
 @given(shard=SHARDS)
 def test_name_in_the_vesting_index_tells_the_shard(shard: Shard) -> None:
-    assert keys.shard_of(keys.vesting_name(shard)) == shard
+    assert keys.parse_shard(keys.vesting_name(shard)) == shard
 
 
 @given(one=SHARDS, other=SHARDS)

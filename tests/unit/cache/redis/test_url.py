@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.cache.redis.url import Address, name_of, parse, shown
+from cqs.cache.redis.url import Address, parse, server_name, shown
 from cqs.errors import ConfigError
 
 
@@ -82,4 +82,4 @@ def test_file_of_authorities_must_be_there(tmp_path: Path) -> None:
     ],
 )
 def test_server_has_one_name_however_it_is_written(urls: tuple[str, ...], name: str) -> None:
-    assert {name_of(parse(url)) for url in urls} == {name}
+    assert {server_name(parse(url)) for url in urls} == {name}

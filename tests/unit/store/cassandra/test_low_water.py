@@ -10,7 +10,7 @@ from typing import cast
 from cqs import ids
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import place_of
+from cqs.store.cassandra.addresses import split_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LowWaterMarks
@@ -30,7 +30,7 @@ class Scripted:
         return [(datetime(2030, 1, 1, tzinfo=UTC),)] if statement is cql.READ_NOW else []
 
     async def all(self, *_: object) -> list[Row]:
-        return [(ids.row_of(address), *place_of(address)) for address in self.late]
+        return [(ids.row_of(address), *split_address(address)) for address in self.late]
 
 
 async def test_a_miss_is_forgotten_when_another_node_has_deleted_the_late_arrival() -> None:

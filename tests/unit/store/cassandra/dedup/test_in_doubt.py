@@ -11,7 +11,7 @@ import pytest
 
 from cqs.queue import Queue
 from cqs.store.cassandra.dedup.batcher import ClaimBatcher
-from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, Takeovers
+from cqs.store.cassandra.dedup.in_doubt import CONFIRMED_MARGIN_MS, InDoubtResolver
 from cqs.store.cassandra.dedup.rows import Call
 from cqs.store.cassandra.dedup.window import Claims
 from cqs.store.cassandra.driver.session import Session
@@ -54,7 +54,7 @@ class World:
     def __init__(self) -> None:
         self.clock = ManualClock()
         self.ring = Ring()
-        takeovers = Takeovers(cast(Session, self.ring), cast(Messages, self.ring), self.clock)
+        takeovers = InDoubtResolver(cast(Session, self.ring), cast(Messages, self.ring), self.clock)
         self.claims = Claims(cast(Session, self.ring), takeovers, self.clock)
         self.claims._claimer = cast(ClaimBatcher, Granting())
         self.make = Maker(self.clock)

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from cqs.store.cassandra import Options
-from cqs.store.cassandra.driver.connect import Link, is_half_down
+from cqs.store.cassandra.driver.connect import ClusterConnection, is_half_down
 
 
 @pytest.mark.parametrize(
@@ -37,4 +37,4 @@ def test_half_of_the_hosts_of_this_data_centre_are_down_or_not(
 
 
 def test_without_a_connection_no_host_is_down() -> None:
-    assert not Link(Options(datacenter="dc1")).is_half_down
+    assert not ClusterConnection(Options(datacenter="dc1")).is_half_down

@@ -13,7 +13,7 @@ from cassandra import AuthenticationFailed, ConsistencyLevel
 from cassandra.connection import ConnectionException, ConnectionShutdown, DefaultEndPoint
 from cassandra.protocol import QueryMessage
 
-from cqs.store.cassandra.driver.reactor import LoopConnection, connections_of
+from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class
 from tests.tls import certificate
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
@@ -36,7 +36,7 @@ async def connection(node: FakeNode) -> AsyncIterator[LoopConnection]:
 
 
 async def _connected(node: FakeNode, reactor: type[LoopConnection] | None = None) -> LoopConnection:
-    reactor = reactor or connections_of(asyncio.get_running_loop())
+    reactor = reactor or build_connection_class(asyncio.get_running_loop())
     client = node.tls and node.tls.client
     made: LoopConnection = await asyncio.to_thread(
         lambda: reactor.factory(
@@ -49,7 +49,7 @@ async def _connected(node: FakeNode, reactor: type[LoopConnection] | None = None
 async def test_a_node_that_refuses_what_was_accepted_before_is_like_one_that_is_down_and_tried_again(
     node: FakeNode,
 ) -> None:
-    reactor = connections_of(asyncio.get_running_loop())
+    reactor = build_connection_class(asyncio.get_running_loop())
     node.is_closed_to_strangers = True
     with pytest.raises(AuthenticationFailed):
         await _connected(node, reactor)
@@ -158,7 +158,7 @@ async def test_it_is_closed_from_any_thread_and_more_than_once(node: FakeNode) -
 
 
 async def test_a_port_where_nobody_listens_is_an_error_and_no_connection() -> None:
-    reactor = connections_of(asyncio.get_running_loop())
+    reactor = build_connection_class(asyncio.get_running_loop())
     server = await asyncio.start_server(lambda *_: None, "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     server.close()
@@ -170,7 +170,7 @@ async def test_a_port_where_nobody_listens_is_an_error_and_no_connection() -> No
 
 async def test_a_loop_that_is_closed_serves_no_connection(node: FakeNode) -> None:
     other = asyncio.new_event_loop()
-    reactor = connections_of(other)
+    reactor = build_connection_class(other)
     other.close()
 
     with pytest.raises(ConnectionShutdown, match="loop"):
@@ -179,7 +179,7 @@ async def test_a_loop_that_is_closed_serves_no_connection(node: FakeNode) -> Non
 
 async def test_a_socket_is_closed_though_its_loop_is_no_more(node: FakeNode) -> None:
     other = asyncio.new_event_loop()
-    reactor = connections_of(other)
+    reactor = build_connection_class(other)
     connection = await asyncio.to_thread(
         lambda: reactor(DefaultEndPoint("127.0.0.1", node.port), protocol_version=4, compression=False)
     )
@@ -192,7 +192,7 @@ async def test_a_socket_is_closed_though_its_loop_is_no_more(node: FakeNode) -> 
 
 @pytest.mark.parametrize("is_made_in_loop", [True, False])
 async def test_timers_ring_in_the_loop_unless_cancelled(is_made_in_loop: bool) -> None:
-    reactor = connections_of(asyncio.get_running_loop())
+    reactor = build_connection_class(asyncio.get_running_loop())
     rung: list[str] = []
     is_over = asyncio.Event()
 
@@ -213,7 +213,7 @@ async def test_timers_ring_in_the_loop_unless_cancelled(is_made_in_loop: bool) -
 
 
 async def test_a_timer_that_rang_may_be_cancelled_from_a_thread() -> None:
-    reactor = connections_of(asyncio.get_running_loop())
+    reactor = build_connection_class(asyncio.get_running_loop())
     rung = asyncio.Event()
     timer = reactor.create_timer(0.0, rung.set)
     await asyncio.wait_for(rung.wait(), _WAIT_S)
