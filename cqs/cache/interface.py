@@ -10,7 +10,7 @@ Every call raises `CacheUnavailable`, never a driver's error, when the cache can
 answer.
 
 Order. A standard shard is almost first-in first-out: `put` appends; a message that returns (timeout, visibility 0,
-given back) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages
+released) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages
 join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
 each group in sequence number order and delivers only a group's ready messages that precede its first one in flight: as
 many of one group as it can, then of the next; a group that has had its turn goes to the end.
@@ -125,7 +125,7 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """A message handed out, and its lease."""
+    """A message delivered, and its lease."""
 
     address: int
     sent_ms: int
@@ -187,7 +187,7 @@ class Sight(msgspec.Struct, frozen=True):
     state: ShardState
     counts: Counts
     stranded: int = 0
-    """So many ready messages at least can't be handed out, since they are missing in the line of the shard; always 0,
+    """So many ready messages at least can't be delivered, since they are missing in the shard's ready queue; always 0,
     as far as anybody knows."""
 
 

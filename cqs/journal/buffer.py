@@ -140,7 +140,7 @@ class _Moves(_Sends):
 
 
 class _Receives(EventBatch):
-    """Told as `Received`. Those that were given back reached nobody, and are written without a digest."""
+    """Told as `Received`. Those that were released reached nobody, and are written without a digest."""
 
     def add(self, queue: Queue, things: Sequence[Received], common: Any) -> None:
         addresses, digests, numbers = self.things, self._digests, self._numbers

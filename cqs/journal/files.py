@@ -43,7 +43,7 @@ _LEVEL = 1
 
 @dataclass(frozen=True, slots=True)
 class JournalFile:
-    """One file of the folder, as it was when listed."""
+    """One file of the directory, as it was when listed."""
 
     path: Path
     node: str
@@ -71,7 +71,7 @@ def node_name(text: str) -> str:
 
 
 def find_files(folder: Path) -> list[JournalFile]:
-    """All journal files, oldest first; [] without a folder. Raises OSError."""
+    """All journal files, oldest first; [] without a directory. Raises OSError."""
     found: list[JournalFile] = []
     if not folder.is_dir():
         return found
@@ -90,7 +90,7 @@ def find_files(folder: Path) -> list[JournalFile]:
 
 
 def find_predecessor(folder: Path, node: str, incarnation: str) -> str:
-    """The node's most recent other incarnation with files in the folder; "" without one. Raises OSError."""
+    """The node's most recent other incarnation with files in the directory; "" without one. Raises OSError."""
     others = [file for file in find_files(folder) if file.node == node and file.incarnation != incarnation]
     return others[-1].incarnation if others else ""
 

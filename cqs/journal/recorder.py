@@ -21,7 +21,7 @@ RETRY_MS = 1_000
 
 def leave_unended(rules: JournalOptions, clock: Clock, rng: random.Random) -> None:
     """If a journal was kept before, leaves a file without a closing line, for an incarnation that keeps none: its
-    reader sees that events may have happened since. Does nothing in a folder without a journal. Raises OSError."""
+    reader sees that events may have happened since. Does nothing in a directory without a journal. Raises OSError."""
     if files.find_files(rules.folder):
         recorder = Recorder(rules, clock, rng)
         recorder.open()
@@ -45,8 +45,8 @@ class Recorder:
         self._notes: list[Note] = []
 
     def open(self) -> None:
-        """Creates the folder, finishes files left by dead processes, and begins the first file. Raises OSError; it is
-        usable afterwards, as after any failure."""
+        """Creates the directory, finishes files left by dead processes, and begins the first file. Raises OSError; it
+        is usable afterwards, as after any failure."""
         self._rules.folder.mkdir(parents=True, exist_ok=True)
         self._tidy()
         self._writer.open()

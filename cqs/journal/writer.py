@@ -45,8 +45,8 @@ class Writer:
         self._counts.update(encoded.counts)
 
     def open(self) -> None:
-        """Begins a file with its opening line, if none is open, and recreates the folder if it was deleted. The first
-        line of an incarnation names the previous one, so that it is missed even if all of its files are gone."""
+        """Begins a file with its opening line, if none is open, and recreates the directory if it was deleted. The
+        first line of an incarnation names the previous one, so that it is missed even if all of its files are gone."""
         if self._fd >= 0:
             return
         self._folder.mkdir(exist_ok=True)

@@ -47,7 +47,7 @@ class Executor(Protocol[Wanted, Done]):
     """Runs batches of jobs beside the event loop, one batch at a time."""
 
     async def open(self) -> None:
-        """Raises StoreUnavailable when the hand can't start."""
+        """Raises StoreUnavailable when the executor can't start."""
 
     def give(self, jobs: Sequence[Wanted], done: Callable[[Sequence[Done | Exception]], None]) -> None:
         """Starts a batch. `done` is called once, in the loop and after this has returned, with each job's result or an
@@ -124,11 +124,11 @@ class GroupCommit(Generic[Job, Result]):
 
     @property
     def busy_s(self) -> float:
-        """How long the current batch has been with the hand; 0 = there is none."""
+        """How long the current batch has been with the executor; 0 = there is none."""
         return (time.perf_counter_ns() - self._given_ns) / 1e9 if self._batch else 0.0
 
     async def open(self) -> None:
-        """Raises StoreUnavailable when the hand can't start."""
+        """Raises StoreUnavailable when the executor can't start."""
         self._loop = asyncio.get_running_loop()
         await self._hand.open()
 
@@ -152,7 +152,7 @@ class GroupCommit(Generic[Job, Result]):
             self._accept(job, None, weight)
 
     async def close(self) -> None:
-        """Completes accepted jobs, then closes the hand. Idempotent."""
+        """Completes accepted jobs, then closes the executor. Idempotent."""
         self._is_closing = True
         self._hand.hurry()
         while self._line:

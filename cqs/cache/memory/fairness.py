@@ -135,7 +135,7 @@ class Tenants:
         self._backlogged -= tenant.backlog == 0
 
     def left(self, entry: Entry, now_ms: int) -> None:
-        """The message is no longer ready, and was not handed out."""
+        """The message is no longer ready, and was not delivered."""
         self._now_ms = now_ms
         self.departed(entry)
         if entry.group is not None:

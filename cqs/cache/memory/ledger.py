@@ -92,19 +92,8 @@ class Ledger:
     """Its fields may be read freely; only its methods change them."""
 
     __slots__ = (
-        "_bodies",
-        "_body_bytes",
-        "_vesting",
-        "delayed",
-        "due",
-        "entries",
-        "in_flight",
-        "number",
-        "order",
-        "ready",
-        "retention_ms",
-        "shard",
-        "vesting_ms",
+        "_bodies", "_body_bytes", "_vesting", "delayed", "due", "entries", "in_flight", "number", "order", "ready",
+        "retention_ms", "shard", "vesting_ms",
     )  # fmt: skip
 
     def __init__(self, shard: Shard, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex) -> None:

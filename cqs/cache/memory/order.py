@@ -32,7 +32,7 @@ class ReadyQueue(Protocol):
         """Puts messages that returned at the front, in this order (FIFO: at their positions)."""
 
     def undo(self, entry: Entry, now_ms: int) -> None:
-        """`finish`, then back to its old place, as if it had never been handed out."""
+        """`finish`, then back to its old place, as if it had never been delivered."""
 
     def leave(self, entry: Entry, now_ms: int) -> None:
         """The message is no longer ready, or was removed, without having been returned by `next`. Its state already

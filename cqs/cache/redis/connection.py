@@ -33,7 +33,7 @@ RECONNECT_MIN_S, RECONNECT_MAX_S = 0.05, 2.0
 class Connection:
     """Owns the connection and reconnects it. `on_ready` runs after each connect, before any caller's command. Every
     failure is CacheUnavailable; a call that fails after it was written may have taken effect. `on_push` gets the
-    pub/sub messages of a link that uses RESP3 (HELLO 3)."""
+    pub/sub messages of a connection that uses RESP3 (HELLO 3)."""
 
     def __init__(
         self,
@@ -216,7 +216,7 @@ class Connection:
 
 
 class _Wire(asyncio.Protocol):
-    """One TCP or unix connection. The link outlives it, and ignores a connection it has given up."""
+    """One TCP or unix socket. The `Connection` outlives it, and ignores a socket that it has given up."""
 
     def __init__(self, link: Connection) -> None:
         self._link = link

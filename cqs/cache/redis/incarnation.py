@@ -64,7 +64,7 @@ return mark
 
 
 class Incarnation:
-    """The life of one server, as one node knows it."""
+    """The incarnation of one server, as one node knows it."""
 
     def __init__(self, rng: random.Random, now_s: Callable[[], float] = monotonic) -> None:
         self._rng = rng
@@ -85,8 +85,8 @@ class Incarnation:
         self._ticked_s = now_s
 
     async def look(self, send: Send, run_id: str) -> bytes:
-        """The name of the current life of the server with this run id, from now on the same for all nodes that look.
-        Raises CacheUnavailable."""
+        """The name of the current incarnation of the server with this run id, from now on the same for all nodes that
+        look. Raises CacheUnavailable."""
         self.tick()
         left = self._left.get(run_id, "") if run_id != self._run_id else ""
         is_doubtful = self._has_stood_still

@@ -33,8 +33,8 @@ class _Place(NamedTuple):
 
 class Router:
     """`by_name` by name; `owner` returns the name of the server that holds a key. Every script gets the time to use
-    (empty: the server's own), the life of the server, how long an idle shard is kept, and the caller: the node, and how
-    many of its receives are promised to the call."""
+    (empty: the server's own), the incarnation of the server, how long an idle shard is kept, and the caller: the node,
+    and how many of its receives are promised to the call."""
 
     def __init__(
         self,

@@ -25,8 +25,8 @@ class ScriptRunner(Protocol):
 
     @property
     def run_id(self) -> bytes:
-        """Identifies the current life of the server: new each time it starts; b"" = never connected. A shard of another
-        life is absent."""
+        """Identifies the current incarnation of the server: new each time it starts; b"" = never connected. A shard of
+        another incarnation is absent."""
 
     @property
     def is_reached(self) -> bool:

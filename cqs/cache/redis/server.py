@@ -63,7 +63,7 @@ class Gate(Protocol):
 
 
 class RedisServer:
-    """A `ScriptRunner` over a link. `budget_bytes`: used memory above which content is no longer kept."""
+    """A `ScriptRunner` over a connection. `budget_bytes`: used memory above which content is no longer kept."""
 
     def __init__(
         self,
@@ -197,8 +197,8 @@ class RedisServer:
             await asyncio.sleep(self._look_s)
 
     def _note(self, fields: dict[str, str]) -> None:
-        """Evaluates an INFO. Raises CacheUnavailable when the server may not be used: the link is given up, and keeps
-        greeting until the server is fit again."""
+        """Evaluates an INFO. Raises CacheUnavailable when the server may not be used: the connection is given up, and
+        keeps greeting until the server is fit again."""
         unfit = why_unusable(fields)
         if unfit:
             self.link.give_up(unfit, is_refused=True)
@@ -210,7 +210,7 @@ class RedisServer:
         self._full, self._is_short = why_full(fields), is_short(fields)
 
     async def _keep_list(self, run_id: str) -> None:
-        """Gives the link up when nodes with a newer list have appeared. Raises CacheUnavailable."""
+        """Gives the connection up when nodes with a newer list have appeared. Raises CacheUnavailable."""
         if self.list is None:
             return
         try:
@@ -227,7 +227,7 @@ class RedisServer:
             _log.info("redis_servers_listed", server=self.name, moved_away=count)
 
     async def _greet(self, send: Send) -> None:
-        """Raises CacheUnavailable when the server is unfit, so that the link is not used."""
+        """Raises CacheUnavailable when the server is unhealthy, so that the connection is not used."""
         fields = parse_info(await send(b"INFO"))
         unfit = why_unusable(fields)
         if unfit:

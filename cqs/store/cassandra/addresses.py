@@ -19,7 +19,7 @@ INCARNATION_MASK = (1 << ids.INCARNATION_BITS) - 1
 END_AT = 1 << 62
 """Greater than any `at`."""
 FAR_STAMP = 1 << 62
-"""Greater than any stamp: for partitions that nobody will ever write to again."""
+"""Greater than any timestamp: for partitions that nobody will ever write to again."""
 TTL_S_MIN = 60
 
 Place = tuple[int, int]
@@ -40,7 +40,7 @@ def at_of_ms(ms: int) -> int:
 
 
 def write_timestamp(address: int) -> int:
-    """The insert's stamp; the delete's is one more."""
+    """The insert's timestamp; the delete's is one more."""
     return ids.ms_of(address) * 1_000
 
 

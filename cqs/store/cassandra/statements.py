@@ -232,7 +232,7 @@ Named = dict[str, Any]
 
 
 def whole(rows: Iterable[Row]) -> list[Row]:
-    """The rows without missing cells. A row's cells end one by one (by TTL, by writes with equal stamps and unequal
+    """The rows without missing cells. A row's cells end one by one (by TTL, by writes with equal timestamps and unequal
     TTLs, or were never all there: an UPDATE after a DELETE), and its key may outlive them: such a row is gone."""
     return [row for row in rows if None not in row]
 

@@ -96,7 +96,7 @@ class IdentityFile:
         return self._executors
 
     async def open(self) -> None:
-        """Creates the folder and the tables if missing. Raises DataInUse, StoreUnavailable."""
+        """Creates the directory and the tables if missing. Raises DataInUse, StoreUnavailable."""
         self._folder.take()
         file = self._folder.file
         try:

@@ -11,7 +11,7 @@ from cqs.store.sqlite.schema import FILE_NAME, SCHEMA_VERSION
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """The database of a data folder. `problem` says what is wrong with it; "" = nothing."""
+    """The database of a data directory. `problem` says what is wrong with it; "" = nothing."""
 
     path: Path
     size_bytes: int

@@ -99,7 +99,7 @@ class Packer:
 
 
 def build_request(writes: Sequence[tuple[Packer, Sequence[object]]], consistency: int, now_us: int) -> Request:
-    """One write alone, several as an unlogged batch. `now_us` stamps those that have no timestamp of their own."""
+    """One write alone, several as an unlogged batch. `now_us` is the timestamp of those that have none."""
     if len(writes) == 1:
         packer, values = writes[0]
         options = _options(consistency, _HAS_VALUES | _HAS_TIMESTAMP)
