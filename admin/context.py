@@ -210,7 +210,7 @@ class RequestContext:
     @property
     def worker(self) -> str:
         """Which of the node's workers answers; "" = there is only one process."""
-        return self.console.engine.fellows.name
+        return self.console.engine.workers.name
 
     @property
     def csrf(self) -> str:

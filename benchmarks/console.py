@@ -39,12 +39,12 @@ from cqs.config import Config
 from cqs.config.load import load
 from cqs.metrics.declarations import LOOP_LAG
 from cqs.metrics.histogram import Lately
+from cqs.node import bootstrap
 from cqs.runtime import backends, gc_tuning, wiring
 from cqs.runtime import mounts as doors
 from cqs.runtime.identities import load_identities
 from cqs.runtime.sockets import open_sockets
-from cqs.server import LOOPS
-from cqs.service import residency
+from cqs.server import build_loops
 from cqs.service.engine import Engine
 from cqs.store.cassandra import Options, schema
 from deploy.cluster.ring import Ring
@@ -95,7 +95,7 @@ async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[
         people = await load_identities(config, store, clock)
         lately = doors.build_console_listeners(config, clock)
         engine = await wiring.engine_of(config, store, cache, clock, rng, None, lately)
-        await residency.open_all(engine)
+        await bootstrap.start(engine)
         mounts = await doors.build_mounts(engine, store, people.accounts, config, lately, cache)
         took: list[float] = []
         for application in mounts.values():
@@ -103,7 +103,7 @@ async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[
         app = HttpServer(wiring.build_dispatcher(engine, people.credentials, config), mounts=mounts)
         sockets = open_sockets(config.listening, is_checked=False)
         await app.start(sockets)
-        loops = [asyncio.create_task(loop(engine)) for loop in LOOPS]
+        loops = [asyncio.create_task(loop) for loop in build_loops(engine)]
         redis_pids = [cache.spawned.pid] if cache.spawned is not None else []
         pids = {"server": [os.getpid()], "Redis": redis_pids, "Cassandra": database_pids}
         try:

@@ -13,11 +13,10 @@ from benchmarks.fleet import say
 from cqs import digests
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
+from cqs.node.statistics import Sampler
 from cqs.queue import UID_BITS, Queue, QueueName, Redrive, Settings
 from cqs.service import queues
 from cqs.service.engine import Engine
-from cqs.service.entries import new_entries
-from cqs.service.statistics import Sampler
 from cqs.sharding.shard import shard_of
 
 T = TypeVar("T")
@@ -70,7 +69,7 @@ async def _create(engine: Engine, name: str, settings: Settings, tags: dict[str,
     )
     epoch = await engine.cache.begin_fill(shard_of(queue), queue.settings.retention_ms)
     if epoch is not None:
-        engine.epochs.note(shard_of(queue), epoch)
+        engine.coherence.epochs.record(shard_of(queue), epoch)
         await engine.cache.fill(shard_of(queue), epoch, [], is_last=True)
     engine.registry.put(await engine.store.create(queue))
     return queue
@@ -91,7 +90,7 @@ async def _load(engine: Engine, queue: Queue, count: int) -> None:
         for body in bodies
     ]
     await engine.store.append(queue, messages)
-    entries = new_entries(engine, queue, messages)
+    entries = engine.coherence.entries.build_new(queue, messages)
     while True:
         try:
             await engine.cache.put(shard_of(queue), entries)

@@ -15,16 +15,16 @@ from benchmarks.simulated import LoopClock
 from cqs.cache.interface import Entry, Residency, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
+from cqs.cluster.cluster import build_clustered
+from cqs.coherence.consistency_hint import Hints
+from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.event_listener import NullListener
 from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipts
-from cqs.service.cluster import joined
 from cqs.service.engine import Engine
-from cqs.service.hints import Hints
-from cqs.service.registry import Registry
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import Lease
@@ -102,14 +102,14 @@ class CountedHints(Hints):
         super().__init__()
         self.widths: list[int] = []
 
-    def width(self, shard: Shard, wish: int, others: int, now_ms: int) -> int:
-        k = super().width(shard, wish, others, now_ms)
+    def choose_k(self, shard: Shard, hint: int, others: int, now_ms: int) -> int:
+        k = super().choose_k(shard, hint, others, now_ms)
         self.widths.append(k)
         return k
 
-    def collided(self, shard: Shard, others: int, now_ms: int) -> None:
+    def record_collision(self, shard: Shard, others: int, now_ms: int) -> None:
         self.collisions += 1
-        super().collided(shard, others, now_ms)
+        super().record_collision(shard, others, now_ms)
 
 
 async def make_nodes(count: int, rng: random.Random) -> list[Engine]:
@@ -120,10 +120,10 @@ async def make_nodes(count: int, rng: random.Random) -> list[Engine]:
     secret = await store.secret()
     engines = [_engine(store, MemoryCoordination(shared), f"node-{at}", clock, rng, secret) for at in range(count)]
     for engine in engines:
-        engine.cluster.membership.open()
-        await engine.cluster.membership.beat()
+        engine.cluster.membership.start_serving()
+        await engine.cluster.membership.send_heartbeat()
     for engine in engines:
-        await engine.cluster.membership.beat()
+        await engine.cluster.membership.send_heartbeat()
     return engines
 
 
@@ -136,7 +136,7 @@ def _engine(
     secret: bytes,
 ) -> Engine:
     now_ms, own = clock.now_ms(), random.Random(rng.getrandbits(64))
-    return Engine(
+    engine = Engine(
         clock=clock,
         rng=own,
         addresses=Addresses(clock, own),
@@ -146,6 +146,7 @@ def _engine(
         waiters=Waiters(),
         receipts=Receipts(secret),
         listener=NullListener(),
-        cluster=joined(coordination, clock, Node(name=name, started_ms=now_ms, beat_ms=now_ms), name),
-        hints=CountedHints(),
+        cluster=build_clustered(coordination, clock, Node(name=name, started_ms=now_ms, beat_ms=now_ms), name),
     )
+    engine.coherence.fallback.hints = CountedHints()
+    return engine

@@ -9,12 +9,12 @@ from statistics import fmean
 
 from benchmarks.hint_nodes import CountedHints, make_nodes
 from benchmarks.hint_points import Point
-from cqs.cluster import hint
+from cqs.coherence import consistency_hint
 from cqs.queue import Queue, QueueName
 from cqs.service import delete, queues
 from cqs.service.engine import Engine
 from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.send import Draft, send_batch
+from cqs.service.send import MessageInput, send_batch
 
 NODES = 4
 VISIBILITY_MS = 600_000
@@ -60,16 +60,20 @@ async def measure(value: str, receivers: int, messages: int, seed: int) -> Point
     rng = random.Random(seed)
     engines = await make_nodes(NODES, rng)
     changes: dict[str, object] = {"visibility_ms": VISIBILITY_MS}
-    queue = await queues.create(engines[0], QueueName("0" * 12, "hinted"), changes, {hint.TAG: value})
+    queue = await queues.create(engines[0], QueueName("0" * 12, "hinted"), changes, {consistency_hint.TAG: value})
     for engine in engines[1:]:
         engine.registry.put(queue)
     for _ in range(messages // BATCH):
-        await send_batch(engines[0], queue, [Draft("x")] * BATCH, "sender")
+        await send_batch(engines[0], queue, [MessageInput("x")] * BATCH, "sender")
     loop = asyncio.get_running_loop()
     run, started_s = _Run(engines, queue, rng, messages), loop.time()
     await asyncio.gather(*[run.receiver(number) for number in range(receivers)])
     took_s = loop.time() - started_s
-    hints = [engine.hints for engine in engines if isinstance(engine.hints, CountedHints)]
+    hints = [
+        engine.coherence.fallback.hints
+        for engine in engines
+        if isinstance(engine.coherence.fallback.hints, CountedHints)
+    ]
     places = {address: place for place, address in enumerate(sorted(run.order))}
     return Point(
         hint=value,

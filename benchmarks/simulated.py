@@ -47,6 +47,12 @@ class LoopClock:
     def now_ms(self) -> int:
         return START_MS + int(asyncio.get_running_loop().time() * 1_000)
 
+    def monotonic_s(self) -> float:
+        return asyncio.get_running_loop().time()
+
+    async def sleep(self, duration_s: float) -> None:
+        await asyncio.sleep(duration_s)
+
 
 def simulated() -> asyncio.Runner:
     return asyncio.Runner(loop_factory=SimulatedLoop)

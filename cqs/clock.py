@@ -1,16 +1,22 @@
-"""The source of time. Nothing else in the package reads a clock, so that tests can run every rule that depends on time
-(visibility, retention, deduplication, the 60-second waits) under a simulated one."""
+"""The source of time. From `cqs.node` down to `cqs.cluster` nothing else reads a clock or sleeps, so that tests can run
+every rule that depends on time under a simulated one."""
 
 from __future__ import annotations
 
+import asyncio
 import time
 from typing import Protocol
 
 
 class Clock(Protocol):
-    """Wall-clock milliseconds since the epoch. May jump; callers that need monotonic values keep their own maximum."""
+    def now_ms(self) -> int:
+        """Wall-clock milliseconds since the epoch. May jump in either direction."""
 
-    def now_ms(self) -> int: ...
+    def monotonic_s(self) -> float:
+        """Seconds since an arbitrary moment, for measuring durations. Never goes back."""
+
+    async def sleep(self, duration_s: float) -> None:
+        """Lets other tasks run for this long."""
 
 
 class SystemClock:
@@ -20,3 +26,9 @@ class SystemClock:
 
     def now_ms(self) -> int:
         return time.time_ns() // 1_000_000
+
+    def monotonic_s(self) -> float:
+        return time.monotonic()
+
+    async def sleep(self, duration_s: float) -> None:
+        await asyncio.sleep(duration_s)

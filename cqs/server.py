@@ -24,8 +24,8 @@ import structlog
 import uvloop
 
 from cqs.api.http.server import HttpServer
-from cqs.api.siblings import Siblings
 from cqs.clock import SystemClock
+from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.metrics.declarations import (
@@ -38,6 +38,7 @@ from cqs.metrics.declarations import (
     STORE_TROUBLE,
     UNREAD_BYTES,
 )
+from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.runtime import backends, declared_queues, gc_tuning, logs, mounts, open_files, wiring
 from cqs.runtime.banner import announce
 from cqs.runtime.identities import AuthServices, load_identities
@@ -46,14 +47,12 @@ from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
-from cqs.service import drain, heartbeat, marking, move_tasks, repair, residency, revisibility, statistics, sweep
+from cqs.service import move_runner, revisibility
 from cqs.service.engine import Engine
 
 if TYPE_CHECKING:
     from cqs.tracing import Tracing
 
-LOOPS = (heartbeat.run, marking.run, revisibility.run, repair.run, move_tasks.run, statistics.run, sweep.run)
-"""The background loops; they run for ever."""
 _log = structlog.get_logger("cqs.server")
 
 
@@ -113,6 +112,20 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
     return code
 
 
+def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
+    """The engine's background loops; they run for ever."""
+    coherence = engine.coherence
+    return [
+        heartbeat.run(engine),
+        coherence.marks.run(),
+        revisibility.run(engine),
+        coherence.repair.run(),
+        move_runner.run(engine),
+        statistics.run(engine),
+        coherence.sweep.run(),
+    ]
+
+
 @dataclass(frozen=True, slots=True)
 class _Server:
     """All parts of a server, once its data is open."""
@@ -128,9 +141,9 @@ class _Server:
     readiness: Readiness
 
     def loops(self) -> list[Coroutine[object, object, None]]:
-        """The background loops."""
+        """The background loops; they run for ever."""
         refresh = [] if self.loaded.config.security.auth == "open" else [self.auth.credentials.run()]
-        return [*(loop(self.engine) for loop in LOOPS), *refresh, self.readiness.run()]
+        return [*build_loops(self.engine), *refresh, self.readiness.run()]
 
 
 async def _serve(
@@ -143,14 +156,14 @@ async def _serve(
     journal = wiring.build_journal(config, clock)
     tracing = wiring.build_tracing(config)
     cache = backends.CacheServers(config, clock, rng)
-    siblings = None if worker is None else Siblings(worker.folder, worker.number)
+    rpc = None if worker is None else SocketRpc(worker.folder, worker.number)
     try:
         await store.open()
         await cache.start()
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, store, clock)
         lately = mounts.build_console_listeners(config, clock)
-        engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, siblings)
+        engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, rpc)
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
@@ -159,16 +172,16 @@ async def _serve(
         mounted = await mounts.build_mounts(
             engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles
         )
-        if siblings is not None:
-            await siblings.start()
+        if rpc is not None:
+            await rpc.start()
             await drain.join(engine)
         await readiness.check()
         server = _Server(loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness)
         code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
     finally:
-        if siblings is not None:
-            siblings.close()
+        if rpc is not None:
+            rpc.close()
         if journal is not None:
             await journal.close()
         await store.close()
@@ -247,5 +260,5 @@ def _reload(certificate: Certificate) -> None:
 
 
 async def _fill(engine: Engine, loaded: Loaded[Config]) -> None:
-    await residency.open_all(engine)
+    await bootstrap.start(engine)
     await declared_queues.declare(engine, loaded.queues)

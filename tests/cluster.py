@@ -14,16 +14,18 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from cqs.cluster.cluster import build_clustered
+from cqs.cluster.membership import NODE_TTL_MS
+from cqs.cluster.server_lists import ServerListUser
+from cqs.coherence import dirty_marks
+from cqs.coherence.dirty_marks import DirtyMarks
+from cqs.node import heartbeat
 from cqs.queue import Queue
-from cqs.service import heartbeat, marking
-from cqs.service.cluster import joined
-from cqs.service.lists import Listed
-from cqs.service.membership import LIFE_MS
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.testing.clock import ManualClock
 from cqs.testing.listener import RecordingListener
-from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, FailingStore, make_bench
+from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, FailingStore, make_bench, sleeping
 
 DATACENTERS = ("dc1", "dc2")
 PLACE = "redis-1"
@@ -32,6 +34,16 @@ PLACE = "redis-1"
 
 def place_of(_: Shard) -> str:
     return PLACE
+
+
+class CacheLink:
+    """One node's connection to a cache, which `Cut` redirects."""
+
+    def __init__(self, target):
+        self.target = target
+
+    def __getattr__(self, name):
+        return getattr(self.target, name)
 
 
 class Town:
@@ -43,6 +55,7 @@ class Town:
         self.cache = FailingCache(self.clock, random.Random(0), BODY_BUDGET_BYTES)
         self.caches: dict[str, FailingCache] = {}
         self.shared = MemoryCluster(self.clock)
+        self.links: dict[str, CacheLink] = {}
         self.nodes: dict[str, Bench] = {}
         self.lost: dict[str, list[str]] = {}
         self._lives = 0
@@ -65,33 +78,34 @@ class Town:
         return pause
 
     async def node(
-        self, name: str, datacenter: str = "", *, is_cache_shared: bool = True, listed: Listed | None = None
+        self, name: str, datacenter: str = "", *, is_cache_shared: bool = True, listed: ServerListUser | None = None
     ) -> Bench:
         """Starts a node; an earlier node of the same name is its previous incarnation. `datacenter`: "" = there is only
         one."""
         self._lives += 1
         now_ms = self.clock.now_ms()
         lost = self.lost[name] = []
-        cluster = joined(
+        cluster = build_clustered(
             MemoryCoordination(self.shared, datacenter or "dc1"),
             self.clock,
             Node(name=name, started_ms=now_ms, beat_ms=now_ms),
             str(self._lives),
             datacenter=datacenter,
-            far=[one for one in DATACENTERS if datacenter and one != datacenter],
+            remote_datacenters=[one for one in DATACENTERS if datacenter and one != datacenter],
             is_cache_shared=is_cache_shared,
-            place=place_of,
-            lost=lambda: lost,
-            listed=listed,
+            locate=place_of,
+            unreachable=lambda: lost,
+            server_list=listed,
             deep_scan=self.store.scan,
-            now_s=lambda: self.clock.now_ms() / 1_000,
         )
+        link = self.links[name] = CacheLink(self.cache_of(datacenter))
         bench = await make_bench(
             store=self.store,
             clock=self.clock,
             seed=self._lives,
             listener=RecordingListener(),
             cache=self.cache_of(datacenter),
+            link=link,
             cluster=cluster,
         )
         self.nodes[name] = bench
@@ -110,14 +124,14 @@ class Town:
     async def make_known(self, queue: Queue, *names: str) -> None:
         """These nodes mark the queue's cache contents as unreliable, and all nodes have read the marks."""
         for name in names:
-            await marking.is_known(self.nodes[name].engine, shard_of(queue))
-        self.clock.advance_ms(round(marking.FRESH_S * 1_000))
+            await self.nodes[name].engine.coherence.marks.try_publish(shard_of(queue))
+        self.clock.advance_ms(round(dirty_marks.FRESH_S * 1_000))
         await self.beat()
 
     async def kill(self, name: str) -> None:
         """The node dies without notice, and the other nodes have detected it."""
         del self.nodes[name]
-        self.clock.advance_ms(LIFE_MS)
+        self.clock.advance_ms(NODE_TTL_MS)
         await self.beat()
 
 
@@ -127,19 +141,20 @@ class Cut:
     def __init__(self, town: Town, name: str) -> None:
         self._town, self._name = town, name
         self.bench = town.nodes[name]
-        self._whole = self.bench.engine.cache
+        self._link = town.links[name]
+        self._whole = self._link.target
 
     def cut(self, *, is_known: bool = True) -> None:
         """`is_known`: the node has detected it."""
         away = FailingCache.__new__(FailingCache)
         away.__dict__.update(self._town.cache.__dict__)
         away.cut()
-        object.__setattr__(self.bench.engine, "cache", away)
+        self._link.target = away
         if is_known:
             self._town.lost[self._name].append(PLACE)
 
     def mend(self) -> None:
-        object.__setattr__(self.bench.engine, "cache", self._whole)
+        self._link.target = self._whole
         self._town.lost[self._name].clear()
 
 
@@ -152,6 +167,9 @@ async def two_nodes(queue: str = "orders") -> tuple[Town, Bench, Bench, Queue]:
     return town, a, b, made
 
 
+_wait_until_visible = DirtyMarks.wait_until_visible
+
+
 def waits_for_marks(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """From now on nodes do not wait until their marks are known. Returns the list of waits skipped, in ms."""
     waits: list[int] = []
@@ -159,5 +177,7 @@ def waits_for_marks(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     async def pause(ms: int) -> None:
         waits.append(ms)
 
-    monkeypatch.setattr("cqs.service.marking.pause_ms", pause)
+    monkeypatch.setattr(
+        DirtyMarks, "wait_until_visible", lambda marks, shard: sleeping(marks, pause, _wait_until_visible(marks, shard))
+    )
     return waits

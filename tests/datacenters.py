@@ -7,10 +7,10 @@ bodies = await move_to(town, b, queue)                 b gets traffic until its 
 from __future__ import annotations
 
 from cqs.cache.interface import Residency
+from cqs.cluster.homes import COVER_MS, GRACE_FIFO_MS, HOLD_MS
 from cqs.queue import Queue
-from cqs.service import repair, revisibility
+from cqs.service import revisibility
 from cqs.service.delete import delete
-from cqs.service.homes import COVER_MS, GRACE_FIFO_MS, HOLD_MS
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.engine import Bench
@@ -43,7 +43,7 @@ async def pass_ms(town: Town, span_ms: int) -> None:
         await town.beat()
         for bench in town.nodes.values():
             await revisibility.step(bench.engine)
-            await repair.step(bench.engine)
+            await bench.engine.coherence.repair.step()
             await bench.engine.background.drain()
 
 

@@ -14,23 +14,24 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from unittest import mock
 
 from cqs.cache.interface import Counts
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
+from cqs.cluster.cluster import Cluster, build_standalone
+from cqs.coherence.home_cache import HomeCache
+from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses
 from cqs.message import Message
+from cqs.node import bootstrap
 from cqs.queue import Queue, QueueName
 from cqs.receipt import Receipts
-from cqs.service import counting, queues, residency
-from cqs.service.cluster import Cluster, alone
-from cqs.service.deliver import Delivery
+from cqs.service import counts, queues
 from cqs.service.engine import Engine, Tuning
-from cqs.service.homed_cache import HomedCache
-from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.registry import Registry
-from cqs.service.send import Draft, send_batch
+from cqs.service.receive import Delivery, ReceiveRequest, receive
+from cqs.service.send import MessageInput, send_batch
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
 from cqs.testing.listener import RecordingListener
@@ -129,12 +130,12 @@ class Bench:
         is_fifo = queue.settings.is_fifo
         for body in bodies:
             dedup_id = str(self.engine.rng.getrandbits(64)) if is_fifo else None
-            draft = Draft(body, group=group or "g" if is_fifo else group, dedup_id=dedup_id)
+            draft = MessageInput(body, group=group or "g" if is_fifo else group, dedup_id=dedup_id)
             await send_batch(self.engine, queue, [draft], "sender")
 
     async def send_same(self, queue: Queue, body: str) -> None:
         """Sends to a FIFO queue with content-based deduplication."""
-        await send_batch(self.engine, queue, [Draft(body, group="g")], "sender")
+        await send_batch(self.engine, queue, [MessageInput(body, group="g")], "sender")
 
     async def receive(self, queue: Queue, count_max: int = 10, visibility_ms: int | None = None) -> list[Delivery]:
         """One short poll."""
@@ -146,7 +147,7 @@ class Bench:
         return [delivery.message.body for delivery in await self.receive(queue)]
 
     async def counts(self, queue: Queue) -> Counts:
-        return await counting.counts(self.engine, queue)
+        return await counts.count(self.engine, queue)
 
     async def stored(self, queue: Queue) -> list[Message]:
         """Returns all messages of the queue in the store."""
@@ -159,6 +160,16 @@ class Bench:
         return await make_bench(
             tuning=self.engine.tuning, store=self.store, clock=self.clock, seed=self.seed + 1, listener=self.listener
         )
+
+
+async def no_pause(_):
+    """A pause in which nothing happens and no time passes."""
+
+
+async def sleeping(engine, pause, work):
+    """Awaits `work`, and calls `pause(ms)` instead of each sleep on the engine's clock."""
+    with mock.patch.object(engine.clock, "sleep", lambda duration_s: pause(round(duration_s * 1_000))):
+        return await work
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -179,30 +190,32 @@ async def make_bench(
     listener: RecordingListener | None = None,
     body_budget_bytes: int = BODY_BUDGET_BYTES,
     cache: FailingCache | None = None,
+    link: object = None,
     cluster: Cluster | None = None,
 ) -> Bench:
     """Builds an engine and fills its cache from the store. `cluster`: makes it one of several nodes that share a store
-    and a cache."""
+    and a cache. `link`: what the engine calls in place of `cache`."""
     clock = clock or ManualClock()
     rng = random.Random(seed)
     store = store or FailingStore(clock)
     cache = cache or FailingCache(clock, rng, body_budget_bytes)
     listener = listener or RecordingListener()
+    link = link or cache
     await store.open()
     engine = Engine(
         clock=clock,
         rng=rng,
         addresses=Addresses(clock, rng),
-        cache=cache if cluster is None or cluster.homes is None else HomedCache(cache, cluster.homes),
+        cache=link if cluster is None or cluster.homes is None else HomeCache(link, cluster.homes),
         store=store,
         registry=Registry(),
         waiters=Waiters(),
         receipts=Receipts(await store.secret()),
         listener=listener,
         tuning=tuning or Tuning(),
-        cluster=cluster or alone(clock),
+        cluster=cluster or build_standalone(clock),
     )
-    await residency.open_all(engine)
+    await bootstrap.start(engine)
     return Bench(engine, clock, cache, store, listener, seed)
 
 

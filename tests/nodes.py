@@ -19,17 +19,16 @@ from cqs.cache.interface import Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.wakeups import RedisWakeups
+from cqs.cluster.cluster import build_standalone
+from cqs.coherence.local_waiters import LocalWaiters
+from cqs.coherence.registry import Registry
 from cqs.ids import Addresses
 from cqs.queue import Queue, QueueName
 from cqs.receipt import Receipts
-from cqs.service import queues, repair
-from cqs.service.cluster import alone
-from cqs.service.deliver import Delivery
+from cqs.service import queues
 from cqs.service.engine import Engine
-from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.registry import Registry
-from cqs.service.send import Draft, send_batch
-from cqs.service.sleepers import LocalWaiters
+from cqs.service.receive import Delivery, ReceiveRequest, receive
+from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.rendezvous import Ring
 from cqs.sharding.shard import Shard
 from cqs.store.memory import MemoryStore
@@ -77,7 +76,9 @@ class Node:
         """Sends the bodies in one batch; on a FIFO queue, all to one group."""
         is_fifo = queue.settings.is_fifo
         drafts = [
-            Draft(body, group="g", dedup_id=f"{self.engine.rng.getrandbits(64)}") if is_fifo else Draft(body)
+            MessageInput(body, group="g", dedup_id=f"{self.engine.rng.getrandbits(64)}")
+            if is_fifo
+            else MessageInput(body)
             for body in bodies
         ]
         await send_batch(self.engine, queue, drafts, "sender")
@@ -89,8 +90,8 @@ class Node:
         """Repeats this node's unconfirmed cache updates until the cache confirms them. A server does this in a
         background loop."""
         async with asyncio.timeout(PATIENCE_S):
-            while len(self.engine.dirt):
-                await repair.step(self.engine)
+            while len(self.engine.coherence.dirty):
+                await self.engine.coherence.repair.step()
                 await asyncio.sleep(0)
 
     async def poll(self, queue: Queue) -> asyncio.Task[list[Delivery]]:
@@ -158,7 +159,7 @@ async def _node(
         waiters=waiters,
         receipts=Receipts(await store.secret()),
         listener=listener,
-        cluster=alone(clock, place=cache.servers.name_of, short=cache.servers.short),
+        cluster=build_standalone(clock, locate=cache.servers.name_of, low_on_memory=cache.servers.short),
     )
     stack.push_async_callback(engine.background.drain)
     stack.callback(waiters.end_all)

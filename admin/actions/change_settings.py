@@ -9,7 +9,7 @@ from admin.forms.queue import only_changes, read_settings, read_tags, read_versi
 from admin.render.attributes import to_attributes
 from cqs.queue import Queue
 from cqs.service import queues, tags
-from cqs.service.queue_edit import check_version
+from cqs.service.queue_update import check_version
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

@@ -1,11 +1,11 @@
-"""Drains this node, or puts it back into service, with all its workers; see `cqs.service.drain`."""
+"""Drains this node, or puts it back into service, with all its workers; see `cqs.node.drain`."""
 
 from __future__ import annotations
 
 from admin.context import ActionResult, RequestContext
 from admin.forms.parse import Form
 from admin.render.formats import counted
-from cqs.service import drain as service
+from cqs.node import drain as service
 
 
 async def drain(context: RequestContext, form: Form) -> ActionResult:

@@ -35,13 +35,13 @@ async def act(context: RequestContext, form: Form) -> web.StreamResponse:
         response.headers["Retry-After"] = str(-(-wait_ms // 1_000))
         return response
     attempt = msgspec.json.encode((name, address)).decode()
-    await console.engine.fellows.ask(_TRIED, attempt)
+    await console.engine.workers.ask(_TRIED, attempt)
     user = await console.accounts.user_with_password(name, form.text("password"))
     if user is None:
         await _log(context, name, "wrong user or password")
         return login.form(context, next_path=goal, user=name, error=_WRONG, status=401)
     console.throttle.forgive(name, address)
-    await console.engine.fellows.ask(_FORGIVEN, attempt)
+    await console.engine.workers.ask(_FORGIVEN, attempt)
     if context.viewer.user:
         await console.accounts.end_session(context.viewer.user, context.session.sid, context.session.end_ms)
     response = redirect(goal)
@@ -63,8 +63,8 @@ def listen(console: Console) -> None:
         throttle.forgive(*_who.decode(who))
         return b""
 
-    console.engine.fellows.answer(_TRIED, tried)
-    console.engine.fellows.answer(_FORGIVEN, forgiven)
+    console.engine.workers.answer(_TRIED, tried)
+    console.engine.workers.answer(_FORGIVEN, forgiven)
 
 
 def _locked(wait_ms: int) -> str:

@@ -24,11 +24,11 @@ from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
 from cqs.queue import Queue
 from cqs.service import move_tasks
+from cqs.service.by_id import Edits, resend
 from cqs.service.engine import Engine
 from cqs.service.peek import SCAN_MAX, Filter, Peeked, find, peek
-from cqs.service.resend import Edits, resend
 
-CHOSEN_MAX = 1_000
+IDS_MAX = 1_000
 AT_A_TIME = 8
 _NEEDED = {
     "all": ("StartMessageMoveTask",),
@@ -49,7 +49,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     if target_arn:
         _check_target(context, queue, target_arn)
     if which == "all":
-        for permission, one in move_tasks.needed(context.console.engine, queue, target_arn):
+        for permission, one in move_tasks.list_permissions(context.console.engine, queue, target_arn):
             context.queue_named(one.key, permission)
         handle = await move_tasks.start(context.console.engine, queue.arn, target_arn, rate)
         path = context.links.to("/moves/task", handle=handle)
@@ -57,8 +57,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     job = _Redrive(context, queue, target_arn, rate, _NEEDED[which])
     if which == "chosen":
         job.chosen = list(dict.fromkeys(form.all("chosen")))
-        if not 1 <= len(job.chosen) <= CHOSEN_MAX:
-            raise BadInput(f"Choose 1 to {CHOSEN_MAX:,} messages.")
+        if not 1 <= len(job.chosen) <= IDS_MAX:
+            raise BadInput(f"Choose 1 to {IDS_MAX:,} messages.")
     else:
         job.wanted = text_filter(form.text("text"))
         job.source, job.shape, job.error = (form.text(name) for name in ("from", "shape", "error"))

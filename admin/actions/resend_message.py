@@ -7,8 +7,8 @@ from admin.forms.message import read_draft, restore_line_endings
 from admin.forms.parse import BadInput, Form
 from cqs import limits
 from cqs.queue import QueueName
+from cqs.service.by_id import Edits, resend
 from cqs.service.peek import find
-from cqs.service.resend import Edits, resend
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

@@ -1,4 +1,4 @@
-"""Applies an action to selected messages of a queue; see `cqs.service.chosen`."""
+"""Applies an action to selected messages of a queue; see `cqs.service.by_id`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from admin.forms.queue import read_duration
 from admin.render.formats import counted
 from cqs import limits
 from cqs.queue import Queue
-from cqs.service.chosen import CHOSEN_MAX, PERMISSION_OF, Change, change
+from cqs.service.by_id import IDS_MAX, PERMISSION_OF, Change, change
 
 IDS_PER_LINE = 90
 _PAST = {
@@ -27,8 +27,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     what = Change(form.chosen("do", "What to do", tuple(Change)))
     queue = context.queue(PERMISSION_OF[what])
     wanted = list(dict.fromkeys(form.all("chosen")))
-    if not 1 <= len(wanted) <= CHOSEN_MAX:
-        raise BadInput(f"Choose 1 to {CHOSEN_MAX:,} messages.")
+    if not 1 <= len(wanted) <= IDS_MAX:
+        raise BadInput(f"Choose 1 to {IDS_MAX:,} messages.")
     hide_ms = read_duration(form.word("for"), "Hide for", 0, limits.VISIBILITY_S_MAX) if what is Change.HIDE else 0
     sender_id, pending_changes = context.viewer.caller(queue.account).sender_id, context.console.pending_changes
     is_gone = len(wanted) == 1 and what is not Change.HIDE

@@ -11,7 +11,7 @@ from admin.render.formats import counted
 from cqs import limits
 from cqs.errors import CqsError, SqsError
 from cqs.queue import Queue
-from cqs.service.draft_rules import Draft, size_of
+from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.send import send, send_batch
 
 
@@ -41,7 +41,7 @@ async def _many(context: RequestContext, form: Form, queue: Queue) -> ActionResu
     return ActionResult(text, context.links.queue(queue, "messages"), target=queue.arn, detail=f"{seen}")
 
 
-async def _send(context: RequestContext, queue: Queue, batch: list[Draft]) -> tuple[list[int], CqsError | None]:
+async def _send(context: RequestContext, queue: Queue, batch: list[MessageInput]) -> tuple[list[int], CqsError | None]:
     """The indexes of messages that were not sent, or whose outcome is unknown, and why."""
     try:
         answers = await send_batch(context.console.engine, queue, batch, context.viewer.caller(queue.account).sender_id)
@@ -51,9 +51,9 @@ async def _send(context: RequestContext, queue: Queue, batch: list[Draft]) -> tu
     return list(refused), next(iter(refused.values()), None)
 
 
-def _batches(drafts: list[Draft]) -> Iterator[list[Draft]]:
+def _batches(drafts: list[MessageInput]) -> Iterator[list[MessageInput]]:
     """As many at a time as SQS accepts, by number and by size."""
-    batch: list[Draft] = []
+    batch: list[MessageInput] = []
     size = 0
     for draft in drafts:
         own = size_of(draft)

@@ -19,7 +19,7 @@ from admin.responses import log, read_back_path
 from admin.state.pending import PendingChange
 from cqs.errors import CqsError
 from cqs.queue import Queue, QueueName
-from cqs.service.reversal import put_back
+from cqs.service.queues import put_back
 
 _PENDING, _UNDO = "pending", "undo"
 """The questions that workers ask each other, with a number."""
@@ -112,8 +112,8 @@ def listen(console: Console) -> None:
         except CqsError:
             return b""
 
-    console.engine.fellows.answer(_PENDING, describe)
-    console.engine.fellows.answer(_UNDO, undo)
+    console.engine.workers.answer(_PENDING, describe)
+    console.engine.workers.answer(_UNDO, undo)
 
 
 def _undo_text(pending: PendingChange) -> str:
@@ -134,7 +134,7 @@ def _check(context: RequestContext, undoable: _Undoable) -> None:
 
 async def _undo_in_other_worker(context: RequestContext, number: str) -> tuple[_Undoable, str]:
     """What another worker kept, and the result of undoing it, "" = nothing. No other worker uses the same number."""
-    fellows = context.console.engine.fellows
+    fellows = context.console.engine.workers
     found = [
         msgspec.json.decode(undoable, type=_Undoable)
         for undoable in (await fellows.ask(_PENDING, number)).values()

@@ -29,8 +29,8 @@ from cqs import limits
 from cqs.errors import CqsError, SqsError
 from cqs.message import Attribute, Message
 from cqs.queue import Settings
-from cqs.service import draft_rules
-from cqs.service.draft_rules import Draft
+from cqs.service import message_rules
+from cqs.service.message_rules import MessageInput
 from cqs.util.plural import plural
 
 KINDS = ("String", "Number", "Binary")
@@ -66,10 +66,10 @@ class _MessageLine(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 _line = msgspec.json.Decoder(_MessageLine)
 
 
-def read_draft(form: Form, settings: Settings) -> Draft:
+def read_draft(form: Form, settings: Settings) -> MessageInput:
     """The message of the form. Raises BadInput, and what the API would raise for it."""
     delay = form.word("delay")
-    draft = Draft(
+    draft = MessageInput(
         body=form.text("body"),
         attributes=read_attributes(form),
         delay_ms=read_duration(delay, "Delay", 0, limits.DELAY_S_MAX) if delay else None,
@@ -77,7 +77,7 @@ def read_draft(form: Form, settings: Settings) -> Draft:
         group=form.word("group") or None,
         dedup_id=form.word("dedup_id") or None,
     )
-    draft_rules.check(draft, settings)
+    message_rules.check(draft, settings)
     return draft
 
 
@@ -110,7 +110,7 @@ def numbered_lines(text: str) -> list[tuple[int, str]]:
     return [(number, line) for number, line in enumerate(text.split("\n"), 1) if line.strip()]
 
 
-def read_lines(text: str, settings: Settings) -> list[Draft]:
+def read_lines(text: str, settings: Settings) -> list[MessageInput]:
     """One message per line; empty lines are skipped. Raises BadInput, which names the line."""
     lines = numbered_lines(text)
     if not 1 <= len(lines) <= LINES_MAX:
@@ -119,21 +119,21 @@ def read_lines(text: str, settings: Settings) -> list[Draft]:
     for number, line in lines:
         try:
             draft = _parse_line(line)
-            draft_rules.check(draft, settings)
+            message_rules.check(draft, settings)
         except (SqsError, BadInput) as error:
             raise BadInput(f"Line {number}: {error}") from error
         drafts.append(draft)
     return drafts
 
 
-def _parse_line(line: str) -> Draft:
+def _parse_line(line: str) -> MessageInput:
     try:
         parsed = _line.decode(line)
     except (ValueError, RecursionError):
-        return Draft(body=line)
+        return MessageInput(body=line)
     if parsed.delay is not None and not 0 <= parsed.delay <= limits.DELAY_S_MAX:
         raise BadInput(f"delay: 0 to {limits.DELAY_S_MAX} seconds.")
-    return Draft(
+    return MessageInput(
         body=parsed.body,
         attributes=tuple(_attribute(name, one.type, str(one.value)) for name, one in parsed.attributes.items()),
         delay_ms=None if parsed.delay is None else parsed.delay * 1_000,
@@ -156,7 +156,7 @@ def has_mixed_line_endings(body: str) -> bool:
     return len(set(_LINE_END.findall(body))) > 1
 
 
-def restore_line_endings(draft: Draft, original: Message) -> Draft:
+def restore_line_endings(draft: MessageInput, original: Message) -> MessageInput:
     """The draft with the original's line ends, where they can be restored."""
     before = {one.name: one for one in original.attributes}
     attributes = tuple(_restore_attribute(one, before.get(one.name)) for one in draft.attributes)

@@ -11,9 +11,9 @@ import msgspec
 from admin.render.bodies import attribute_text
 from admin.render.formats import excerpt, times
 from cqs import ids
+from cqs.coherence.registry import Registry
 from cqs.message import Message
 from cqs.queue import name_of_arn
-from cqs.service.registry import Registry
 
 KEYS_SHOWN_MAX = 6
 _REASON_NAMES = ("error", "errormessage", "error_message", "exception", "reason", "failure", "cause")

@@ -5,17 +5,18 @@ from __future__ import annotations
 import asyncio
 
 from admin.context import RequestContext
+from cqs.cluster import home_status
+from cqs.cluster.home_status import HomeStatus
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service.whereabouts import Whereabouts, whereabouts
 
 WAIT_S = 1.0
 
 
-async def read_home_status(context: RequestContext, queue: Queue) -> Whereabouts | None:
+async def read_home_status(context: RequestContext, queue: Queue) -> HomeStatus | None:
     """None = unknown at the moment, or the store has only one data centre (`Cluster.datacenter` is "" then)."""
     try:
         async with asyncio.timeout(WAIT_S):
-            return await whereabouts(context.console.engine, queue)
+            return await home_status.read_home_status(context.console.engine.cluster.homes, queue)
     except (StoreUnavailable, OutcomeUnknown, TimeoutError):
         return None

@@ -14,8 +14,8 @@ import msgspec
 
 from cqs.clock import Clock
 from cqs.errors import CqsError, ServiceUnavailable
+from cqs.node.statistics import check_health
 from cqs.service.engine import Engine
-from cqs.service.statistics import check_health
 from cqs.store.coordination import Node
 
 PROBE_INTERVAL_MS = 5_000
@@ -121,7 +121,7 @@ class RemoteNodesProbe:
 
     async def get(self) -> RemoteNodes:
         """As of the last time that the store answered. Empty, without a query, if it has only one data centre."""
-        return await self._probe.get() if self._engine.cluster.far else RemoteNodes()
+        return await self._probe.get() if self._engine.cluster.remote_datacenters else RemoteNodes()
 
     async def end(self) -> None:
         """Called when the server stops. Idempotent."""
@@ -130,6 +130,6 @@ class RemoteNodesProbe:
     async def _query(self) -> RemoteNodes:
         asked_ms = self._engine.clock.now_ms()
         try:
-            return RemoteNodes(await self._engine.cluster.far_nodes(), asked_ms)
+            return RemoteNodes(await self._engine.cluster.read_remote_nodes(), asked_ms)
         except CqsError:
             return self._probe.last

@@ -10,8 +10,8 @@ from admin.context import RequestContext
 from admin.queries.queue_list import find, read_options
 from admin.snippets import queue_url, snippets
 from cqs.cache.interface import Counts, Residency
+from cqs.node.statistics import survey
 from cqs.queue import Queue, QueueName
-from cqs.service.statistics import survey
 from cqs.util.plural import counted
 
 QUEUES_MAX, SNIPPETS_MAX = 500, 20

@@ -14,7 +14,7 @@ from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service.chosen import Change
+from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, find
 
 ID_LENGTH_MAX = 200

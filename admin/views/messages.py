@@ -25,8 +25,8 @@ from cqs.cache.bodies import cost
 from cqs.cache.interface import Counts, State
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
-from cqs.service import counting
-from cqs.service.chosen import Change
+from cqs.service import counts
+from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, peek
 
 ROWS_PER_STEP = 50
@@ -154,6 +154,6 @@ def _read_cursor(context: RequestContext) -> int | None:
 
 async def _counts(context: RequestContext, queue: Queue) -> Counts | None:
     try:
-        return await counting.counts(context.console.engine, queue)
+        return await counts.count(context.console.engine, queue)
     except CacheUnavailable:
         return None

@@ -13,7 +13,7 @@ from admin.snippets import named, snippets
 from admin.state.jobs import Job
 from admin.views.dead_letters import target_name
 from cqs.errors import ResourceNotFound
-from cqs.service.move_board import ACTIVE
+from cqs.service.move_table import ACTIVE
 from cqs.store.interface import MoveStatus, MoveTask
 
 SHOWN_MAX = 100

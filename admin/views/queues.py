@@ -25,8 +25,8 @@ from admin.queries.queue_list import (
 from admin.render.paging import paged
 from admin.snippets import snippets
 from cqs.cache.interface import Counts, Residency, Sight
+from cqs.node import statistics
 from cqs.queue import Queue, name_of_arn
-from cqs.service import statistics
 from cqs.sharding.shard import shard_of
 
 FOUND_MAX = 8
@@ -92,7 +92,7 @@ def _build_row(context: RequestContext, queue: Queue, sight: Sight | None) -> Ro
         queue=queue,
         counts=sight.counts if sight is not None and sight.state.residency is not Residency.ABSENT else None,
         residency=sight.state.residency.value if sight is not None else "",
-        is_dirty=engine.dirt.is_on(shard_of(queue)),
+        is_dirty=(shard_of(queue) in engine.coherence.dirty),
         in_rate=in_rate,
         out_rate=out_rate,
         sent=sent,

@@ -14,7 +14,6 @@ from cqs.api.urls import BaseUrls
 from cqs.errors import QueueDoesNotExist
 from cqs.identity import Caller
 from cqs.queue import Queue, QueueName
-from cqs.service import lookup
 from cqs.service.engine import Engine
 
 
@@ -47,7 +46,7 @@ class Context(msgspec.Struct, gc=False):
         raise QueueDoesNotExist
 
     async def queue_named(self, name: QueueName) -> Queue:
-        queue = await lookup.find(self.engine, name)
+        queue = await self.engine.coherence.registry_sync.find(name)
         self.access.authorize(self.caller, self.action, queue)
         return queue
 

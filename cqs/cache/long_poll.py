@@ -40,51 +40,53 @@ class Waiter:
         self.is_woken = False
         """It has a wake-up that it has not looked for yet."""
 
-    async def wait(self, timeout_s: float) -> None:
-        """Waits until woken or timed out. Safe to cancel."""
+    async def wait(self, timeout_s: float) -> bool:
+        """Waits until woken or ended; False if it timed out instead. Safe to cancel."""
         if not self.is_woken and not self.is_over:
             loop = asyncio.get_running_loop()
             future = self._future = loop.create_future()
-            timer = loop.call_later(timeout_s, self.rouse)
+            timer = loop.call_later(timeout_s, self.interrupt)
             try:
                 await future
             finally:
                 timer.cancel()
                 self._future = None
-        if self.is_woken:
-            self.is_woken = False
-            self._asleep[self] = None
+        if not self.is_woken:
+            return self.is_over
+        self.is_woken = False
+        self._asleep[self] = None
+        return True
 
     def wake(self) -> None:
         """Gives it a wake-up for its next look. Idempotent."""
         self.is_woken = True
-        self.rouse()
+        self.interrupt()
 
     def end(self) -> None:
         """It waits no longer, now or later: its queue or its client is gone, or the node hands its receivers over."""
         self.is_over = True
-        self.rouse()
+        self.interrupt()
 
-    def rouse(self) -> None:
+    def interrupt(self) -> None:
         """Ends its current wait, if it is waiting."""
         if self._future is not None and not self._future.done():
             self._future.set_result(None)
 
 
-class _Line:
+class _QueueWaiters:
     """The waiters of one queue. Those `asleep` have no wake-up yet, longest waiting first."""
 
-    __slots__ = ("asleep", "broken", "passed_on", "promised", "waiters")
+    __slots__ = ("asleep", "broken", "passed_on", "reserved", "waiters")
 
     def __init__(self) -> None:
         self.waiters: dict[Waiter, None] = {}
         self.asleep: OrderedDict[Waiter, None] = OrderedDict()
-        self.promised = self.broken = self.passed_on = 0
+        self.reserved = self.broken = self.passed_on = 0
 
     @property
     def spare(self) -> int:
         """How many sleepers no call has reserved."""
-        return max(0, len(self.asleep) - self.promised)
+        return max(0, len(self.asleep) - self.reserved)
 
     def wake(self, count: int) -> int:
         woken = min(count, len(self.asleep))
@@ -99,21 +101,21 @@ class Reservation:
     leave that many asleep and are passed on. On release, wake-ups passed on meanwhile wake waiters that the call did
     not need, since there may have been no other waiters."""
 
-    __slots__ = ("_line", "count")
+    __slots__ = ("_queue", "count")
 
-    def __init__(self, line: _Line, count: int) -> None:
-        self._line = line
+    def __init__(self, queue: _QueueWaiters, count: int) -> None:
+        self._queue = queue
         self.count = count
-        line.promised += count
+        queue.reserved += count
 
     def release(self) -> None:
         """Call once."""
-        line = self._line
-        line.promised -= self.count
-        line.broken = min(line.broken, line.promised)
-        if not line.promised:
-            passed_on, line.passed_on = line.passed_on, 0
-            line.wake(passed_on)
+        queue = self._queue
+        queue.reserved -= self.count
+        queue.broken = min(queue.broken, queue.reserved)
+        if not queue.reserved:
+            passed_on, queue.passed_on = queue.passed_on, 0
+            queue.wake(passed_on)
 
 
 class Waiters:
@@ -121,7 +123,7 @@ class Waiters:
 
     def __init__(self, account_max: int | None = None) -> None:
         """`account_max`: how many receives of one account may wait at the same time."""
-        self._lines: dict[int, _Line] = {}
+        self._queues: dict[int, _QueueWaiters] = {}
         self._by_account: Counter[str] = Counter()
         self._account_max = account_max
         self._is_closed = False
@@ -129,23 +131,23 @@ class Waiters:
         """Whether this node hands its receivers over to others; see `drain`."""
 
     def __len__(self) -> int:
-        return sum(len(line.waiters) for line in self._lines.values())
+        return sum(len(queue.waiters) for queue in self._queues.values())
 
     def __bool__(self) -> bool:
-        return bool(self._lines)
+        return bool(self._queues)
 
     def queues(self) -> set[int]:
         """The uids of queues with waiting receives."""
-        return set(self._lines)
+        return set(self._queues)
 
     def count(self, queue_uid: int) -> int:
-        line = self._lines.get(queue_uid)
-        return 0 if line is None else len(line.waiters)
+        queue = self._queues.get(queue_uid)
+        return 0 if queue is None else len(queue.waiters)
 
     def asleep(self, queue_uid: int) -> int:
         """How many of the queue's waiters have not been woken."""
-        line = self._lines.get(queue_uid)
-        return 0 if line is None else len(line.asleep)
+        queue = self._queues.get(queue_uid)
+        return 0 if queue is None else len(queue.asleep)
 
     def register(self, queue_uid: int, account: str = "") -> Waiter:
         """`account`: the account of the receive. Raises RequestThrottled if too many receives of the account wait
@@ -156,53 +158,53 @@ class Waiters:
                 f"{plural(self._account_max, 'waits', 'wait')} for messages already."
             )
         self._by_account[account] += 1
-        line = self._lines.setdefault(queue_uid, _Line())
-        waiter = Waiter(line.asleep, account)
+        queue = self._queues.setdefault(queue_uid, _QueueWaiters())
+        waiter = Waiter(queue.asleep, account)
         waiter.is_over = self._is_closed
-        line.waiters[waiter] = line.asleep[waiter] = None
+        queue.waiters[waiter] = queue.asleep[waiter] = None
         return waiter
 
     def retire(self, queue_uid: int, waiter: Waiter) -> None:
         """Its wait is over: it looks one last time, and later messages are for others."""
-        line = self._lines.get(queue_uid)
-        if line is not None:
-            line.asleep.pop(waiter, None)
+        queue = self._queues.get(queue_uid)
+        if queue is not None:
+            queue.asleep.pop(waiter, None)
 
     def leave(self, queue_uid: int, waiter: Waiter) -> bool:
         """Idempotent. Its unused wake-up, `is_woken`, must be passed on. So must one that a call has reserved it for:
         returns True if a call now has too few waiters, and its wake-up is for others."""
-        line = self._lines.get(queue_uid)
-        if line is None or waiter not in line.waiters:
+        queue = self._queues.get(queue_uid)
+        if queue is None or waiter not in queue.waiters:
             return False
-        del line.waiters[waiter]
-        line.asleep.pop(waiter, None)
-        if not line.waiters:
-            del self._lines[queue_uid]
+        del queue.waiters[waiter]
+        queue.asleep.pop(waiter, None)
+        if not queue.waiters:
+            del self._queues[queue_uid]
         self._by_account[waiter.account] -= 1
         if not self._by_account[waiter.account]:
             del self._by_account[waiter.account]
-        is_broken = len(line.asleep) < line.promised - line.broken
-        line.broken += is_broken
+        is_broken = len(queue.asleep) < queue.reserved - queue.broken
+        queue.broken += is_broken
         return is_broken
 
     def wake(self, queue_uid: int, count: int) -> int:
         """Wakes up to `count` sleeping waiters of the queue; returns how many."""
-        line = self._lines.get(queue_uid)
-        return 0 if line is None else line.wake(count)
+        queue = self._queues.get(queue_uid)
+        return 0 if queue is None else queue.wake(count)
 
     def reserve(self, queue_uid: int, count_max: int) -> Reservation | None:
         """Reserves up to `count_max` sleepers that no other call has reserved; None if there are none."""
-        line = self._lines.get(queue_uid)
-        count = 0 if line is None else min(count_max, line.spare)
-        return Reservation(line, count) if line is not None and count else None
+        queue = self._queues.get(queue_uid)
+        count = 0 if queue is None else min(count_max, queue.spare)
+        return Reservation(queue, count) if queue is not None and count else None
 
     def wake_spare(self, queue_uid: int, count: int) -> int:
         """As `wake`, but skips waiters that a call has reserved."""
-        line = self._lines.get(queue_uid)
-        if line is None:
+        queue = self._queues.get(queue_uid)
+        if queue is None:
             return 0
-        woken = line.wake(min(count, line.spare))
-        line.passed_on += min(count - woken, line.promised)
+        woken = queue.wake(min(count, queue.spare))
+        queue.passed_on += min(count - woken, queue.reserved)
         return woken
 
     def wake_all(self, queue_uid: int) -> None:
@@ -211,8 +213,8 @@ class Waiters:
 
     def end_queue(self, queue_uid: int) -> None:
         """The queue is gone: its waiters stop looking."""
-        line = self._lines.get(queue_uid)
-        for waiter in list(line.waiters) if line is not None else ():
+        queue = self._queues.get(queue_uid)
+        for waiter in list(queue.waiters) if queue is not None else ():
             waiter.end()
 
     def drain(self) -> None:
@@ -220,19 +222,19 @@ class Waiters:
         DRAINING_WAIT_MS at most. Not 0, or clients that no load balancer moves away would poll in a busy loop.
         Idempotent."""
         self.is_draining = True
-        for queue_uid in list(self._lines):
+        for queue_uid in list(self._queues):
             self.end_queue(queue_uid)
 
     def resume(self) -> None:
         """The node is back in service. Idempotent."""
         self.is_draining = False
 
-    def wait_ms_of(self, wanted_ms: int) -> int:
+    def limit_wait_ms(self, wanted_ms: int) -> int:
         """How long a receive that asks for `wanted_ms` may wait now."""
         return min(wanted_ms, DRAINING_WAIT_MS) if self.is_draining else wanted_ms
 
     def end_all(self) -> None:
         """The server stops: all waiters are answered now, and later receives do not wait."""
         self._is_closed = True
-        for queue_uid in list(self._lines):
+        for queue_uid in list(self._queues):
             self.end_queue(queue_uid)

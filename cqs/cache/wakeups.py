@@ -7,7 +7,7 @@
                                      waiting, in the same step
     sleeps                                                         put
                                      ◄──────────────────────────── ready, and B is notified, in one step
-    ring ◄────────────────────────── "this shard, 1"
+    wakes ◄───────────────────────── "this shard, 1"
     take ──────────────────────────► the message
 
 Looking and registering are one atomic step, and so are making a message ready and notifying the waiting node, so no
@@ -17,10 +17,10 @@ that made the call needs no notification: it wakes its own receives first, and o
 messages left over. A node that has nobody to wake passes the wake-up on, so exactly as many receives as messages are
 woken, one node after another.
 
-When a call tells the cache how many of its own node's receives sleep, those receives are promised to that call until it
-has woken them, which happens in the event loop iteration in which its answer arrives:
+When a call tells the cache how many of its own node's receives sleep, those receives are reserved for that call until
+it has woken them, which happens in the event loop iteration in which its answer arrives:
 
-    node A: one sleeps, put 1 ─────► "A has one"     without promises both calls say "A has one": one receive is woken,
+    node A: one sleeps, put 1 ─────► "A has one"     unreserved, both calls say "A has one": one receive is woken,
             none is left, put 2 ───► B is notified   and the other message stays unread while a receive sleeps on B
 
 Known gap: a node that is partitioned away while its connection stays open counts as notified until the cache detects
@@ -89,7 +89,7 @@ class Wakeups(Protocol):
 
 
 class LocalWakeups:
-    """The memory cache's Bells: every receive waits in this process, which wakes it directly."""
+    """The memory cache's `Wakeups`: every receive waits in this process, which wakes it directly."""
 
     def attach(self, sleepers: ShardWaiters) -> None:
         """Nothing to notify."""

@@ -17,10 +17,11 @@ from cqs.config import Config, DeclaredQueue, Loaded
 from cqs.config.settings import Backends, Listening
 from cqs.doctor.finding import Finding, error, ok
 from cqs.errors import CannotStart, CqsError, SqsError
+from cqs.node import bootstrap
 from cqs.queue import QueueName, Redrive, name_of_arn
 from cqs.runtime import backends, declared_queues, identities, sockets, wiring
 from cqs.runtime.supervisor import check_workers
-from cqs.service import queues, residency
+from cqs.service import queues
 from cqs.service.engine import Engine
 from cqs.store.memory import MemoryStore
 
@@ -93,7 +94,7 @@ async def _try_queues(config: Config, declared: Sequence[DeclaredQueue], clock: 
     store, cache = MemoryStore(clock), backends.CacheServers(here, clock, rng)
     await store.open()
     engine = await wiring.engine_of(here, store, cache, clock, rng, None)
-    await residency.open_all(engine)
+    await bootstrap.start(engine)
     await _make_absent(engine, config.behaviour.account, declared)
     await declared_queues.declare(engine, declared)
 

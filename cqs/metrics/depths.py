@@ -1,5 +1,5 @@
 """How full the queues are, as last counted: used by scrapes, charts and the console, so that they need not ask the
-cache for every queue. `cqs.service.statistics` counts every few seconds."""
+cache for every queue. `cqs.node.statistics` counts every few seconds."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
     MetricsListener ─► queues ──┐
     Dispatcher ──────► calls    ├──► /metrics, /jmx      (cqs.metrics.collector, cqs.api)
-    timed cache, store, commits ├──► charts              (cqs.service.statistics samples them)
+    timed cache, store, commits ├──► charts              (cqs.node.statistics samples them)
     loop lag, watched values  ──┘
 
 The owner of a value that is read rather than counted (open connections, the store's size) registers a reader with

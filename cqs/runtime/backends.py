@@ -26,13 +26,13 @@ from cqs.cache.redis import check_client
 from cqs.cache.redis.breaker import Breaker
 from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster, build_clustered, build_standalone
 from cqs.config import Config, Loaded
 from cqs.config.settings import Backends, Storage
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.runtime.redis_process import PrivateRedis
 from cqs.runtime.sockets import advertised_url
-from cqs.service.cluster import Cluster, alone, joined
 from cqs.sharding.rendezvous import Ring
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
@@ -140,7 +140,7 @@ def build_store(config: Config, clock: Clock) -> Store:
 def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, rng: random.Random) -> Cluster:
     """This node and its peers, which share its store; a node with its own store is alone."""
     if not config.backends.cassandra:
-        return alone(clock, place=cache.place, short=cache.short)
+        return build_standalone(clock, locate=cache.place, low_on_memory=cache.short)
     from cqs.store.cassandra import CassandraStore
     from cqs.store.cassandra.coordination import CassandraCoordination
 
@@ -154,21 +154,21 @@ def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, 
         beat_ms=now_ms,
         version=__version__,
     )
-    return joined(
+    return build_clustered(
         CassandraCoordination(store.session, clock),
         clock,
         me,
         f"{rng.getrandbits(64):x}",
         datacenter=home,
-        far=[one for one in store.datacenters if home and one != home],
+        remote_datacenters=[one for one in store.datacenters if home and one != home],
         is_cache_shared=cache.is_redis and cache.spawned is None,
-        place=cache.place,
-        lost=cache.lost,
-        listed=cache.listed,
-        short=cache.short,
+        locate=cache.place,
+        unreachable=cache.lost,
+        server_list=cache.listed,
+        low_on_memory=cache.short,
         deep_scan=store.deep_scan,
-        certain=store.takeovers.certain,
-        seek=store.takeovers.seek,
+        filter_confirmed=store.takeovers.certain,
+        read_underreplicated=store.takeovers.seek,
     )
 
 

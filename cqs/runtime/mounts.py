@@ -115,7 +115,7 @@ def _about(engine: Engine, config: Config, cache: CacheServers, troubles: Callab
         reports=Path(reports).expanduser() if (reports := config.monitoring.reports_dir) else folder / "reports",
         journal=wiring.journal_folder(config),
         public_url=config.listening.public_url,
-        nodes=None if engine.cluster.is_alone else engine.cluster.nodes,
+        nodes=None if engine.cluster.is_standalone else engine.cluster.nodes,
         servers=cache.reports if cache.is_redis else None,
         cache_server=cache.place,
         proxies=config.security.trusted_proxies,

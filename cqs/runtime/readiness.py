@@ -16,11 +16,11 @@ from typing import NamedTuple
 
 import structlog
 
+from cqs.cluster.membership import Membership
 from cqs.config import Config
 from cqs.errors import CqsError
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers, resolve_data_dir
-from cqs.service.membership import Membership
 from cqs.store.interface import Store
 from cqs.store.sqlite.health import trouble
 from cqs.store.sqlite.schema import FILE_NAME

@@ -25,6 +25,11 @@ from cqs.auth.credentials import Credentials
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
+from cqs.coherence.home_cache import HomeCache
+from cqs.coherence.local_waiters import LocalWaiters
+from cqs.coherence.registry import Registry
 from cqs.config import Config
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError
@@ -40,12 +45,7 @@ from cqs.receipt import Receipts
 from cqs.runtime import backends
 from cqs.runtime.backends import CacheServers, resolve_data_dir, store_name
 from cqs.runtime.open_files import cap_connections
-from cqs.service.cluster import Cluster
 from cqs.service.engine import Engine, Tuning
-from cqs.service.fellows import Fellows, NoFellows
-from cqs.service.homed_cache import HomedCache
-from cqs.service.registry import Registry
-from cqs.service.sleepers import LocalWaiters
 from cqs.store.interface import Store
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
@@ -165,7 +165,7 @@ async def engine_of(
     journal: Journal | None,
     listeners: Sequence[EventListener] = (),
     tracing: Tracing | None = None,
-    fellows: Fellows | None = None,
+    fellows: WorkerRpc | None = None,
 ) -> Engine:
     """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
     journal. With `tracing`, calls to both are also spans."""
@@ -182,7 +182,7 @@ async def engine_of(
         clock=clock,
         rng=rng,
         addresses=Addresses(clock, rng),
-        cache=cache if cluster.homes is None else HomedCache(cache, cluster.homes),
+        cache=cache if cluster.homes is None else HomeCache(cache, cluster.homes),
         store=timed(store, Store, metrics.store),
         wakeups=servers.wakeups,
         registry=registry,
@@ -191,7 +191,7 @@ async def engine_of(
         listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners]),
         metrics=metrics,
         cluster=cluster,
-        fellows=fellows or NoFellows(),
+        workers=fellows or SingleWorker(),
         tuning=_build_tuning(config),
     )
 

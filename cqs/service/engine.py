@@ -1,13 +1,4 @@
-"""Everything that the operations of the service work with, in one value. The operations are functions of it, one per
-file:
-
-    send · receive · delete · visibility      the life of a message
-    queues · tags · permissions               the life of a queue
-    move_tasks · redrive                      into the dead-letter queue and back
-    residency · long_poll · revisibility      fill the cache, wake the long polls, make due messages visible
-
-`cqs.runtime.wiring` builds the engine; only `cqs.runtime.backends` knows which backends were chosen.
-"""
+"""Everything that the operations of the service work with, in one value. `cqs.runtime.wiring` builds it."""
 
 from __future__ import annotations
 
@@ -19,20 +10,15 @@ from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster, build_standalone
+from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
+from cqs.coherence.build import Coherence
+from cqs.coherence.registry import Registry
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
-from cqs.service.cluster import Cluster, alone
-from cqs.service.dirt import Dirt
-from cqs.service.epochs import Epochs
-from cqs.service.expiring import Expiring
-from cqs.service.fellows import Fellows, NoFellows
-from cqs.service.handed import Handed
-from cqs.service.hints import Hints
-from cqs.service.marks import Marks
-from cqs.service.move_board import MoveBoard
-from cqs.service.registry import Registry
+from cqs.service.move_table import MoveTable
 from cqs.store.interface import Store
 from cqs.util.tasks import Background
 
@@ -69,16 +55,32 @@ class Engine:
     listener: EventListener
     tuning: Tuning = Tuning()
     wakeups: Wakeups = field(default_factory=LocalWakeups)
-    cluster: Cluster = field(default_factory=alone)
-    fellows: Fellows = field(default_factory=NoFellows)
-    """The other workers of this server."""
+    cluster: Cluster = field(default_factory=build_standalone)
+    workers: WorkerRpc = field(default_factory=SingleWorker)
+    """The other worker processes of this server."""
     background: Background = field(default_factory=Background)
-    dirt: Dirt = field(default_factory=Dirt)
-    epochs: Epochs = field(default_factory=Epochs)
-    expiring: Expiring = field(default_factory=Expiring)
-    marks: Marks = field(default_factory=Marks)
-    fallback: Handed = field(default_factory=Handed)
-    hints: Hints = field(default_factory=Hints)
-    moves: MoveBoard = field(default_factory=MoveBoard)
+    moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
-    """Its witness receives events only if it is, or is part of, `listener`."""
+    """Its listener receives events only if it is, or is part of, `listener`."""
+    coherence: Coherence = field(init=False)
+    """Built from the fields above; a copy made by `dataclasses.replace` gets a new one."""
+
+    def __post_init__(self) -> None:
+        coherence = Coherence(
+            clock=self.clock,
+            rng=self.rng,
+            addresses=self.addresses,
+            store=self.store,
+            cache=self.cache,
+            cluster=self.cluster,
+            registry=self.registry,
+            waiters=self.waiters,
+            wakeups=self.wakeups,
+            listener=self.listener,
+            metrics=self.metrics,
+            background=self.background,
+            on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
+            is_leases_on=self.tuning.is_leases_on,
+            is_hint_on=self.tuning.is_hint_on,
+        )
+        object.__setattr__(self, "coherence", coherence)

@@ -3,33 +3,44 @@
 A task moves only as many messages as were ready when it began, so messages that fail again and come back do not go
 round in circles. Delayed and in-flight messages stay. A task resumed after a restart takes what is still there, so it
 moves nothing twice; one that was left by a node that died waits for what that one had taken.
+
+    take (a lease) ──► new addresses and ids ──► move (`cqs.coherence.transfer`) ──► progress
+
+before the store has moved them    failure: released, ready again; crash: ready when the lease expires, for which
+                                   the next leader's runner waits
+after the store has moved them     crash: the next fill or sweep finds them in the target; the next leader removes them
+                                   from the source's cache before the lease expires and they are delivered once more
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import TypeVar
 
 import msgspec
 import structlog
 
 from cqs import limits
-from cqs.cache.interface import Residency, TakeRequest
-from cqs.errors import CacheUnavailable, CqsError
+from cqs.cache.interface import Received, TakeRequest
+from cqs.errors import CqsError
+from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import expiry, move_news, residency, revisibility
+from cqs.service import move_tasks, revisibility
 from cqs.service.engine import Engine
-from cqs.service.move_batch import NO_QUEUE, move_batch, remove_moved
-from cqs.service.move_board import ACTIVE, source_of
+from cqs.service.move_table import ACTIVE, source_of
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import MoveStatus, MoveTask
-from cqs.util.retry import RETRY_MIN_MS, Pause, insist, longer, pause_ms
+from cqs.store.interface import Move, MoveStatus, MoveTask
+from cqs.util.retry import RETRY_MIN_MS, back_off, retry_forever
+
+NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
+NO_SOURCE = "CouldNotDetermineMessageSource"
+
 
 BATCH_MAX = 100
 LEASE_MS = 60_000
 """How long taken messages stay hidden if a step never finishes; far longer than a step takes."""
-HELD_LOOK_MS = 1_000
+HELD_POLL_MS = 1_000
 """How often a runner looks again for messages that a mover that died has taken."""
 STEPS_A_SECOND = 4
 """A rate is split into this many batches, so that it is even and a cancel takes effect soon."""
@@ -44,38 +55,38 @@ _T = TypeVar("_T")
 _log = structlog.get_logger("cqs.move_tasks")
 
 
-async def run(engine: Engine, pause: Pause = pause_ms) -> None:
+async def run(engine: Engine) -> None:
     """Runs for ever and, while this node leads, executes every active task, including those left by another node.
     Survives an unavailable store or cache. When cancelled, it lets the steps in progress finish."""
-    await insist(pause, "load_move_tasks", lambda: move_news.read_all(engine))
-    carried: set[str] = set()
+    await retry_forever(engine.clock, "load_move_tasks", lambda: move_tasks.load_all(engine))
+    running: set[str] = set()
     async with asyncio.TaskGroup() as group:
         while True:
             tasks = engine.moves.active() if engine.cluster.leadership.is_held else []
-            for handle in [task.handle for task in tasks if task.handle not in carried]:
-                carried.add(handle)
-                group.create_task(_carry_out(engine, handle, pause, carried))
+            for handle in [task.handle for task in tasks if task.handle not in running]:
+                running.add(handle)
+                group.create_task(_execute(engine, handle, running))
             await engine.moves.wait()
 
 
-async def _carry_out(engine: Engine, handle: str, pause: Pause, carried: set[str]) -> None:
-    retry_ms, is_begun, held_until_ms = RETRY_MIN_MS, engine.cluster.is_alone, 0
+async def _execute(engine: Engine, handle: str, running: set[str]) -> None:
+    retry_ms, is_begun, held_until_ms = RETRY_MIN_MS, engine.cluster.is_standalone, 0
     try:
         while engine.cluster.leadership.is_held:
             try:
                 if not is_begun:
                     held_until_ms = await _begin(engine, handle)
                     is_begun = True
-                wait_ms = await _to_its_end(step(engine, handle, pause, held_until_ms))
+                wait_ms = await _finish_on_cancel(step(engine, handle, held_until_ms))
                 retry_ms = RETRY_MIN_MS
             except Exception as error:
                 _log.warning("move_task_step_failed", reason=str(error), exc_info=not isinstance(error, CqsError))
-                wait_ms, retry_ms = retry_ms, longer(retry_ms)
+                wait_ms, retry_ms = retry_ms, back_off(retry_ms)
             if wait_ms is None:
                 return
-            await pause(wait_ms)
+            await engine.clock.sleep(wait_ms / 1_000)
     finally:
-        carried.discard(handle)
+        running.discard(handle)
 
 
 async def _begin(engine: Engine, handle: str) -> int:
@@ -87,10 +98,10 @@ async def _begin(engine: Engine, handle: str) -> int:
     source = source_of(task, engine.registry)
     if source is None:
         return 0
-    return min(await remove_moved(engine, source), engine.clock.now_ms() + LEASE_MS)
+    return min(await engine.coherence.transfer.remove_moved(source), engine.clock.now_ms() + LEASE_MS)
 
 
-async def step(engine: Engine, handle: str, pause: Pause, held_until_ms: int = 0) -> int | None:
+async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | None:
     """Moves one batch. Returns how long to wait before the next step (ms), or None if the task has ended. With nothing
     ready it ends, but not before `held_until_ms`. Raises CqsError if the store or cache failed; the next step may
     succeed."""
@@ -101,11 +112,11 @@ async def step(engine: Engine, handle: str, pause: Pause, held_until_ms: int = 0
     source = source_of(task, engine.registry)
     status, failure = _status(engine, task, source, began_ms)
     if status is MoveStatus.RUNNING and source is not None:
-        status, failure = await _move_some(engine, source, task, pause, held_until_ms)
+        status, failure = await _move_some(engine, source, task, held_until_ms)
     after = engine.moves.get(handle)
-    assert after is not None, "an active task stays on the board"
+    assert after is not None, "an active task stays in the table"
     if status is not MoveStatus.RUNNING:
-        await _end(engine, after, pause, status, failure)
+        await _end(engine, after, status, failure)
         return None
     if after.moved // SAVE_EVERY > task.moved // SAVE_EVERY or (task.rate_max and after.moved > task.moved):
         await engine.store.save_move_task(after)
@@ -126,9 +137,7 @@ def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -
     return MoveStatus.RUNNING, ""
 
 
-async def _move_some(
-    engine: Engine, source: Queue, task: MoveTask, pause: Pause, held_until_ms: int
-) -> tuple[MoveStatus, str]:
+async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_ms: int) -> tuple[MoveStatus, str]:
     """Takes and moves one batch. Returns RUNNING, or how and why the task ends after it."""
     evenly = max(1, task.rate_max // STEPS_A_SECOND) if task.rate_max else BATCH_MAX
     request = TakeRequest(
@@ -137,29 +146,25 @@ async def _move_some(
         retention_ms=source.settings.retention_ms,
         in_flight_max=_UNBOUNDED,
     )
-    taken = await engine.cache.take(shard_of(source), request)
-    if taken.residency is not Residency.READY:
-        residency.ensure(engine, source)
-        raise CacheUnavailable(f"{source.name} is being filled")
-    expiry.start(engine, source, taken.expired)
+    taken = await engine.coherence.transfer.take(source, request)
     if not taken.received and not taken.expired:
         if engine.clock.now_ms() >= held_until_ms:
             return MoveStatus.COMPLETED, ""
-        await pause(HELD_LOOK_MS)
+        await engine.clock.sleep(HELD_POLL_MS / 1_000)
         await revisibility.reveal(engine, shard_of(source))
-    failure = await move_batch(engine, source, task, taken.received, pause)
+    failure = await move_batch(engine, source, task, taken.received)
     return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
 
 
-async def _end(engine: Engine, task: MoveTask, pause: Pause, status: MoveStatus, failure: str) -> None:
-    """Updates the board first: a later cancel finds an ended task and can't overwrite what is being saved."""
+async def _end(engine: Engine, task: MoveTask, status: MoveStatus, failure: str) -> None:
+    """Updates the table first: a later cancel finds an ended task and can't overwrite what is being saved."""
     ended = msgspec.structs.replace(task, status=status, failure=failure)
     engine.moves.put(ended)
-    await insist(pause, "save_move_task", lambda: engine.store.save_move_task(ended))
+    await retry_forever(engine.clock, "save_move_task", lambda: engine.store.save_move_task(ended))
     _log.info("move_task_ended", source=task.source.name, status=status, moved=task.moved, reason=failure)
 
 
-async def _to_its_end(work: Coroutine[object, object, _T]) -> _T:
+async def _finish_on_cancel(work: Coroutine[object, object, _T]) -> _T:
     """Awaits `work`; a cancellation gives it up to GRACE_S to finish."""
     task = asyncio.ensure_future(work)
     try:
@@ -168,3 +173,57 @@ async def _to_its_end(work: Coroutine[object, object, _T]) -> _T:
         await asyncio.wait([task], timeout=GRACE_S)
         task.cancel()
         raise
+
+
+async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Sequence[Received]) -> str:
+    """Moves the taken messages and counts them in the table. Returns why the task must fail, or "". Messages without a
+    target queue become ready again. Raises CqsError if the store or cache failed; what was not moved then becomes ready
+    again, too."""
+    pending = {one.address: one for one in received}
+    failure = ""
+    batches: dict[int, tuple[Queue, list[Move]]] = {}
+    try:
+        for message in await engine.coherence.transfer.read_contents(source, received):
+            target, reason = _target(engine, task, source, message)
+            if target is None:
+                failure = reason
+                continue
+            batch = batches.setdefault(target.uid, (target, []))[1]
+            batch.append(Move(message.address, _as_new_message(engine, target, message)))
+        for target, moves in batches.values():
+            arrived = await engine.coherence.transfer.move(source, target, moves)
+            engine.moves.count(task.handle, len(arrived))
+            for move in moves:
+                del pending[move.old_address]
+    except CqsError:
+        await engine.coherence.transfer.release(source, pending.values())
+        raise
+    await engine.coherence.transfer.release(source, pending.values())
+    return failure
+
+
+def _target(engine: Engine, task: MoveTask, source: Queue, message: Message) -> tuple[Queue | None, str]:
+    arn = task.target_arn or message.source_arn
+    if not arn:
+        return None, NO_SOURCE
+    target = engine.registry.of_arn(arn)
+    if target is None or target.key == source.key or target.settings.is_fifo != source.settings.is_fifo:
+        return None, NO_QUEUE
+    return target, ""
+
+
+def _as_new_message(engine: Engine, target: Queue, message: Message) -> Message:
+    """As if it were sent to the target now: a new id and time, without its history."""
+    now_ms = engine.clock.now_ms()
+    delay_ms = target.settings.delay_ms
+    return msgspec.structs.replace(
+        message,
+        address=engine.addresses.next(engine.store.rows),
+        sent_ms=now_ms,
+        visible_ms=now_ms + delay_ms if delay_ms else 0,
+        sequence=0,
+        moved_id=None,
+        source_arn=None,
+        earlier_receives=0,
+        earlier_first_ms=0,
+    )

@@ -6,7 +6,22 @@
                  cancel ▼
                     CANCELLING ────── the current batch is done ──────────► CANCELLED
 
-Tasks are saved, so that they resume after a restart; `cqs.service.move_runner` executes them.
+Tasks are saved, so that they resume after a restart. Any node starts, lists and cancels them; the leader executes them
+(`cqs.service.move_runner`).
+
+    node B                                    store                       leader
+    ──────                                    ─────                       ──────
+    start: save the task ═══════════════════► RUNNING
+    announce "move task"  ──────────────────► announcement ─────────────► reads all tasks, executes it
+    cancel: save CANCELLING ════════════════► CANCELLING (progress may overwrite it)
+    announce "move task cancelled" ─────────► announcement ─────────────► marks it in its own table: it ends
+
+    the task ends: save COMPLETED ═════════► COMPLETED
+    cancel: save CANCELLING ════════════════► CANCELLING, for ever without the leader's reaction:
+    announce "move task cancelled" ─────────► announcement ─────────────► it has ended here: save COMPLETED again
+
+The last save of a leader that dies may be progress that overwrites CANCELLING; a node that received the cancel keeps
+it. The leader's table has the newest progress of a task; other nodes read it from the store on request.
 """
 
 from __future__ import annotations
@@ -16,7 +31,7 @@ import contextlib
 import sys
 import uuid
 from base64 import b64decode, b64encode
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 
 import msgspec
 
@@ -31,12 +46,15 @@ from cqs.errors import (
     StoreUnavailable,
 )
 from cqs.queue import Queue, name_of_arn
-from cqs.service import counting, lookup, move_news, residency
+from cqs.service import counts
 from cqs.service.engine import Engine
-from cqs.service.move_board import ACTIVE, RUNNING_ALREADY
-from cqs.service.move_runner import run
+from cqs.service.move_table import ACTIVE, RUNNING_ALREADY, is_orphan
 from cqs.sharding.shard import shard_of
+from cqs.store.coordination import Announcement
 from cqs.store.interface import MoveStatus, MoveTask
+
+STARTED, CANCELLED = "move task", "move task cancelled"
+
 
 START_MS = 10_000
 """Far longer than starting a task takes."""
@@ -50,7 +68,7 @@ class _Handle(msgspec.Struct, frozen=True, rename="camel"):
     source_arn: str
 
 
-def needed(engine: Engine, source: Queue, target_arn: str) -> list[tuple[str, Queue]]:
+def list_permissions(engine: Engine, source: Queue, target_arn: str) -> list[tuple[str, Queue]]:
     """The permissions that a caller needs for a task, and on which queues, as on AWS: those for moving the messages by
     hand. Without a target, messages go back where they came from; the queues that have `source` as their dead-letter
     queue stand for those."""
@@ -69,7 +87,7 @@ async def start(engine: Engine, source_arn: str, target_arn: str, rate_max: int)
     if not engine.registry.sources(source, "", 1):
         raise InvalidParameterValue("Source queue must be configured as a Dead Letter Queue.")
     if target_arn:
-        await lookup.meet(engine, target_arn)
+        await engine.coherence.registry_sync.load_by_arn(target_arn)
         _check_target(engine, source, target_arn)
     if not 0 <= rate_max <= limits.MOVE_RATE_MAX:
         reason = f"Must be between 1 and {limits.MOVE_RATE_MAX}, if provided."
@@ -82,16 +100,16 @@ async def start(engine: Engine, source_arn: str, target_arn: str, rate_max: int)
         source_uid=source.uid,
         target_arn=target_arn,
         rate_max=rate_max,
-        to_move=(await counting.counts(engine, source)).ready,
+        to_move=(await counts.count(engine, source)).ready,
         started_ms=engine.clock.now_ms(),
     )
-    async with _turn(engine, task):
+    async with _lock_source(engine, task):
         await _load(engine)
         with engine.moves.starting(source.key):
             task = _newest(engine, task)
             await _save_new(engine, task)
             engine.moves.put(task)
-    await move_news.tell_started(engine, task.handle)
+    await engine.cluster.announcements.publish(Announcement(STARTED, task.handle))
     return task.handle
 
 
@@ -109,20 +127,20 @@ async def _save_new(engine: Engine, task: MoveTask) -> None:
     except OutcomeUnknown:
         engine.moves.is_loaded = False
         with contextlib.suppress(StoreUnavailable):
-            await move_news.read_all(engine)
+            await load_all(engine)
         if engine.moves.get(task.handle) is None:
             raise
 
 
 async def _fill(engine: Engine, source: Queue) -> None:
     """A task moves as many messages as there are when it begins, so the count must be complete."""
-    await residency.fill(engine, source)
+    await engine.coherence.filler.fill(source)
     if (await engine.cache.state(shard_of(source))).residency is not Residency.READY:
         raise ServiceUnavailable(f"The messages of {source.name} are still being counted. Try again in a moment.")
 
 
 @contextlib.asynccontextmanager
-async def _turn(engine: Engine, task: MoveTask) -> AsyncIterator[None]:
+async def _lock_source(engine: Engine, task: MoveTask) -> AsyncIterator[None]:
     """Serializes the starts of a source's tasks across nodes, so that each sees what the previous one saved. Raises
     InvalidParameterValue while another start is in progress."""
     coordination, name = engine.cluster.coordination, f"move task {task.source.account}/{task.source.name}"
@@ -147,7 +165,7 @@ async def cancel(engine: Engine, handle: str) -> int:
     task = msgspec.structs.replace(task, status=MoveStatus.CANCELLING)
     engine.moves.put(task)
     await engine.store.save_move_task(task)
-    await move_news.tell_cancelled(engine, handle)
+    await engine.cluster.announcements.publish(Announcement(CANCELLED, handle))
     return task.moved
 
 
@@ -204,8 +222,8 @@ def missing(parameter: str) -> ResourceNotFound:
 
 
 async def _load(engine: Engine) -> None:
-    if not engine.moves.is_loaded or not engine.cluster.is_alone:
-        await move_news.read_all(engine)
+    if not engine.moves.is_loaded or not engine.cluster.is_standalone:
+        await load_all(engine)
 
 
 def _write_handle(engine: Engine, source_arn: str) -> str:
@@ -213,4 +231,34 @@ def _write_handle(engine: Engine, source_arn: str) -> str:
     return b64encode(msgspec.json.encode(_Handle(str(task_id), source_arn))).decode()
 
 
-__all__ = ["cancel", "listed", "needed", "run", "source_arn_of", "start", "tasks_of"]
+async def load_all(engine: Engine) -> None:
+    """Loads the store's tasks into the table, except ended ones of deleted queues; the leader keeps its own newer
+    state of active tasks. Raises StoreUnavailable."""
+    table, is_led_here = engine.moves, engine.cluster.leadership.is_held
+    for task in reversed(await engine.store.move_tasks()):
+        known = table.get(task.handle)
+        if known is None and is_orphan(task, engine.registry):
+            continue
+        if known is None or not is_led_here or task.moved > known.moved or _is_over(task, known):
+            is_cancelled = known is not None and known.status is MoveStatus.CANCELLING and task.status in ACTIVE
+            table.put(msgspec.structs.replace(task, status=MoveStatus.CANCELLING) if is_cancelled else task)
+    table.is_loaded = True
+
+
+def _is_over(task: MoveTask, known: MoveTask) -> bool:
+    return known.status in ACTIVE and task.status not in ACTIVE
+
+
+async def apply(engine: Engine, announcements: Iterable[Announcement]) -> None:
+    """Applies other nodes' starts and cancels. Raises StoreUnavailable, OutcomeUnknown."""
+    handles = {kind: [one.subject for one in announcements if one.kind == kind] for kind in (STARTED, CANCELLED)}
+    if any(engine.moves.get(handle) is None for handle in handles[STARTED] + handles[CANCELLED]):
+        await load_all(engine)
+    for handle in handles[CANCELLED]:
+        task = engine.moves.get(handle)
+        if task is None:
+            continue
+        if task.status is MoveStatus.RUNNING:
+            engine.moves.put(msgspec.structs.replace(task, status=MoveStatus.CANCELLING))
+        elif task.status not in ACTIVE and engine.cluster.leadership.is_held:
+            await engine.store.save_move_task(task)

@@ -20,8 +20,7 @@ from cqs.cache.interface import Entry, State
 from cqs.errors import InvalidParameterValue, ResourceNotFound
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import residency
-from cqs.service.counting import holding
+from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
 
@@ -102,7 +101,7 @@ async def peek(
     StoreUnavailable."""
     _check("MaxResults", count_max, COUNT_MAX)
     _check("ScanLimit", scan_max, SCAN_MAX)
-    await residency.fill_to_look(engine, queue)
+    await engine.coherence.filler.fill_for_peek(queue)
     limit = count_max if wanted.is_empty and not is_browsing else scan_max
     look = engine.cache.browse if is_browsing else engine.cache.peek
     page = await look(shard_of(queue), state, after, limit)
@@ -131,7 +130,7 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
     """The first `count` messages in that state, or those of the first BROWSES_MAX pages, and whether there are more.
     Their bodies are in memory all at once, so it ends early at PAGE_BYTES_MAX. Raises CacheUnavailable,
     StoreUnavailable."""
-    await residency.fill_to_look(engine, queue)
+    await engine.coherence.filler.fill_for_peek(queue)
     found: list[Peeked] = []
     size = 0
     after: int | None = None
@@ -154,7 +153,8 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
     """The message with this id or with this address as text. A moved message, looked up by its id, is searched for
     among the first SCAN_MAX of each state. `is_acting`: to change it, which may move the queue's home here. Raises
     ResourceNotFound, CacheUnavailable, StoreUnavailable."""
-    await (residency.fill if is_acting else residency.fill_to_look)(engine, queue)
+    filler = engine.coherence.filler
+    await (filler.fill if is_acting else filler.fill_for_peek)(queue)
     address = ids.parse(message_id.lower())
     if address is not None:
         entry = (await engine.cache.lookup(shard_of(queue), [address]))[0]
@@ -213,7 +213,7 @@ async def with_messages(
     found: list[Queue] = []
     wanted = limit or limits.LIST_RESULTS_MAX
     while candidates := engine.registry.page(account, prefix, after, SEARCH_PAGE):
-        held = await holding(engine, candidates)
+        held = await filter_nonempty(engine, candidates)
         found += held
         if len(found) > wanted:
             return found[:wanted], limit is not None

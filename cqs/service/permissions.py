@@ -20,7 +20,7 @@ from cqs.auth.policy.actions import OWNER_ONLY
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
 from cqs.queue import Queue
 from cqs.service.engine import Engine
-from cqs.service.queue_edit import edit
+from cqs.service.queue_update import edit
 
 POLICY_VERSION = "2008-10-17"
 GRANTABLE = frozenset(

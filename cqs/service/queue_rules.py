@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cqs import limits
+from cqs.coherence.registry import Registry
 from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
 from cqs.queue import DedupScope, Queue, QueueName, Redrive, RedrivePermission, Settings, ThroughputLimit, name_of_arn
-from cqs.service.registry import Registry
 
 FIFO_SUFFIX = ".fifo"
 WIRE_NAMES = {
@@ -109,13 +109,6 @@ def check_redrive(registry: Registry, source: QueueName, region: str, settings: 
         raise _bad_redrive(redrive, "Dead-letter queue must be same type of queue as the source.")
     if not _allows(target, f"arn:aws:sqs:{region}:{source.account}:{source.name}"):
         raise _bad_redrive(redrive, "The dead-letter target's RedriveAllowPolicy does not allow this queue.")
-
-
-def receives_max(registry: Registry, queue: Queue) -> int:
-    """After how many receives a message goes to the dead-letter queue; 0 = never, or the dead-letter queue does not
-    exist."""
-    redrive = queue.settings.redrive
-    return 0 if redrive is None or registry.dead_letter_queue(queue) is None else redrive.receive_count_max
 
 
 def _allows(target: Queue, source_arn: str) -> bool:

@@ -1,6 +1,6 @@
 """The life of a queue: create, change, purge, delete, list.
 
-The place for its messages is ready before the queue becomes visible, so no send comes too early:
+Its shard is ready before the queue becomes visible, so no send comes too early:
 
     create   cache shard ready, empty ──► store.create ══► registry.put        (a race lost: the shard is dropped again)
     purge    new shard ready, empty ──► store.save(generation + 1) ══► registry.put ──► old shard dropped
@@ -23,28 +23,28 @@ without.
 
 from __future__ import annotations
 
-import contextlib
+import binascii
+from base64 import urlsafe_b64decode, urlsafe_b64encode
 
 import msgspec
 
 from cqs import limits
 from cqs.errors import (
-    CacheUnavailable,
     CqsError,
+    InvalidParameterValue,
     PurgeQueueInProgress,
     QueueDeletedRecently,
     QueueDoesNotExist,
     QueueNameExists,
+    ServiceUnavailable,
     UnsupportedOperation,
 )
 from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings
-from cqs.service import lookup, news, page_token, queue_edit, queue_rules, revisibility
+from cqs.service import queue_rules, queue_update, revisibility
 from cqs.service.engine import Engine
-from cqs.service.hearing import HEARD_MS
-from cqs.service.queue_edit import check_version, doubted, drop, edit
+from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
 from cqs.service.tags import check_new_tags
 from cqs.sharding.shard import shard_of
-from cqs.util.retry import Pause, pause_ms
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
 
@@ -58,18 +58,18 @@ async def create(engine: Engine, key: QueueName, changes: dict[str, object], tag
     queue_rules.check_type(changes, is_fifo=is_fifo)
     check_new_tags(engine, tags)
     implied = queue_rules.with_encryption(changes)
-    existing = await lookup.present(engine, key) if engine.registry.has(key) else None
+    existing = await engine.coherence.registry_sync.read_current(key) if engine.registry.has(key) else None
     if existing is not None:
-        return _same(existing, changes)
+        return _check_same(existing, changes)
     settings = msgspec.structs.replace(Settings(), **implied)
     queue_rules.check_throughput(settings)
-    await _meet_target(engine, settings)
+    await _load_dead_letter_queue(engine, settings)
     queue_rules.check_redrive(engine.registry, key, engine.tuning.region, settings)
     await _check_wait(engine, key)
     engine.cluster.membership.check()
     queue = _new_queue(engine, key, settings, tags)
     created = await _create_ready(engine, queue)
-    return created if created.uid == queue.uid else _same(created, changes)
+    return created if created.uid == queue.uid else _check_same(created, changes)
 
 
 async def change_settings(
@@ -80,7 +80,7 @@ async def change_settings(
     has this version."""
     queue_rules.check_type(changes, is_fifo=queue.settings.is_fifo)
     implied = queue_rules.with_encryption(changes)
-    await _meet_target(engine, msgspec.structs.replace(queue.settings, **implied))
+    await _load_dead_letter_queue(engine, msgspec.structs.replace(queue.settings, **implied))
 
     def change(current: Queue) -> Queue:
         check_version(current, version)
@@ -97,68 +97,106 @@ async def change_settings(
     return changed
 
 
-async def delete(engine: Engine, queue: Queue, pause: Pause = pause_ms) -> None:
+async def put_back(engine: Engine, before: Queue, version: int) -> Queue:
+    """Restores the settings and tags of `before`, durably. All or none. Raises ServiceUnavailable if the queue no
+    longer has this version, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+
+    def change(current: Queue) -> Queue:
+        if current.version != version:
+            raise ServiceUnavailable("Somebody else has changed this queue meanwhile, so the change was not undone.")
+        now_ms = engine.clock.now_ms()
+        return msgspec.structs.replace(current, settings=before.settings, tags=before.tags, modified_ms=now_ms)
+
+    changed = await edit(engine, before, change)
+    await revisibility.settle(engine, changed, Settings.__struct_fields__)
+    return changed
+
+
+async def delete(engine: Engine, queue: Queue) -> None:
     """Deletes the queue and all its messages permanently; waiting receives end. What is sent later to a new queue of
     its name is kept. Raises QueueDoesNotExist if it is already gone, StoreUnavailable, OutcomeUnknown."""
-    with doubted(engine, _newest(engine, queue)):
+    with reporting_in_doubt(engine, engine.registry.get_newest(queue)):
         was_there = await drop(engine, queue)
-        gone = _newest(engine, queue)
+        gone = engine.registry.get_newest(queue)
         engine.wakeups.end(shard_of(gone), queue.uid)
-        is_dropped = await news.forget(engine, gone)
+        is_dropped = await engine.coherence.registry_sync.forget(gone)
         if was_there:
-            await news.tell_gone(engine, queue)
-            await _wait_until_heard(engine, is_dropped, pause)
+            await engine.coherence.registry_sync.announce_gone(queue)
+            await engine.coherence.registry_sync.wait_until_synced(is_dropped)
     engine.listener.queue_deleted(queue)
     if not was_there:
         raise QueueDoesNotExist
 
 
-async def purge(engine: Engine, queue: Queue, pause: Pause = pause_ms) -> None:
+async def purge(engine: Engine, queue: Queue) -> None:
     """When it returns, all messages sent before this call are gone; messages sent later are kept. Raises
     PurgeQueueInProgress within 60 s of the last purge (if that rule is on), and as `delete`."""
     before = engine.registry.find(queue.key)
     if before.uid != queue.uid:
         raise QueueDoesNotExist
     _check_purge(engine, before)
-    await _make_ready(engine, _purged(engine, before))
+    await engine.coherence.filler.create_empty(_next_generation(engine, before))
 
     def change(current: Queue) -> Queue:
         if current.generation != before.generation:
             _check_purge(engine, current)
             return current
-        return _purged(engine, current)
+        return _next_generation(engine, current)
 
-    with doubted(engine, before):
+    with reporting_in_doubt(engine, before):
         after = await edit(engine, before, change)
-        is_dropped = await news.drop(engine, shard_of(before))
+        is_dropped = await engine.coherence.registry_sync.drop_cached(before)
         engine.waiters.wake_all(after.uid)
-        await _wait_until_heard(engine, is_dropped, pause)
+        await engine.coherence.registry_sync.wait_until_synced(is_dropped)
     engine.listener.purged(after)
 
 
 def page(engine: Engine, account: str, prefix: str, token: str, limit: int | None) -> tuple[list[Queue], str]:
     """Queues whose names start with `prefix`, in order, and the token of the next page, "" if there is none. Without a
     limit: at most 1,000, and no token (SQS). Raises InvalidParameterValue for an invalid token."""
-    found = engine.registry.page(account, prefix, page_token.read(token), (limit or limits.LIST_RESULTS_MAX) + 1)
-    return _cut(found, limit)
+    found = engine.registry.page(account, prefix, read_page_token(token), (limit or limits.LIST_RESULTS_MAX) + 1)
+    return _to_page(found, limit)
 
 
 def dead_letter_sources(engine: Engine, queue: Queue, token: str, limit: int | None) -> tuple[list[Queue], str]:
     """Queues that have this one as their dead-letter queue; paginated like `page`."""
-    found = engine.registry.sources(queue, page_token.read(token), (limit or limits.LIST_RESULTS_MAX) + 1)
-    return _cut(found, limit)
+    found = engine.registry.sources(queue, read_page_token(token), (limit or limits.LIST_RESULTS_MAX) + 1)
+    return _to_page(found, limit)
 
 
-def _cut(found: list[Queue], limit: int | None) -> tuple[list[Queue], str]:
+def write_page_token(name: str) -> str:
+    """The NextToken of a listing: the last name shown. So queues created or deleted between two pages make no other
+    queue appear twice or be skipped."""
+    return urlsafe_b64encode(name.encode()).decode()
+
+
+def read_page_token(token: str) -> str:
+    """The name that was given to `write_page_token`, "" for ""; raises InvalidParameterValue for any other text."""
+    if not token:
+        return ""
+    try:
+        name = urlsafe_b64decode(token.encode()).decode()
+    except (binascii.Error, ValueError) as error:
+        raise _invalid_token(token) from error
+    if not limits.QUEUE_NAME.fullmatch(name) or write_page_token(name) != token:
+        raise _invalid_token(token)
+    return name
+
+
+def _invalid_token(token: str) -> InvalidParameterValue:
+    return InvalidParameterValue.of(token, "NextToken", "It is not a token of this service.")
+
+
+def _to_page(found: list[Queue], limit: int | None) -> tuple[list[Queue], str]:
     shown = found[: limit or limits.LIST_RESULTS_MAX]
     is_more = limit is not None and len(found) > limit
-    return shown, page_token.write(shown[-1].name) if is_more else ""
+    return shown, write_page_token(shown[-1].name) if is_more else ""
 
 
-async def _meet_target(engine: Engine, settings: Settings) -> None:
-    """Makes known a dead-letter queue that was just created through another node."""
+async def _load_dead_letter_queue(engine: Engine, settings: Settings) -> None:
+    """Loads a dead-letter queue that was just created through another node."""
     if settings.redrive is not None:
-        await lookup.meet(engine, settings.redrive.target_arn)
+        await engine.coherence.registry_sync.load_by_arn(settings.redrive.target_arn)
 
 
 def _new_queue(engine: Engine, key: QueueName, settings: Settings, tags: dict[str, str]) -> Queue:
@@ -182,21 +220,20 @@ def _new_uid(engine: Engine) -> int:
 
 async def _create_ready(engine: Engine, queue: Queue) -> Queue:
     """The queue as the store has it now: this one, or the one of a concurrent create that was faster."""
-    shard = shard_of(queue)
-    await _make_ready(engine, queue)
+    await engine.coherence.filler.create_empty(queue)
     try:
-        created = await queue_edit.create(engine, queue)
+        created = await queue_update.create(engine, queue)
     except CqsError:
-        await news.drop(engine, shard)
+        await engine.coherence.registry_sync.drop_cached(queue)
         raise
     if created.uid != queue.uid:
-        await news.drop(engine, shard)
+        await engine.coherence.registry_sync.drop_cached(queue)
     engine.registry.put(created)
-    await news.tell_changed(engine, created)
+    await engine.coherence.registry_sync.announce_changed(created)
     return created
 
 
-def _same(existing: Queue, changes: dict[str, object]) -> Queue:
+def _check_same(existing: Queue, changes: dict[str, object]) -> Queue:
     for field, value in changes.items():
         if getattr(existing.settings, field) != value:
             raise QueueNameExists(queue_rules.WIRE_NAMES[field])
@@ -219,30 +256,5 @@ def _check_purge(engine: Engine, queue: Queue) -> None:
         raise UnsupportedOperation(f"{queue.name} was purged {GENERATION_MAX} times. Delete it and create it again.")
 
 
-def _purged(engine: Engine, queue: Queue) -> Queue:
+def _next_generation(engine: Engine, queue: Queue) -> Queue:
     return msgspec.structs.replace(queue, generation=queue.generation + 1, purged_ms=engine.clock.now_ms())
-
-
-def _newest(engine: Engine, queue: Queue) -> Queue:
-    """The queue as this node knows it now; as given if it is gone."""
-    present = engine.registry.get(queue.key)
-    return present if present is not None and present.uid == queue.uid else queue
-
-
-async def _make_ready(engine: Engine, queue: Queue) -> None:
-    """Creates an empty, ready shard; only for a storage id that has never been used. A cache that fails now is filled
-    later."""
-    shard = shard_of(queue)
-    with contextlib.suppress(CacheUnavailable):
-        epoch = await engine.cache.begin_fill(shard, queue.settings.retention_ms)
-        if epoch is not None:
-            engine.epochs.note(shard, epoch)
-            await engine.cache.fill(shard, epoch, [], is_last=True)
-
-
-async def _wait_until_heard(engine: Engine, is_dropped: bool, pause: Pause) -> None:
-    """Returns when no node sends to a shard that is gone any more. Those that share the cache find it dropped; others
-    must have heard the news, and so must all in another data centre, whose cache still has it."""
-    cluster = engine.cluster
-    if not cluster.is_alone and not (is_dropped and cluster.homes is None):
-        await pause(HEARD_MS)

@@ -19,35 +19,35 @@ from cqs.cache.interface import Received
 from cqs.errors import CqsError
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service.carry import carry, contents
 from cqs.service.engine import Engine
 from cqs.store.interface import Move
-from cqs.util.retry import pause_ms
 
-BURY_S = 1.0
+WAIT_S = 1.0
 _log = structlog.get_logger("cqs.redrive")
 
 
-async def bury(engine: Engine, queue: Queue, dead: Sequence[Received]) -> bool:
+async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) -> bool:
     """Moves over-received messages to the dead-letter queue. If the store fails or the target has just been deleted,
-    they stay and are taken again after their lease. The receive does not fail, and waits BURY_S at most, since a move
+    they stay and are taken again after their lease. The receive does not fail, and waits WAIT_S at most, since a move
     with an unknown outcome takes as long as the store's outage. False: the move is still in progress."""
     target = engine.registry.dead_letter_queue(queue)
-    return target is None or await engine.background.wait_for("bury", _bury(engine, queue, target, dead), BURY_S)
+    return target is None or await engine.background.wait_for("dead_letter", _move(engine, queue, target, dead), WAIT_S)
 
 
-async def _bury(engine: Engine, queue: Queue, target: Queue, dead: Sequence[Received]) -> None:
+async def _move(engine: Engine, queue: Queue, target: Queue, dead: Sequence[Received]) -> None:
     try:
         now_ms = engine.clock.now_ms()
-        messages = await contents(engine, queue, dead)
+        messages = await engine.coherence.transfer.read_contents(queue, dead)
         last = {one.address: one for one in dead}
-        moves = [Move(one.address, _buried(engine, queue, one, last[one.address], now_ms)) for one in messages]
-        await carry(engine, queue, target, moves, pause_ms)
+        moves = [
+            Move(one.address, _build_dead_letter(engine, queue, one, last[one.address], now_ms)) for one in messages
+        ]
+        await engine.coherence.transfer.move(queue, target, moves)
     except CqsError as error:
         _log.warning("redrive_failed", queue=queue.name, count=len(dead), reason=str(error))
 
 
-def _buried(engine: Engine, queue: Queue, message: Message, last: Received, now_ms: int) -> Message:
+def _build_dead_letter(engine: Engine, queue: Queue, message: Message, last: Received, now_ms: int) -> Message:
     is_fifo = queue.settings.is_fifo
     return msgspec.structs.replace(
         message,

@@ -9,7 +9,7 @@ A node with peers leaves alone a shard whose queue it does not know. The queue m
     ──────                                 ─────                       ──────
     creates the queue, sends, receives     m in flight
                                            m is due ─────────────────► does not know the queue: if it dropped the
-    B learns of it a beat later                                        shard, m would come back without its lease
+    B learns of it a heartbeat later                                   shard, m would come back without its lease
 """
 
 from __future__ import annotations
@@ -21,10 +21,8 @@ import structlog
 
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
-from cqs.service import expiry
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard, shard_of
-from cqs.util.retry import Pause, pause_ms
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
@@ -33,7 +31,7 @@ PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
 _log = structlog.get_logger("cqs.revisibility")
 
 
-async def run(engine: Engine, pause: Pause = pause_ms) -> None:
+async def run(engine: Engine) -> None:
     """Runs for ever, step by step, with pauses until the next work is due. Survives an unavailable cache; logs when
     that begins and ends."""
     is_failing = False
@@ -49,7 +47,7 @@ async def run(engine: Engine, pause: Pause = pause_ms) -> None:
                 _log.warning("revisibility_failed", reason=str(error))
             is_failing, is_more, next_ms = True, False, None
         left_ms = PAUSE_MAX_MS if next_ms is None else next_ms - engine.clock.now_ms()
-        await pause(0 if is_more else min(max(left_ms, PAUSE_MIN_MS), PAUSE_MAX_MS))
+        await engine.clock.sleep(0 if is_more else min(max(left_ms, PAUSE_MIN_MS), PAUSE_MAX_MS) / 1_000)
         if next_ms is not None and next_ms <= engine.clock.now_ms():
             engine.metrics.due_lag.observe((engine.clock.now_ms() - next_ms) * 1_000_000)
 
@@ -58,7 +56,7 @@ async def step(engine: Engine) -> bool:
     """Reveals what is due in up to SHARDS_MAX shards, MESSAGES_MAX each; True if there may be more. If that fails for a
     shard, raises CacheUnavailable once the others are done, since they are leased to this node.
     Also resumes deleting expired messages after a failure."""
-    expiry.retry(engine)
+    engine.coherence.expiry.retry()
     shards = await engine.cache.vesting(SHARDS_MAX)
     is_more, failure = len(shards) == SHARDS_MAX, None
     for shard in shards:
@@ -88,7 +86,7 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
     CacheUnavailable."""
     queue = engine.registry.of_storage(shard.storage_id)
     if queue is None:
-        if engine.cluster.is_alone:
+        if engine.cluster.is_standalone:
             await engine.cache.drop(shard)
         return False
     revealed = await engine.cache.reveal(shard, queue.settings.retention_ms, MESSAGES_MAX)
@@ -97,5 +95,5 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
         engine.waiters.wake(queue.uid, freed)
     if revealed.visible:
         engine.listener.revealed(queue, revealed.visible)
-    expiry.start(engine, queue, revealed.expired)
+    engine.coherence.expiry.schedule(queue, revealed.expired)
     return revealed.visible + len(revealed.expired) >= MESSAGES_MAX

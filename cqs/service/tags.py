@@ -1,5 +1,5 @@
 """Tags of a queue: up to 50 names and values that mean something only to its owner, except `cqs:consistency-hint`,
-which affects receives unless the server is strict (`cqs.cluster.hint`)."""
+which affects receives unless the server is strict (`cqs.coherence.consistency_hint`)."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from cqs import limits
-from cqs.cluster import hint
+from cqs.coherence import consistency_hint
 from cqs.errors import InvalidParameterValue
 from cqs.queue import Queue
 from cqs.service.engine import Engine
-from cqs.service.queue_edit import edit
+from cqs.service.queue_update import edit
 
 RESERVED_PREFIX = "aws:"
 
@@ -35,9 +35,11 @@ def check_tags(tags: Mapping[str, str]) -> None:
 def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
     """As `check_tags`, and rejects an invalid consistency hint."""
     check_tags(tags)
-    value = tags.get(hint.TAG)
-    if value is not None and engine.tuning.is_hint_on and hint.parse(value) is None:
-        raise _invalid(value, "TagValue", f"{hint.TAG} is a whole number from 1 to {hint.K_MAX}, or auto.")
+    value = tags.get(consistency_hint.TAG)
+    if value is not None and engine.tuning.is_hint_on and consistency_hint.parse(value) is None:
+        raise _invalid(
+            value, "TagValue", f"{consistency_hint.TAG} is a whole number from 1 to {consistency_hint.K_MAX}, or auto."
+        )
 
 
 async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:

@@ -2,7 +2,7 @@
 
     beat ──► nodes                              lead ──► one holder per name, until its lease ends
     mark_dirty ──► dirty_marks ──► repaired     take_home: conditional, epoch + 1
-    announce ──► news, at every node            who changed what
+    announce ──► read_announcements, at every node
 
 None of this is on a message's path. Leases end by the store's clock. A holder counts from BEFORE it asked, on its own
 monotonic clock, and stops when `ttl_ms` has passed, so it always stops before its lease ends. Calls raise
@@ -43,8 +43,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     """Which server it reached last by each name of that list."""
 
     @property
-    def life(self) -> str:
-        """Distinguishes this node from its earlier lives, even if its clock was set back in between."""
+    def incarnation(self) -> str:
+        """Distinguishes this node from its earlier incarnations, even if its clock was set back in between."""
         return f"{self.name} {self.started_ms}"
 
 
@@ -53,7 +53,7 @@ def in_order(nodes: Iterable[Node]) -> list[Node]:
     return sorted(nodes, key=lambda node: (node.name, node.started_ms))
 
 
-def youngest(nodes: Iterable[Node]) -> list[Node]:
+def keep_newest(nodes: Iterable[Node]) -> list[Node]:
     """One of each name, the one that was started last; in order."""
     return list({node.name: node for node in in_order(nodes)}.values())
 
@@ -75,7 +75,7 @@ class DirtyMark(msgspec.Struct, frozen=True, kw_only=True):
     storage_id: int
     shard: int = 0
     node: str
-    """The life of the node that set the mark."""
+    """The incarnation of the node that set the mark."""
     since_ms: int
     """When the outage began; marking again replaces the mark of the same node, shard and outage."""
     low_address: int
@@ -103,7 +103,8 @@ class Coordination(Protocol):
 
     async def nodes(self, datacenter: str = "") -> list[Node]:
         """The live nodes of that data centre, by name and start; "" = this one. For another one, as far as replicated.
-        Several of one name are namesakes, or an earlier run whose time to live has not ended (`youngest`)."""
+        Several of one name are duplicates, or an earlier incarnation whose time to live has not ended
+        (`keep_newest`)."""
 
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:
         """Takes or renews the lease; whether the holder has it now, for `ttl_ms` counted from before the call."""
@@ -126,11 +127,12 @@ class Coordination(Protocol):
     async def repaired(self, mark: DirtyMark) -> None:
         """Removes the mark for good: an identical mark set later may not be seen."""
 
-    async def announce(self, news: Announcement) -> None:
-        """Every node gets it from its next `news`."""
+    async def announce(self, announcement: Announcement) -> None:
+        """Every node gets it from its next `read_announcements`."""
 
-    async def news(self) -> list[Announcement] | None:
-        """The news this node has not heard yet, including its own. None = too long ago to tell: check everything."""
+    async def read_announcements(self) -> list[Announcement] | None:
+        """The announcements that this node has not read yet, including its own. None = too long ago to tell: check
+        everything."""
 
 
 class MemoryCoordination:
@@ -148,7 +150,7 @@ class MemoryCoordination:
         return True
 
     async def beat(self, node: Node, ttl_ms: int) -> None:
-        self._cluster.nodes[self._datacenter, node.life] = (node, self._cluster.clock.now_ms() + ttl_ms)
+        self._cluster.nodes[self._datacenter, node.incarnation] = (node, self._cluster.clock.now_ms() + ttl_ms)
 
     async def nodes(self, datacenter: str = "") -> list[Node]:
         now_ms, wanted = self._cluster.clock.now_ms(), datacenter or self._datacenter
@@ -190,10 +192,10 @@ class MemoryCoordination:
     async def repaired(self, mark: DirtyMark) -> None:
         self._cluster.marks.pop((self._datacenter, *_key_of(mark)), None)
 
-    async def announce(self, news: Announcement) -> None:
-        self._cluster.news.append(news)
+    async def announce(self, announcement: Announcement) -> None:
+        self._cluster.news.append(announcement)
 
-    async def news(self) -> list[Announcement] | None:
+    async def read_announcements(self) -> list[Announcement] | None:
         start, self._heard = self._heard, len(self._cluster.news)
         return self._cluster.news[start:]
 

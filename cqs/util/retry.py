@@ -1,29 +1,22 @@
-"""Waiting and retrying, for work that must succeed in the end. The pause is a parameter, so that tests can advance a
-clock instead."""
+"""Retries with exponential backoff, for work that must succeed in the end."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 import structlog
 
+from cqs.clock import Clock
 from cqs.errors import CqsError
 
 RETRY_MIN_MS, RETRY_MAX_MS = 100, 10_000
 
-Pause = Callable[[int], Awaitable[None]]
-"""Waits this many milliseconds."""
 _T = TypeVar("_T")
 _log = structlog.get_logger("cqs.retry")
 
 
-async def pause_ms(duration_ms: int) -> None:
-    await asyncio.sleep(duration_ms / 1000)
-
-
-async def insist(pause: Pause, what: str, call: Callable[[], Awaitable[_T]]) -> _T:
+async def retry_forever(clock: Clock, what: str, call: Callable[[], Awaitable[_T]]) -> _T:
     """The result of `call`, which must be idempotent: retried with exponential backoff until it raises no CqsError."""
     retry_ms = RETRY_MIN_MS
     while True:
@@ -31,10 +24,10 @@ async def insist(pause: Pause, what: str, call: Callable[[], Awaitable[_T]]) -> 
             return await call()
         except CqsError as error:
             _log.warning("retrying", step=what, reason=str(error), after_ms=retry_ms)
-        await pause(retry_ms)
-        retry_ms = longer(retry_ms)
+        await clock.sleep(retry_ms / 1_000)
+        retry_ms = back_off(retry_ms)
 
 
-def longer(retry_ms: int) -> int:
+def back_off(retry_ms: int) -> int:
     """The next backoff delay."""
     return min(2 * retry_ms, RETRY_MAX_MS)

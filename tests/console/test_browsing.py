@@ -17,7 +17,7 @@ from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import NAMES, load
 from cqs.queue import Queue, Redrive
-from cqs.service.draft_rules import Draft
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from cqs.testing.clock import ManualClock
 from cqs.testing.fake_redis import FakeRedisServer
@@ -63,7 +63,7 @@ async def orders(desk: Desk) -> Queue:
 
 
 async def send_many(desk: Desk, queue: Queue, count: int) -> None:
-    drafts = [Draft(f"m{number}", group=f"g{number % 3}") for number in range(count)]
+    drafts = [MessageInput(f"m{number}", group=f"g{number % 3}") for number in range(count)]
     for start in range(0, count, 10):
         await send_batch(desk.bench.engine, queue, drafts[start : start + 10], "s")
 

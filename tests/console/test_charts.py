@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cqs.metrics.node import NodeMetrics
-from cqs.service.statistics import Sampler
+from cqs.node.statistics import Sampler
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT
 from tests.protocol.measured import measured_bench

@@ -12,10 +12,10 @@ import pytest
 from admin.console import About
 from admin.state.probes import PROBE_INTERVAL_MS, RemoteNodesProbe
 from cqs.cache.interface import State
+from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import StoreUnavailable
 from cqs.queue import Redrive
 from cqs.service.engine import Engine
-from cqs.service.homes import BELIEVED_MS
 from cqs.service.peek import oldest
 from cqs.store.interface import StoreHost, StoreReport
 from tests.console.desk import Desk, make_desk

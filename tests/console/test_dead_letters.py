@@ -17,9 +17,9 @@ from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, Redrive
-from cqs.service import move_tasks
-from cqs.service.draft_rules import Draft
-from cqs.service.resend import resend
+from cqs.service import move_runner
+from cqs.service.by_id import resend
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from cqs.store.interface import Claim, Wanted
 from tests.console.desk import Desk, Seen
@@ -38,7 +38,7 @@ async def dead(desk: Desk) -> Queue:
     queue = await desk.bench.create("dead")
     orders = await desk.bench.create("orders", redrive=Redrive(queue.arn, 1))
     mails = await desk.bench.create("mails", redrive=Redrive(queue.arn, 2))
-    await send_batch(desk.bench.engine, orders, [Draft('{"order": 1}', (_error("no such customer"),))], "s")
+    await send_batch(desk.bench.engine, orders, [MessageInput('{"order": 1}', (_error("no such customer"),))], "s")
     await desk.bench.send(orders, '{"order": 2}', "not json")
     await desk.bench.send(mails, '{"to": "ada", "error": "bounced"}')
     for source, count in ((orders, 2), (mails, 3)):
@@ -137,7 +137,7 @@ async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk,
     assert page.path.startswith("/ADMIN/moves/task?handle=")
     assert "0 of 4 moved" in page.words
     assert "10 per second" in page.words
-    running = asyncio.ensure_future(move_tasks.run(desk.bench.engine, _no_pause))
+    running = asyncio.ensure_future(move_runner.run(desk.bench.engine, _no_pause))
     await until(lambda: not desk.bench.engine.moves.active())
     running.cancel()
     assert len(await bodies(desk, "orders")) == 3

@@ -14,7 +14,7 @@ from cqs.identity import Role
 from cqs.message import Attribute
 from cqs.queue import Queue, Redrive
 from cqs.service import tags
-from cqs.service.draft_rules import Draft
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import PLAIN_TEXTS, TEXTS, let_through
@@ -54,7 +54,7 @@ async def _send_all(desk: Desk, queue: Queue) -> None:
     for text in PLAIN_TEXTS:
         attributes = (Attribute("error", "String", text.encode()), Attribute("b", "Binary.x", text.encode()))
         group = "".join(one for one in text if "!" <= one <= "~")[:100]
-        draft = Draft(text, attributes, group=group, trace_header=text)
+        draft = MessageInput(text, attributes, group=group, trace_header=text)
         await send_batch(desk.bench.engine, queue, [draft], text)
 
 

@@ -8,7 +8,7 @@ from cqs.cache.interface import State
 from cqs.errors import StoreUnavailable
 from cqs.message import Attribute
 from cqs.queue import Queue
-from cqs.service.draft_rules import Draft
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import send, send_batch
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import ORDERS, there
@@ -205,7 +205,7 @@ async def test_a_message_in_flight_is_hidden_for_longer(desk: Desk, orders: Queu
 
 
 async def test_a_delayed_message_is_sent_now(desk: Desk, orders: Queue) -> None:
-    await send_batch(desk.bench.engine, orders, [Draft("later", delay_ms=60_000)], "s")
+    await send_batch(desk.bench.engine, orders, [MessageInput("later", delay_ms=60_000)], "s")
     delayed = (await there(desk, orders, State.DELAYED))[0].message.message_id
 
     await chosen(desk, "hasten", delayed)
@@ -261,7 +261,7 @@ async def test_an_edited_message_takes_the_place_of_the_original_wherever_it_goe
 async def test_lines_end_as_they_did(desk: Desk, original: str, typed: str, sent: str) -> None:
     """Browsers send every line end in a form as CRLF."""
     orders = await desk.bench.create("orders")
-    message_id = (await send(desk.bench.engine, orders, Draft(original), "s")).message_id
+    message_id = (await send(desk.bench.engine, orders, MessageInput(original), "s")).message_id
     form = await desk.get(f"{ORDERS}/messages/{message_id}/edit")
 
     await desk.post(
@@ -275,7 +275,7 @@ async def test_lines_end_as_they_did(desk: Desk, original: str, typed: str, sent
 async def test_attributes_keep_lines_that_their_fields_do_not_show(desk: Desk) -> None:
     orders = await desk.bench.create("orders")
     attributes = (Attribute("trace", "String", b"a\r\n  b\n"), Attribute("other", "String", b"a\nb"))
-    message_id = (await send(desk.bench.engine, orders, Draft("x", attributes), "s")).message_id
+    message_id = (await send(desk.bench.engine, orders, MessageInput("x", attributes), "s")).message_id
     rows: dict[str, str | list[str]] = {
         "attribute_name": ["trace", "other"],
         "attribute_type": ["String", "String"],

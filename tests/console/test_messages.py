@@ -9,8 +9,8 @@ from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.service.draft_rules import Draft
-from cqs.service.resend import discard
+from cqs.service.by_id import discard
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import send, send_batch
 from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk
@@ -31,7 +31,7 @@ async def orders(desk: Desk) -> Queue:
 async def test_looking_at_every_state_changes_nothing(desk: Desk, orders: Queue) -> None:
     """No receive is counted, nothing is hidden, the order is kept: a console is not a consumer."""
     await desk.bench.send(orders, *(f"m{number}" for number in range(8)))
-    await send_batch(desk.bench.engine, orders, [Draft("later", delay_ms=60_000)], "s")
+    await send_batch(desk.bench.engine, orders, [MessageInput("later", delay_ms=60_000)], "s")
     await desk.bench.receive(orders, 3)
     before = [await desk.bench.cache.peek(shard_of(orders), state, None, 100) for state in State]
 
@@ -89,9 +89,9 @@ async def test_a_receiver_that_is_a_user_is_told_by_name(desk: Desk, orders: Que
 async def test_messages_are_found_by(desk: Desk, orders: Queue, query: str, bodies: list[str]) -> None:
     kind = Attribute("kind", "String", b"old"), Attribute("kind", "String", b"new")
     drafts = [
-        Draft("alpha", (kind[0],)),
-        Draft("beta", (kind[1],), group="g2"),
-        Draft('{"customer": {"name": "ada"}, "items": [{"sku": "A-7"}]}'),
+        MessageInput("alpha", (kind[0],)),
+        MessageInput("beta", (kind[1],), group="g2"),
+        MessageInput('{"customer": {"name": "ada"}, "items": [{"sku": "A-7"}]}'),
     ]
     await send_batch(desk.bench.engine, orders, drafts, "s")
 
@@ -246,7 +246,7 @@ async def test_a_user_of_another_account_is_an_id(desk: Desk, viewer: str, sende
         await desk.add_user(role.value, role)
     await desk.add_user(sender, Role.OPERATOR, account)
     user_id = next(user.user_id for user in (await desk.accounts.identities()).users if user.name == sender)
-    sent = await send(desk.bench.engine, await desk.bench.create("orders"), Draft("x"), user_id)
+    sent = await send(desk.bench.engine, await desk.bench.create("orders"), MessageInput("x"), user_id)
     await desk.log_in(viewer)
 
     page = await desk.get(f"{ORDERS}/messages/{sent.message_id}")

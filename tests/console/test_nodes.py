@@ -12,8 +12,8 @@ from cqs.cache.interface import ServerReport
 from cqs.cache.long_poll import DRAINING_WAIT_MS
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
+from cqs.node.statistics import Sampler
 from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.statistics import Sampler
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
 from cqs.store.interface import StoreFile, StoreHost, StoreReport

@@ -7,9 +7,9 @@ import pytest
 from admin.console import About
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.declarations import CACHE_TROUBLE
+from cqs.node.statistics import Sampler
 from cqs.queue import Redrive
 from cqs.service import queues
-from cqs.service.statistics import Sampler
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 from tests.console.desk import Desk, make_desk

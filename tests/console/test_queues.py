@@ -12,10 +12,10 @@ import pytest
 
 from admin.queries.queue_list import ORDERS, QueueListOptions, compute_rates, find, get_counts, get_ring
 from cqs.config.queues import read_queues
+from cqs.node.statistics import Sampler
 from cqs.queue import Queue, Redrive
 from cqs.runtime import declared_queues
 from cqs.service import tags
-from cqs.service.statistics import Sampler
 from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk, Seen
 from tests.console.hostile import PLAIN_TEXTS
@@ -90,7 +90,7 @@ async def test_a_queue_that_the_store_answers_for_says_so(desk: Desk) -> None:
     queue = await desk.bench.create("orders")
     assert "answered by the store" not in (await desk.get("/queues")).words
 
-    desk.bench.engine.dirt.note(shard_of(queue), [1])
+    desk.bench.engine.coherence.dirty.add(shard_of(queue), [1])
 
     assert "answered by the store" in (await desk.get("/queues")).words
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from admin.state.pending import PendingChanges
-from cqs.api.siblings import Siblings
+from cqs.cluster.worker_rpc import SocketRpc
 from cqs.identity import Role
 from tests.console.desk import Desk, make_desk
 from tests.engine import make_bench
@@ -17,11 +17,11 @@ from tests.engine import make_bench
 pytestmark = pytest.mark.slow
 
 
-async def worker(folder: Path, number: int) -> tuple[Desk, Siblings]:
+async def worker(folder: Path, number: int) -> tuple[Desk, SocketRpc]:
     """A worker's console, on which changes stay pending for ever."""
-    siblings = Siblings(folder, number)
+    siblings = SocketRpc(folder, number)
     bench = await make_bench()
-    bench = replace(bench, engine=replace(bench.engine, fellows=siblings))
+    bench = replace(bench, engine=replace(bench.engine, workers=siblings))
 
     async def pause(_: float) -> None:
         await asyncio.Event().wait()

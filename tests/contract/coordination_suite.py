@@ -111,12 +111,12 @@ class CoordinationContract:
 
     async def test_news_is_heard_once_by_everybody(self, here: Coordination, there: Coordination, name: str) -> None:
         for node in (here, there):
-            await node.news()
+            await node.read_announcements()
         await here.announce(Announcement("queue", name))
         await there.announce(Announcement("queue", name + "-2"))
 
         def ours(news: list[Announcement] | None) -> set[str]:
             return {one.subject for one in news or [] if one.subject.startswith(name)}
 
-        assert ours(await here.news()) == ours(await there.news()) == {name, name + "-2"}
-        assert ours(await here.news()) == ours(await there.news()) == set()
+        assert ours(await here.read_announcements()) == ours(await there.read_announcements()) == {name, name + "-2"}
+        assert ours(await here.read_announcements()) == ours(await there.read_announcements()) == set()

@@ -9,7 +9,6 @@ import pytest
 import redis
 
 from cqs.errors import ServiceUnavailable
-from cqs.service import repair
 from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, nodes_on
@@ -40,7 +39,7 @@ async def test_it_makes_room_for_what_a_full_redis_refused_and_hands_all_out_in_
         got: list[str] = []
         async with asyncio.timeout(PATIENCE_S):
             while len(got) < len(bodies):
-                await repair.step(node.engine)
+                await node.engine.coherence.repair.step()
                 got += [delivery.message.body for delivery in await node.receive(queue)]
                 await node.engine.background.drain()
 

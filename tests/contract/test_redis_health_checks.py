@@ -238,4 +238,4 @@ class TestSilence:
                 expected = {str(number) for number in range(200)} - {held.message.body}
                 await in_order(node, silent)
                 assert set(await drained(silent, node)) == expected
-                assert not len(node.engine.dirt)
+                assert not len(node.engine.coherence.dirty)

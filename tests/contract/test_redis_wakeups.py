@@ -11,7 +11,7 @@ import redis
 from cqs.cache.redis import keys
 from cqs.errors import QueueDoesNotExist
 from cqs.service import delete, queues, revisibility, visibility
-from cqs.service.receive import give_back
+from cqs.service.receive import release
 from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import Node, ended, first_of, nodes_on
@@ -78,7 +78,7 @@ class TestWhatWakes:
         deliveries = await a.receive(queue)
         poll = await b.poll(queue)
 
-        await give_back(a.engine, queue, deliveries)
+        await release(a.engine, queue, deliveries)
 
         assert await ended(poll) == ["one"]
 

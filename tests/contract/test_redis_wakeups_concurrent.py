@@ -13,10 +13,9 @@ from cqs.cache.interface import Ticket
 from cqs.cache.redis import cache as cache_module
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import queues, repair, revisibility
-from cqs.service.deliver import Delivery
-from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.send import Draft, send_batch
+from cqs.service import queues, revisibility
+from cqs.service.receive import Delivery, ReceiveRequest, receive
+from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, WAIT_MS, Node, ended, nodes_on
@@ -125,7 +124,7 @@ async def test_what_a_node_makes_true_for_another_wakes_its_own_receives(three: 
     poll = await b.poll(queue)
     message = await stored(a, queue, "one")
 
-    await repair.make_true(b.engine, queue, [message.address])
+    await b.engine.coherence.repair.reconcile(queue, [message.address])
 
     assert await ended(poll) == ["one"]
 
@@ -137,7 +136,7 @@ async def test_as_many_are_woken_as_become_ready_in_several_pages(
     monkeypatch.setattr(cache_module, "FIFO_MAX", 2)
     queue = await a.create("orders.fifo", *three, delay_ms=1_000)
     bodies = ["five", "four", "one", "six", "three", "two"]
-    drafts = [Draft(body, group=body, dedup_id=body) for body in bodies]
+    drafts = [MessageInput(body, group=body, dedup_id=body) for body in bodies]
     await send_batch(a.engine, queue, drafts, "sender")
     polls = [await node.poll(queue) for node in (a, a, b, b, b, b)]
     a.clock.advance_ms(1_000)

@@ -13,9 +13,8 @@ from cqs.cache.interface import State
 from cqs.errors import SqsError
 from cqs.queue import Queue
 from cqs.service import delete, revisibility, visibility
-from cqs.service.deliver import Delivery
-from cqs.service.receive import ReceiveRequest, give_back, receive
-from cqs.service.send import Draft, send_batch
+from cqs.service.receive import Delivery, ReceiveRequest, receive, release
+from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, WAIT_MS, Node, nodes_on
@@ -54,7 +53,7 @@ class Day:
 
     async def send(self, node: Node, count: int) -> None:
         ids = [f"{self.rng.getrandbits(64)}" for _ in range(count)] if self.queue.settings.is_fifo else [None] * count
-        drafts = [Draft("body", group=one and f"g{self.rng.randint(0, 2)}", dedup_id=one) for one in ids]
+        drafts = [MessageInput("body", group=one and f"g{self.rng.randint(0, 2)}", dedup_id=one) for one in ids]
         await send_batch(node.engine, self.queue, drafts, "sender")
 
     async def poll(self, node: Node) -> None:
@@ -71,7 +70,7 @@ class Day:
         how = self.rng.randrange(4)
         try:
             if how == 0:
-                await give_back(node.engine, self.queue, [held])
+                await release(node.engine, self.queue, [held])
             elif how == 1:
                 await visibility.change(node.engine, self.queue, held.handle, 0)
             else:

@@ -90,23 +90,23 @@ class TestCassandraCoordination(CoordinationContract, OnCassandra):
             return await insist(query, *others, **named)  # type: ignore[arg-type]
 
         monkeypatch.setattr(store.session, "_once", noted)
-        heard = await here.news() or []
+        heard = await here.read_announcements() or []
         assert [one.subject for one in heard if one.subject.startswith(name)] == [f"{name} {at}" for at in range(3)]
         assert cql.READ_NEWS in asked
         asked.clear()
 
-        assert await here.news() == []
+        assert await here.read_announcements() == []
         assert set(asked) == {cql.NEWS_STAMPS}
 
     async def test_news_is_heard_over_the_turn_of_a_minute_and_not_after_an_hour(
         self, here: CassandraCoordination, there: CassandraCoordination, clock: ManualClock, name: str
     ) -> None:
-        await there.news()
+        await there.read_announcements()
         await here.announce(Announcement("queue", name))
         clock.advance_ms(120_000)
-        heard = await there.news()
+        heard = await there.read_announcements()
         clock.advance_ms((MINUTES_MAX + 5) * 60_000)
 
         assert Announcement("queue", name) in (heard or [])
-        assert await there.news() is None
-        assert await there.news() == []
+        assert await there.read_announcements() is None
+        assert await there.read_announcements() == []

@@ -70,7 +70,7 @@ class TestGhosts(OnCassandra):
 
         assert await here.home(queue.uid, 0) is None
         assert "ghost" not in {mark.node for mark in await here.dirty_marks()}
-        assert all(one.kind for one in await here.news() or [])
+        assert all(one.kind for one in await here.read_announcements() or [])
 
     async def test_queues_move_tasks_and_garbage(
         self, store: CassandraStore, home: CassandraHome, queue: Queue, make: Maker

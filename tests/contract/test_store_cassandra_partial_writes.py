@@ -96,11 +96,11 @@ async def test_news_that_was_read_while_other_news_could_not_be_is_heard_later()
     coordination = CassandraCoordination(cast(Session, session), clock)
 
     with pytest.raises(StoreUnavailable):
-        await coordination.news()
+        await coordination.read_announcements()
     session.is_whole = True
 
-    assert await coordination.news() == [Announcement("queue", "orders")]
-    assert await coordination.news() == []
+    assert await coordination.read_announcements() == [Announcement("queue", "orders")]
+    assert await coordination.read_announcements() == []
 
 
 @needs("java", "mvn")

@@ -32,13 +32,13 @@ from cqs.cache.interface import Entry, Residency, Revealed, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
 from cqs.clock import SystemClock
+from cqs.coherence.registry import Registry
 from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt, Receipts
-from cqs.service import residency, revisibility
+from cqs.service import revisibility
 from cqs.service.engine import Engine
-from cqs.service.registry import Registry
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.memory import MemoryStore
 from cqs.testing.listener import RecordingListener
@@ -165,7 +165,7 @@ class PlantedServer:
             store.crash()
         for queue in self._engine.registry:
             await self._engine.cache.drop(shard_of(queue))
-            await residency.fill(self._engine, queue)
+            await self._engine.coherence.filler.fill(queue)
 
     async def rows_left(self) -> dict[str, int]:
         engine = self._engine

@@ -16,15 +16,16 @@ from typing import Any, TypeVar
 from cqs.cache.interface import Counts
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
+from cqs.coherence.registry import Registry
 from cqs.errors import InvalidParameterValue
 from cqs.ids import Addresses
+from cqs.node import bootstrap
 from cqs.queue import Queue, QueueName
 from cqs.receipt import Receipts
-from cqs.service import counting, delete, queues, receive, residency, revisibility, send, visibility
-from cqs.service.deliver import Delivery
-from cqs.service.draft_rules import Draft
+from cqs.service import counts, delete, queues, receive, revisibility, send, visibility
 from cqs.service.engine import Engine, Tuning
-from cqs.service.registry import Registry
+from cqs.service.message_rules import MessageInput
+from cqs.service.receive import Delivery
 from cqs.store.interface import Store
 from cqs.store.memory import MemoryStore
 from cqs.store.sqlite.store import SqliteStore
@@ -61,7 +62,7 @@ class PlayedQueue:
     def now_ms(self) -> int:
         return self.clock.now_ms()
 
-    def send(self, drafts: Sequence[Draft]) -> list[send.Sent]:
+    def send(self, drafts: Sequence[MessageInput]) -> list[send.Sent]:
         answers = self._run(send.send_batch(self._engine, self._queue, drafts, "sender"))
         assert all(isinstance(answer, send.Sent) for answer in answers), answers
         return [answer for answer in answers if isinstance(answer, send.Sent)]
@@ -71,21 +72,22 @@ class PlayedQueue:
         return self._run(receive.receive(self._engine, self._queue, request, lambda: True))
 
     def give_back(self, deliveries: Sequence[Delivery]) -> None:
-        self._run(receive.give_back(self._engine, self._queue, deliveries))
+        self._run(receive.release(self._engine, self._queue, deliveries))
 
     def delete(self, handle: str) -> bool:
         """Whether it was allowed."""
         return self._is_allowed(delete.delete(self._engine, self._queue, handle))
 
     def change_visibility(self, handle: str, timeout_ms: int) -> bool:
-        """Whether it was allowed."""
+        """Whether it was allowed. Until an expired message has left the store, its stored lease would allow it."""
+        self._run(self._engine.background.drain())
         return self._is_allowed(visibility.change(self._engine, self._queue, handle, timeout_ms))
 
     def purge(self) -> None:
         self._run(queues.purge(self._engine, self._queue))
 
     def counts(self) -> Counts:
-        return self._run(counting.counts(self._engine, self._queue))
+        return self._run(counts.count(self._engine, self._queue))
 
     def advance_ms(self, by_ms: int) -> None:
         """Advances the time and reveals due messages."""
@@ -134,7 +136,7 @@ class PlayedQueue:
             listener=RecordingListener(),
             tuning=Tuning(is_purge_wait_on=False),
         )
-        await residency.open_all(engine)
+        await bootstrap.start(engine)
         return engine
 
     async def _stop(self) -> None:

@@ -14,18 +14,18 @@ from typing import Any
 import pytest
 
 from cqs.cache.redis.cache import RedisCache
+from cqs.cluster.membership import NODE_TTL_MS
+from cqs.coherence.sweep import MISSING_MS
 from cqs.errors import CqsError
+from cqs.node import heartbeat
 from cqs.queue import Queue, Redrive
-from cqs.service import delete, heartbeat, lookup, move_runner, move_tasks, queues, revisibility, visibility
-from cqs.service.deliver import Delivery
-from cqs.service.membership import LIFE_MS
-from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.send import Draft, send_batch
-from cqs.service.sweep import SIGHT_MS, Sweep
+from cqs.service import delete, move_runner, move_tasks, queues, revisibility, visibility
+from cqs.service.receive import Delivery, ReceiveRequest, receive
+from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from cqs.testing.fake_redis import FakeRedisServer
 from tests.cluster import Town
-from tests.engine import Bench, Failing, FailingCache
+from tests.engine import Bench, Failing, FailingCache, no_pause, sleeping
 from tests.property.cutting import CutAt
 
 pytestmark = pytest.mark.slow
@@ -44,10 +44,6 @@ class FakeRedisCache(Failing, RedisCache):
         super().__init__({"fake": FakeRedisServer()}, lambda _: "fake", random.Random(1), now_ms=now_ms)
 
 
-async def no_pause(_: int) -> None:
-    pass
-
-
 @dataclass(slots=True)
 class World:
     town: Town
@@ -60,8 +56,8 @@ class World:
     may_be_twice: set[str] = field(default_factory=set)
     wanted: list[str] = field(default_factory=list)
 
-    def draft(self, group: str, body: str) -> Draft:
-        return Draft(body, group=group, dedup_id=body) if self.orders.settings.is_fifo else Draft(body)
+    def draft(self, group: str, body: str) -> MessageInput:
+        return MessageInput(body, group=group, dedup_id=body) if self.orders.settings.is_fifo else MessageInput(body)
 
     async def send(self, bench: Bench, *bodies: str) -> None:
         """Sends each body to the group named by its first letter."""
@@ -133,7 +129,7 @@ async def moves_dead_letters(world: World, bench: Bench) -> None:
     """Between the move in the store and the removal from the cache, the source's cache still has the message."""
     world.may_be_twice.add("d1")
     handle = await move_tasks.start(bench.engine, world.dead.arn, world.orders.arn, 0)
-    while await move_runner.step(bench.engine, handle, no_pause) is not None:
+    while await sleeping(bench.engine, no_pause, move_runner.step(bench.engine, handle)) is not None:
         pass
 
 
@@ -154,25 +150,24 @@ async def goes_on(world: World, *, is_killed: bool) -> None:
     await world.a.engine.background.drain()
     if not is_killed:
         assert len(world.a.engine.waiters) == 0
-        assert world.a.engine.hints.wanted(shard_of(world.orders)) == 0
+        assert world.a.engine.coherence.fallback.hints.count_wanted(shard_of(world.orders)) == 0
         await heartbeat.leave(world.a.engine)
     del town.nodes["a"]
     await town.store.close()
     await town.store.open()
-    sweep = Sweep()
     for _ in range(2):
-        town.clock.advance_ms(max(SIGHT_MS, LIFE_MS, 3 * VISIBILITY_MS))
+        town.clock.advance_ms(max(MISSING_MS, NODE_TTL_MS, 3 * VISIBILITY_MS))
         await town.beat()
         while await revisibility.step(engine):
             pass
-        await sweep.sweep(engine, no_pause)
+        await sleeping(engine, no_pause, engine.coherence.sweep.run_pass())
         await engine.background.drain()
 
 
 async def drained(world: World, queue: Queue) -> list[str]:
     """Receives everything from the queue through b, deleting each message before the next receive."""
     bodies: list[str] = []
-    found = await lookup.present(world.b.engine, queue.key)
+    found = await world.b.engine.coherence.registry_sync.read_current(queue.key)
     empty = 0
     while found is not None and empty < EMPTY_RECEIVES:
         received = await world.b.receive(found)

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
+from cqs.cluster.homes import GRACE_MS, HOLD_MS
+from cqs.coherence.sweep import MISSING_MS
 from cqs.errors import InvalidParameterValue, ServiceUnavailable
 from cqs.queue import Queue
 from cqs.service import delete
-from cqs.service.homes import GRACE_MS, HOLD_MS
-from cqs.service.sweep import SIGHT_MS, Sweep
 from tests.datacenters import SECOND_MS, pass_ms
-from tests.engine import FailingCache
+from tests.engine import FailingCache, no_pause, sleeping
 from tests.property.cutting import CutAt
 from tests.property.test_cut_off import (
     STORE_CALLS,
@@ -28,7 +28,6 @@ from tests.property.test_cut_off import (
     deletes,
     make_world,
     moves_dead_letters,
-    no_pause,
     sends,
 )
 
@@ -46,12 +45,11 @@ async def goes_on(world: World) -> None:
     await town.store.close()
     await town.store.open()
     await pass_ms(town, HOLD_MS)
-    sweep = Sweep()
     for _ in range(2):
         for queue in (world.orders, world.dead):
             await world.b.receive(queue, visibility_ms=0)
-        await pass_ms(town, SIGHT_MS)
-        await sweep.sweep(world.b.engine, no_pause)
+        await pass_ms(town, MISSING_MS)
+        await sleeping(world.b.engine, no_pause, world.b.engine.coherence.sweep.run_pass())
 
 
 async def repeated(call: Call, world: World) -> None:

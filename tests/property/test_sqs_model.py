@@ -9,8 +9,8 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from cqs.service.deliver import Delivery
-from cqs.service.draft_rules import Draft
+from cqs.service.message_rules import MessageInput
+from cqs.service.receive import Delivery
 from cqs.service.send import Sent
 from tests.property.played_queue import RETENTION_MS, VISIBILITY_MS, PlayedQueue
 from tests.property.sqs_model import DEDUP_WINDOW_MS, ModelMessage, ModelQueue
@@ -53,12 +53,16 @@ class History(RuleBasedStateMachine):
         for draft, sent in zip(drafts, self.real.send(drafts), strict=True):
             self.note_sent(draft, sent)
 
-    def draft(self, group: str, dedup_id: str, delay_ms: int | None) -> Draft:
+    def draft(self, group: str, dedup_id: str, delay_ms: int | None) -> MessageInput:
         self.bodies_sent += 1
         body = f"body {self.bodies_sent}"
-        return Draft(body, group=group, dedup_id=dedup_id) if self.is_fifo else Draft(body, delay_ms=delay_ms)
+        return (
+            MessageInput(body, group=group, dedup_id=dedup_id)
+            if self.is_fifo
+            else MessageInput(body, delay_ms=delay_ms)
+        )
 
-    def note_sent(self, draft: Draft, sent: Sent) -> None:
+    def note_sent(self, draft: MessageInput, sent: Sent) -> None:
         now_ms, dedup_id = self.real.now_ms, draft.dedup_id or ""
         first = self.model.first_of(dedup_id, now_ms) if self.is_fifo else None
         if first is not None:

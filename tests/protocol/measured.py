@@ -15,7 +15,7 @@ from cqs.api.auth.cors import Origins
 from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.event_listener import CompositeListener
 from cqs.metrics.node import NodeMetrics
-from cqs.service.statistics import Sampler
+from cqs.node.statistics import Sampler
 from tests.engine import Bench, make_bench
 from tests.protocol.world import Answer, Door, World, make_world
 

@@ -8,8 +8,8 @@ import pytest
 
 from cqs.cache.interface import State
 from cqs.errors import OutcomeUnknown, ServiceUnavailable
-from cqs.service import chosen, revisibility
-from cqs.service.chosen import CHOSEN_MAX
+from cqs.service import by_id, revisibility
+from cqs.service.by_id import IDS_MAX
 from tests.protocol.extension_world import peeked, refused, told, world_with
 from tests.protocol.world import BASE, STANDARD, World
 
@@ -77,7 +77,7 @@ async def test_messages_that_can_be_sent_anew_no_more_half_way_are_told_with_tho
     late = await ids(world, State.DELAYED.value)
 
     with pytest.raises(OutcomeUnknown, match="Of 3 messages, 2 had been changed before this: Full"):
-        await chosen.change(world.bench.engine, world.standard, late, chosen.Change.HASTEN, "me")
+        await by_id.change(world.bench.engine, world.standard, late, by_id.Change.HASTEN, "me")
 
     assert await ids(world, State.DELAYED.value) == late[2:]
 
@@ -97,7 +97,7 @@ async def test_a_message_in_another_state_is_missed(what: str) -> None:
     [
         ({"Change": "burn", "MessageIds": [NOBODY]}, "InvalidParameterValue", "delete, reveal, hide, hasten"),
         ({"Change": "delete", "MessageIds": []}, "InvalidParameterValue", "1 to 1000"),
-        ({"Change": "delete", "MessageIds": [str(n) for n in range(CHOSEN_MAX + 1)]}, "InvalidParameterValue", "1000"),
+        ({"Change": "delete", "MessageIds": [str(n) for n in range(IDS_MAX + 1)]}, "InvalidParameterValue", "1000"),
         ({"Change": "hide", "MessageIds": [NOBODY]}, "MissingParameter", "VisibilityTimeout"),
         ({"Change": "hide", "MessageIds": [NOBODY], "VisibilityTimeout": 43_201}, "InvalidParameterValue", "43200"),
         ({"Change": "hide", "MessageIds": [NOBODY], "VisibilityTimeout": -1}, "InvalidParameterValue", "43200"),

@@ -10,10 +10,10 @@ import pytest
 
 from cqs.api.operations import ALL, BY_TARGET, EXTENDED, EXTENSIONS
 from cqs.auth.policy.actions import ALL as PERMISSIONS
+from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.event_listener import CompositeListener
-from cqs.service.homes import BELIEVED_MS
-from cqs.service.statistics import Sampler
+from cqs.node.statistics import Sampler
 from cqs.store.interface import StoreHost, StoreReport
 from tests.datacenters import two, unserved
 from tests.engine import Bench, make_bench

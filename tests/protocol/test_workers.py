@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from cqs.api import siblings
 from cqs.api.auth.cors import Origins
 from cqs.api.http.metrics_page import build_metrics_apps
-from cqs.api.siblings import Siblings
-from cqs.service import drain
+from cqs.cluster import worker_rpc
+from cqs.cluster.worker_rpc import SocketRpc
+from cqs.node import drain
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.util.frames import framed
 from tests.engine import until
@@ -26,15 +26,15 @@ from tests.protocol.world import make_world
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Another worker has a minute to answer."""
-    monkeypatch.setattr(siblings, "ANSWER_S_MAX", 60.0)
+    monkeypatch.setattr(worker_rpc, "ANSWER_S_MAX", 60.0)
 
 
 @asynccontextmanager
 async def worker(folder: Path, number: int) -> AsyncIterator[Measured]:
     """One worker. (Here each has its own queues with the same names; those of a real node share them.)"""
-    fellows = Siblings(folder, number)
+    fellows = SocketRpc(folder, number)
     bench = await measured_bench()
-    bench = replace(bench, engine=replace(bench.engine, fellows=fellows))
+    bench = replace(bench, engine=replace(bench.engine, workers=fellows))
     world = await make_world(bench=bench, waits=True)
     mounts = build_metrics_apps(bench.engine, Origins())
     await fellows.start()
@@ -113,5 +113,5 @@ async def test_a_worker_that_dies_while_it_answers_is_left_out(tmp_path: Path) -
         writer.close()
 
     async with worker(tmp_path, 1) as one, await asyncio.start_unix_server(die, tmp_path / "2.sock"):
-        assert await one.bench.engine.fellows.ask("metrics") == {}
+        assert await one.bench.engine.workers.ask("metrics") == {}
         assert 'cqs_workers{worker="1"} 2.0' in (await one.get("/metrics")).body.decode()

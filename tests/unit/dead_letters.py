@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import AsyncIterator
 
 from cqs.queue import Queue, Redrive
-from cqs.service import move_tasks
-from cqs.service.move_board import ACTIVE
+from cqs.service import move_runner, move_tasks
+from cqs.service.move_table import ACTIVE
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveTask
 from tests.cluster import Town
@@ -50,12 +50,7 @@ async def with_dead_letters(*bodies: str) -> tuple[Town, Bench, Bench, Queue, Qu
 @contextlib.asynccontextmanager
 async def running(bench: Bench) -> AsyncIterator[None]:
     """Runs the runner, and stops it at the end."""
-
-    async def pause(duration_ms: int) -> None:
-        bench.clock.advance_ms(duration_ms)
-        await asyncio.sleep(0)
-
-    runner = asyncio.create_task(move_tasks.run(bench.engine, pause))
+    runner = asyncio.create_task(move_runner.run(bench.engine))
     try:
         yield
     finally:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from cqs.errors import InvalidParameterValue
-from cqs.service import repair, residency
 from cqs.service.delete import delete
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
@@ -27,8 +26,8 @@ async def test_a_consumer_keeps_its_message_while_the_cache_has_lost_it(is_filli
 
     if epoch is not None:
         await bench.cache.drop(shard_of(queue))
-    await residency.fill(bench.engine, queue)
-    await repair.step(bench.engine)
+    await bench.engine.coherence.filler.fill(queue)
+    await bench.engine.coherence.repair.step()
     bench.clock.advance_ms(SECOND_MS)
     await bench.cache.reveal(shard_of(queue), queue.settings.retention_ms, 100)
     assert await bench.bodies(queue) == []

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.errors import ServiceUnavailable
-from cqs.service.membership import AHEAD_MS_MAX
 from tests.cluster import Town
 from tests.engine import Bench
 

@@ -7,17 +7,17 @@ import asyncio
 
 import pytest
 
+from cqs.coherence.dirty_marks import FRESH_S
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import queues
 from cqs.service.delete import delete
-from cqs.service.deliver import Delivery
-from cqs.service.marking import FRESH_S, is_doubted, run
+from cqs.service.receive import Delivery
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
 from tests.cluster import Cut, Town, two_nodes, waits_for_marks
-from tests.engine import Bench
+from tests.engine import Bench, sleeping
 
 SECOND_MS = 1_000
 
@@ -99,7 +99,7 @@ async def test_a_node_out_of_reach_of_the_cache_serves_from_the_store_when_the_o
 async def test_marks_are_looked_at_often_enough_to_believe_the_cache_and_a_store_that_is_away_is_asked_again() -> None:
     town, a, _, queue = await two_nodes()
     town.clock.advance_ms(SECOND_MS)
-    doubted: list[bool] = []
+    reporting_in_doubt: list[bool] = []
     coordination = a.engine.cluster.coordination
     dirty_marks = coordination.dirty_marks
 
@@ -107,16 +107,16 @@ async def test_marks_are_looked_at_often_enough_to_believe_the_cache_and_a_store
         raise StoreUnavailable("away")
 
     async def pause(ms: int) -> None:
-        doubted.append(is_doubted(a.engine, shard_of(queue)))
-        coordination.dirty_marks = away if len(doubted) in range(3, 8) else dirty_marks  # type: ignore[method-assign]
+        reporting_in_doubt.append(a.engine.coherence.marks.is_suspect(shard_of(queue)))
+        coordination.dirty_marks = away if len(reporting_in_doubt) in range(3, 8) else dirty_marks  # type: ignore[method-assign]
         town.clock.advance_ms(ms)
-        if len(doubted) == 10:
+        if len(reporting_in_doubt) == 10:
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await run(a.engine, pause)
+        await sleeping(a.engine, pause, a.engine.coherence.marks.run())
 
-    assert doubted == [False] * 6 + [True] * 2 + [False] * 2
+    assert reporting_in_doubt == [False] * 6 + [True] * 2 + [False] * 2
 
 
 async def test_a_mark_outlasts_a_beat_while_the_store_is_served_from_under_it() -> None:

@@ -8,13 +8,13 @@ from collections.abc import AsyncIterator
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.coherence.dirty_marks import FRESH_S, LINGER_S
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import queues, repair, residency, revisibility
+from cqs.service import queues, revisibility
 from cqs.service.delete import delete
-from cqs.service.marking import FRESH_S, LINGER_S
 from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.send import Draft, send
+from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Stored
 from cqs.store.memory import MemoryStore
@@ -29,7 +29,7 @@ def waited(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 async def say(bench: Bench, queue: Queue, body: str) -> None:
-    await send(bench.engine, queue, Draft(body, group="g", dedup_id=body), "sender")
+    await send(bench.engine, queue, MessageInput(body, group="g", dedup_id=body), "sender")
 
 
 async def test_a_put_that_is_lost_holds_back_what_is_sent_later_through_another_node() -> None:
@@ -46,7 +46,7 @@ async def test_a_put_that_is_lost_holds_back_what_is_sent_later_through_another_
     await say(b, queue, "8")
     await town.beat()
     assert await b.bodies(queue) == []
-    await repair.step(a.engine)
+    await a.engine.coherence.repair.step()
     await town.beat("a", "b")
 
     assert await b.bodies(queue) == ["7", "8"]
@@ -140,7 +140,7 @@ async def test_a_message_that_no_cache_confirmed_is_not_acknowledged_before_it_i
     coordination.mark_dirty = mark_dirty  # type: ignore[method-assign]
 
     await say(b, queue, "7")
-    await repair.step(b.engine)
+    await b.engine.coherence.repair.step()
     town.clock.advance_ms(round(LINGER_S * 1_000))
     await town.beat("b", "a")
     assert await a.bodies(queue) == ["7"]
@@ -159,7 +159,7 @@ async def test_what_one_data_centre_alone_may_have_is_acknowledged_when_all_have
     await say(b, queue, "7")
     await say(b, queue, "8")
     for node in (a, b):
-        await repair.step(node.engine)
+        await node.engine.coherence.repair.step()
     await town.beat("a", "b")
 
     assert await b.bodies(queue) == ["7", "8"]
@@ -212,7 +212,7 @@ async def test_a_repeat_while_the_queue_is_filled_gives_nobody_what_somebody_hol
             yield page
 
     town.store.scan = repeated_first  # type: ignore[method-assign]
-    await residency.fill(b.engine, queue)
+    await b.engine.coherence.filler.fill(queue)
     await town.beat("a", "b")
 
     assert await b.bodies(queue) == []

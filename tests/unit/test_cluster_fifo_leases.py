@@ -8,7 +8,6 @@ import pytest
 
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
-from cqs.service import residency
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
 from tests.cluster import two_nodes
@@ -24,7 +23,7 @@ async def test_messages_that_another_node_took_while_their_leases_were_written_a
     async def late(queue: Queue, leases: Sequence[Lease]) -> None:
         monkeypatch.setattr(town.store, "lease", write)
         await town.cache.drop(shard_of(queue))
-        await residency.fill(b.engine, queue)
+        await b.engine.coherence.filler.fill(queue)
         taken_by_b.extend(await b.bodies(queue))
         await write(queue, leases)
 
@@ -41,7 +40,7 @@ async def test_a_lease_that_was_refilled_from_the_store_is_still_the_receivers(m
     async def first(queue: Queue, leases: Sequence[Lease]) -> None:
         await write(queue, leases)
         await town.cache.drop(shard_of(queue))
-        await residency.fill(b.engine, queue)
+        await b.engine.coherence.filler.fill(queue)
 
     monkeypatch.setattr(town.store, "lease", first)
 

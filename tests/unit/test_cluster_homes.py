@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from cqs.cache.interface import Residency
+from cqs.cluster.homes import BELIEVED_MS, GRACE_MS, HOLD_MS
 from cqs.errors import StoreUnavailable
 from cqs.service.delete import delete
-from cqs.service.homes import BELIEVED_MS, GRACE_MS, HOLD_MS
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from tests.datacenters import LONG_MS, SECOND_MS, move_to, pass_ms, two
@@ -118,7 +118,7 @@ async def test_what_can_t_be_read_when_it_is_told_stops_no_beat_and_is_put_later
     await town.beat("b")
     town.store.fail("read", StoreUnavailable("its partition has no quorum"))
     await town.beat("a")
-    assert a.engine.cluster.unheard == []
+    assert a.engine.cluster.announcements.inbox == []
     await town.beat("a")
 
     assert await a.bodies(queue) == ["one"]
@@ -143,7 +143,7 @@ async def test_a_home_stays_for_a_while() -> None:
     await b.receive(queue)
     await b.engine.background.drain()
 
-    home = await homes.look(shard_of(queue))
+    home = await homes.read(shard_of(queue))
     assert home is not None
     assert home.datacenter == "dc1"
 

@@ -8,17 +8,17 @@ import msgspec
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.cluster.homes import BELIEVED_MS, CHECK_MS, GRACE_MS, HOLD_MS, Homes
+from cqs.coherence.registry_sync import SYNC_MS
 from cqs.errors import QueueDoesNotExist, ServiceUnavailable
 from cqs.queue import Queue, QueueName
-from cqs.service import lookup, queues, residency
+from cqs.service import queues
 from cqs.service.delete import delete
-from cqs.service.hearing import HEARD_MS
-from cqs.service.homes import BELIEVED_MS, CHECK_MS, GRACE_MS, HOLD_MS, Homes
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Announcement, Home
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, drain, pass_ms, two, unserved
-from tests.engine import Bench
+from tests.engine import Bench, sleeping
 
 
 def homes_of(bench: Bench) -> Homes:
@@ -34,7 +34,7 @@ async def test_what_is_sent_after_a_purge_through_another_data_centre_is_kept() 
     async def pause(ms: int) -> None:
         await pass_ms(town, ms)
 
-    await queues.purge(b.engine, queue, pause)
+    await sleeping(b.engine, pause, queues.purge(b.engine, queue))
     await a.send(a.engine.registry.find(queue.key), "after")
 
     assert await a.bodies(a.engine.registry.find(queue.key)) == ["after"]
@@ -43,7 +43,7 @@ async def test_what_is_sent_after_a_purge_through_another_data_centre_is_kept() 
 async def test_a_home_that_was_stopped_acknowledges_nothing_sent_after_a_purge_that_it_has_not_heard_of() -> None:
     town, a, b, queue = await two()
 
-    await queues.purge(b.engine, queue, town.pause_of("b"))
+    await sleeping(b.engine, town.pause_of("b"), queues.purge(b.engine, queue))
     with pytest.raises(ServiceUnavailable, match="purged"):
         await a.send(queue, "lost")
     await a.send(a.engine.registry.find(queue.key), "again")
@@ -63,7 +63,7 @@ async def test_a_home_that_was_stopped_looks_at_the_queue_once_and_not_for_each_
         return await find(key)
 
     monkeypatch.setattr(a.store, "find", watched)
-    town.clock.advance_ms(HEARD_MS)
+    town.clock.advance_ms(SYNC_MS)
     for body in ("one", "two", "three"):
         await a.send(queue, body)
 
@@ -76,11 +76,11 @@ async def test_what_is_sent_to_a_queue_created_anew_after_a_deletion_through_ano
     async def pause(ms: int) -> None:
         await pass_ms(town, ms)
 
-    await queues.delete(b.engine, queue, pause)
+    await sleeping(b.engine, pause, queues.delete(b.engine, queue))
     new = await b.create(queue.name)
     with pytest.raises(QueueDoesNotExist):
         a.engine.registry.find(queue.key)
-    await a.send(await lookup.find(a.engine, queue.key), "after")
+    await a.send(await a.engine.coherence.registry_sync.find(queue.key), "after")
 
     assert [message.body for message in await b.stored(new)] == ["after"]
 
@@ -102,12 +102,12 @@ async def test_of_two_data_centres_that_take_a_first_home_at_one_moment_one_lets
 async def test_a_home_that_was_not_replicated_yet_is_looked_for_again_when_news_tell_of_it() -> None:
     town, a, b, queue = await unserved()
     shard = shard_of(queue)
-    assert await homes_of(b).look(shard) is None
+    assert await homes_of(b).read(shard) is None
 
     await homes_of(a).take(shard)
     await town.beat("b")
 
-    assert await homes_of(b).look(shard) == town.shared.homes[queue.uid, 0]
+    assert await homes_of(b).read(shard) == town.shared.homes[queue.uid, 0]
 
 
 async def test_of_two_changes_that_made_the_same_version_all_nodes_know_the_one_that_stayed() -> None:
@@ -164,7 +164,7 @@ async def test_what_a_home_took_before_it_heard_that_it_is_none_any_more_keeps_i
         town.clock.advance_ms(1)
         await b.send(queue, "four")
     await pass_ms(town, 2 * SECOND_MS)
-    residency.ensure(b.engine, queue)
+    b.engine.coherence.filler.start(queue)
     await pass_ms(town, SECOND_MS)
 
     assert await drain(b, queue) == ["two", "three", "four"]
@@ -172,7 +172,7 @@ async def test_what_a_home_took_before_it_heard_that_it_is_none_any_more_keeps_i
 
 async def cut_off(bench: Bench, queue: Queue, patched: pytest.MonkeyPatch) -> None:
     """Cuts the node's data centre off from the other one."""
-    coordination, known = bench.engine.cluster.coordination, await homes_of(bench).look(shard_of(queue))
+    coordination, known = bench.engine.cluster.coordination, await homes_of(bench).read(shard_of(queue))
 
     async def home(*_: object) -> Home | None:
         return known
@@ -181,7 +181,7 @@ async def cut_off(bench: Bench, queue: Queue, patched: pytest.MonkeyPatch) -> No
         return []
 
     patched.setattr(coordination, "home", home)
-    patched.setattr(coordination, "news", news)
+    patched.setattr(coordination, "read_announcements", news)
 
 
 async def draw_home(town: Town, bench: Bench, queue: Queue) -> None:
@@ -189,6 +189,6 @@ async def draw_home(town: Town, bench: Bench, queue: Queue) -> None:
     filled."""
     await pass_ms(town, HOLD_MS)
     for _ in range(3 * GRACE_MS // SECOND_MS):
-        residency.ensure(bench.engine, queue)
+        bench.engine.coherence.filler.start(queue)
         await pass_ms(town, SECOND_MS)
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY

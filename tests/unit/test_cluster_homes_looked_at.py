@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cqs.cache.interface import Residency, State
-from cqs.service.homes import HOLD_MS
+from cqs.cluster.homes import HOLD_MS
 from cqs.service.peek import find, oldest, peek
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
@@ -18,7 +18,7 @@ async def home_of(bench: Bench, name: str) -> str:
     queue = next(one for one in bench.engine.registry if one.name == name)
     homes = bench.engine.cluster.homes
     assert homes is not None
-    home = await homes.look(shard_of(queue))
+    home = await homes.read(shard_of(queue))
     return home.datacenter if home is not None else ""
 
 

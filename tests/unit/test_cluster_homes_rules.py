@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.homes import AWAY_MS, BELIEVED_MS, COVER_MS, HOLD_MS, RETURN_MS
 from cqs.errors import ServiceUnavailable, StoreUnavailable
 from cqs.service import queues
 from cqs.service.delete import delete
-from cqs.service.homes import AWAY_MS, BELIEVED_MS, COVER_MS, HOLD_MS, RETURN_MS
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, move_to, pass_ms, two
@@ -77,7 +77,7 @@ async def test_a_node_that_restarts_draws_no_home() -> None:
 
     homes = again.engine.cluster.homes
     assert homes is not None
-    home = await homes.look(shard_of(queue))
+    home = await homes.read(shard_of(queue))
     assert home is not None
     assert home.datacenter == "dc1"
     assert await a.bodies(queue) == ["one"]
@@ -107,7 +107,7 @@ async def test_a_cluster_of_one_data_centre_asks_for_no_home() -> None:
     await town.beat()
 
     assert a.engine.cluster.homes is None
-    assert a.engine.cache is town.cache
+    assert a.engine.cache is town.links["a"]
     assert await a.bodies(queue) == ["one"]
     assert town.shared.homes == {}
 

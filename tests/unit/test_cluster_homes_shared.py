@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.homes import HOLD_MS, RETURN_MS, Homes
 from cqs.errors import OutcomeUnknown
 from cqs.queue import Queue
 from cqs.service import queues
-from cqs.service.homes import HOLD_MS, RETURN_MS, Homes
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
 from tests.cluster import Town
 from tests.datacenters import SECOND_MS, pass_ms, two
-from tests.engine import Bench
+from tests.engine import Bench, sleeping
 
 TICK_MS = 250
 
@@ -78,7 +78,7 @@ async def test_a_home_taken_by_a_node_that_died_before_it_could_tell_begins_when
         await take(b, shard_of(queue))
     del town.nodes["b"]
     for bench in town.nodes.values():
-        await homes_of(bench).look(shard_of(queue))
+        await homes_of(bench).read(shard_of(queue))
 
     at_home = await watch(town, shard_of(queue), RETURN_MS)
 
@@ -92,19 +92,19 @@ async def test_what_is_lost_with_a_home_is_the_shard_of_the_queue_as_it_was_last
     async def pause(ms: int) -> None:
         await pass_ms(town, ms)
 
-    await queues.purge(a.engine, queue, pause)
+    await sleeping(a.engine, pause, queues.purge(a.engine, queue))
     purged = a.engine.registry.find(queue.key)
     await a.bodies(purged)
     await take(b, shard_of(purged))
     await town.beat("b")
     lost: list[Shard] = []
-    still_lost = homes_of(a).still_lost
+    pop_lost = homes_of(a).pop_lost
 
     def watched() -> list[Shard]:
-        lost.extend(still_lost())
+        lost.extend(pop_lost())
         return lost
 
-    homes_of(a).still_lost = watched  # type: ignore[method-assign]
+    homes_of(a).pop_lost = watched  # type: ignore[method-assign]
     await town.beat("a")
 
     assert lost == [shard_of(purged)]

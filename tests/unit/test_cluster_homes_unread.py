@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster import homes as homes_module
+from cqs.cluster.homes import CHECK_MS, READS_MS, Homes
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import homes as homes_module
-from cqs.service.homes import CHECK_MS, READS_MS, Homes
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Home
 from tests.cluster import Town
@@ -45,7 +45,7 @@ async def two_queues(monkeypatch: pytest.MonkeyPatch) -> tuple[Town, Bench, Queu
     town, a, _, one = await two()
     two_ = await a.create("other")
     for queue in (one, two_):
-        await homes_of(a).look(shard_of(queue))
+        await homes_of(a).read(shard_of(queue))
     town.clock.advance_ms(CHECK_MS)
     return town, a, one, two_
 

@@ -6,17 +6,17 @@ from collections.abc import Mapping
 
 import pytest
 
-from cqs.service import marking, residency
-from cqs.service.lists import SPLIT_LOOKS, Listed
-from cqs.service.membership import LIFE_MS
+from cqs.cluster.membership import NODE_TTL_MS
+from cqs.cluster.server_lists import SPLIT_HEARTBEATS, ServerListUser
+from cqs.node import bootstrap
 from cqs.sharding.shard import shard_of
 from tests.cluster import PLACE, Town
-from tests.engine import Bench
+from tests.engine import Bench, sleeping
 
 OLD, OTHER, NEW = "1 aa", "1 bb", "2 cc"
 
 
-class Servers(Listed):
+class Servers(ServerListUser):
     """A list of servers, and the list that replaced it."""
 
     def __init__(self, text: str, run_id: str = "r1") -> None:
@@ -53,7 +53,7 @@ async def open_again(town: Town, bench: Bench, *beating: str) -> int:
         looks += 1
         await town.beat(*beating)
 
-    await residency.open_all(bench.engine, pause)
+    await sleeping(bench.engine, pause, bootstrap.start(bench.engine))
     return looks
 
 
@@ -62,14 +62,14 @@ async def test_a_node_of_a_newer_list_serves_when_those_of_the_older_one_have_gi
     old, new = Servers(OLD), Servers(NEW)
     a, b = await town.node("a", listed=old), await town.node("b", listed=old)
     c = await town.node("c")
-    c.engine.cluster.membership.lists.listed = new
+    c.engine.cluster.membership.server_lists.own = new
 
     assert await open_again(town, c, "a", "b") == 2
 
     assert (old.in_use, new.in_use) == ("", NEW)
     for one in (a, b):
-        assert not one.engine.cluster.membership.tends(PLACE)
-    assert c.engine.cluster.membership.tends(PLACE)
+        assert not one.engine.cluster.membership.owns(PLACE)
+    assert c.engine.cluster.membership.owns(PLACE)
 
 
 @pytest.mark.parametrize("other", [OLD, OTHER])
@@ -81,7 +81,7 @@ async def test_a_node_that_starts_with_an_older_list_or_another_of_the_version_g
     await town.node("b", listed=first)
     town.clock.advance_ms(1)
     a = await town.node("a")
-    a.engine.cluster.membership.lists.listed = late
+    a.engine.cluster.membership.server_lists.own = late
 
     assert await open_again(town, a, "b") == 0
     await town.beat()
@@ -94,7 +94,7 @@ async def test_a_list_is_used_again_when_no_node_goes_by_the_newer_one_any_more(
     old = Servers(OLD)
     await town.node("a", listed=old)
     b = await town.node("b")
-    b.engine.cluster.membership.lists.listed = Servers(NEW)
+    b.engine.cluster.membership.server_lists.own = Servers(NEW)
     await town.beat("b", "a")
     assert old.in_use == ""
 
@@ -109,7 +109,7 @@ async def test_nodes_that_do_not_tell_their_lists_are_waited_for_by_nobody() -> 
     b = await town.node("b", listed=Servers(NEW))
 
     assert await open_again(town, b, "a") == 0
-    assert b.engine.cluster.membership.tends(PLACE)
+    assert b.engine.cluster.membership.owns(PLACE)
 
 
 async def test_of_two_nodes_that_reach_two_servers_by_one_name_the_younger_keeps_from_its_own() -> None:
@@ -118,7 +118,7 @@ async def test_of_two_nodes_that_reach_two_servers_by_one_name_the_younger_keeps
     await town.node("b", listed=first)
     town.clock.advance_ms(1)
     a = await town.node("a")
-    a.engine.cluster.membership.lists.listed = late
+    a.engine.cluster.membership.server_lists.own = late
 
     assert await open_again(town, a, "b") == 1
     await town.beat()
@@ -141,7 +141,7 @@ async def test_nodes_that_see_a_server_restart_one_after_the_other_reach_one_ser
     await town.beat()
     town.lost["a"].append(PLACE)
     late.ids = {PLACE: "r2"}
-    for _ in range(SPLIT_LOOKS + 1):
+    for _ in range(SPLIT_HEARTBEATS + 1):
         await town.beat()
     town.lost["a"].clear()
     first.ids = {PLACE: "r2"}
@@ -165,11 +165,11 @@ async def test_a_node_that_did_not_beat_for_as_long_as_it_lives_does_not_believe
     a = await town.node("a")
     queue = await a.create("orders")
     await town.beat()
-    assert not marking.is_doubted(a.engine, shard_of(queue))
+    assert not a.engine.coherence.marks.is_suspect(shard_of(queue))
 
-    town.clock.advance_ms(LIFE_MS)
-    await marking.look(a.engine)
-    assert marking.is_doubted(a.engine, shard_of(queue))
+    town.clock.advance_ms(NODE_TTL_MS)
+    await a.engine.coherence.marks.read()
+    assert a.engine.coherence.marks.is_suspect(shard_of(queue))
 
     await town.beat()
-    assert not marking.is_doubted(a.engine, shard_of(queue))
+    assert not a.engine.coherence.marks.is_suspect(shard_of(queue))

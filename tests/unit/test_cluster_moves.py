@@ -7,21 +7,17 @@ import asyncio
 import pytest
 
 from cqs import limits
+from cqs.cluster import leadership
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist, StoreUnavailable
 from cqs.queue import Queue, QueueName
-from cqs.service import leadership, move_tasks, queues, revisibility
-from cqs.service.move_batch import NO_QUEUE
-from cqs.service.move_runner import LEASE_MS, step
+from cqs.service import move_tasks, queues, revisibility
+from cqs.service.move_runner import LEASE_MS, NO_QUEUE, step
 from cqs.store.interface import MoveStatus, MoveTask
 from tests.cluster import Town
-from tests.engine import ACCOUNT, Bench, until
+from tests.engine import ACCOUNT, Bench, no_pause, sleeping, until
 from tests.unit.dead_letters import running, with_dead_letters
 
 DEAD = QueueName(ACCOUNT, "dead")
-
-
-async def no_pause(_: int) -> None:
-    pass
 
 
 async def received_once(bench: Bench, queue: Queue, body: str) -> None:
@@ -60,8 +56,8 @@ async def test_a_move_task_fails_when_another_node_has_just_deleted_the_target(i
     await queues.delete(b.engine, orders)
 
     with pytest.raises(QueueDoesNotExist):
-        await step(a.engine, handle, no_pause)
-    assert await step(a.engine, handle, no_pause) is None
+        await sleeping(a.engine, no_pause, step(a.engine, handle))
+    assert await sleeping(a.engine, no_pause, step(a.engine, handle)) is None
 
     task = a.engine.moves.get(handle)
     assert task is not None
@@ -74,7 +70,7 @@ async def test_a_move_task_moves_to_what_another_node_has_just_purged() -> None:
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 0)
     await queues.purge(b.engine, orders)
 
-    await step(a.engine, handle, no_pause)
+    await sleeping(a.engine, no_pause, step(a.engine, handle))
 
     assert await b.bodies(b.engine.registry.find(orders.key)) == ["one"]
 
@@ -86,7 +82,7 @@ async def test_a_cancel_that_comes_when_the_task_has_ended_leaves_no_active_task
 
     async def save_late(task: MoveTask) -> None:
         if task.status is MoveStatus.CANCELLING:
-            while await step(a.engine, handle, no_pause) is not None:
+            while await sleeping(a.engine, no_pause, step(a.engine, handle)) is not None:
                 pass
         await save(task)
 
@@ -169,7 +165,7 @@ async def kill_mover(town: Town, a: Bench, handle: str, at: str, monkeypatch: py
     with monkeypatch.context() as patched:
         patched.setattr(at, killed)
         with pytest.raises(Killed):
-            await step(a.engine, handle, no_pause)
+            await sleeping(a.engine, no_pause, step(a.engine, handle))
     await town.kill("a")
     town.clock.advance_ms(leadership.LEASE_MS)
     await town.beat()
@@ -180,7 +176,7 @@ async def test_what_a_mover_that_was_killed_had_moved_is_not_handed_out_from_its
 ) -> None:
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
-    await kill_mover(town, a, handle, "cqs.service.carry.confirm.remove", monkeypatch)
+    await kill_mover(town, a, handle, "cqs.coherence.write_path.WritePath.remove_from_cache", monkeypatch)
     async with running(b):
         await until(lambda: not b.engine.moves.active())
     town.clock.advance_ms(LEASE_MS)
@@ -196,7 +192,7 @@ async def test_what_a_mover_that_was_killed_had_taken_is_moved_before_the_task_e
 ) -> None:
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
-    await kill_mover(town, a, handle, "cqs.service.move_batch.contents", monkeypatch)
+    await kill_mover(town, a, handle, "cqs.coherence.transfer.Transfer.read_contents", monkeypatch)
     async with running(b):
         await until(lambda: b.engine.moves.is_loaded)
         while b.engine.moves.active():

@@ -14,12 +14,8 @@ from cqs.service import move_tasks, queues
 from cqs.service.move_runner import step
 from cqs.store.interface import Move, TargetGone
 from tests.cluster import Town
-from tests.engine import Bench, until
+from tests.engine import Bench, no_pause, sleeping, until
 from tests.unit.dead_letters import with_dead_letters
-
-
-async def no_pause(_: int) -> None:
-    pass
 
 
 async def with_unanswered_moves(*, is_done: bool) -> tuple[Bench, Bench, Queue, Queue, str]:
@@ -69,7 +65,7 @@ async def test_a_move_task_moves_nothing_to_what_is_purged_or_deleted_after_it_w
     frozen = Frozen(town, b, orders, is_purged=is_purged)
 
     with pytest.raises(TargetGone):
-        await step(a.engine, handle, no_pause)
+        await sleeping(a.engine, no_pause, step(a.engine, handle))
 
     assert frozen.is_over
     assert await b.bodies(dead) == ["one"]
@@ -82,7 +78,7 @@ async def test_a_move_that_is_made_again_goes_to_what_was_purged_meanwhile(is_do
     async def purge(_: int) -> None:
         await queues.purge(b.engine, orders)
 
-    while await step(a.engine, handle, purge) is not None:
+    while await sleeping(a.engine, purge, step(a.engine, handle)) is not None:
         pass
 
     assert await b.bodies(b.engine.registry.find(orders.key)) == ([] if is_done else ["one"])
@@ -97,6 +93,6 @@ async def test_a_move_ends_when_the_target_is_deleted_before_it_is_made_again(is
         await queues.delete(b.engine, orders)
 
     with pytest.raises(QueueDoesNotExist):
-        await step(a.engine, handle, delete)
+        await sleeping(a.engine, delete, step(a.engine, handle))
 
     assert await b.bodies(dead) == ([] if is_done else ["one"])

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.membership import HEARTBEAT_MS, NODE_TTL_MS
 from cqs.errors import ServiceUnavailable
-from cqs.service import heartbeat
-from cqs.service.membership import BEAT_MS, LIFE_MS
+from cqs.node import heartbeat
 from tests.cluster import Town
 from tests.engine import Bench
 
 
 async def beat(town: Town, *benches: Bench) -> None:
     for bench in benches:
-        town.clock.advance_ms(BEAT_MS)
+        town.clock.advance_ms(HEARTBEAT_MS)
         await heartbeat.step(bench.engine)
 
 
@@ -35,7 +35,7 @@ async def test_the_elder_of_two_nodes_of_one_name_takes_no_messages_until_the_ot
     assert "An older node is also named a" in younger.engine.cluster.membership.name_trouble()
     await younger.send(queue, "of the younger one")
 
-    town.clock.advance_ms(LIFE_MS)
+    town.clock.advance_ms(NODE_TTL_MS)
     await beat(town, elder)
     await elder.send(queue, "two")
     assert membership.name_problem() == ""

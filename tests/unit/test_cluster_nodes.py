@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.cluster.leadership import LEASE_MS
 from cqs.errors import CacheUnavailable, CannotStart
-from cqs.service import move_tasks
-from cqs.service.leadership import LEASE_MS
+from cqs.service import move_runner, move_tasks
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import MoveStatus
 from tests.cluster import Town
@@ -115,7 +115,7 @@ async def test_a_move_task_of_one_node_is_carried_out_by_the_leader_and_seen_by_
     town, a, b, queue, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(b.engine, dead.arn, queue.arn, 0)
     assert b.engine.moves.active()
-    runners = [asyncio.create_task(move_tasks.run(node.engine)) for node in (a, b)]
+    runners = [asyncio.create_task(move_runner.run(node.engine)) for node in (a, b)]
     await town.beat()
     await until(lambda: a.engine.moves.get(handle) is not None and not a.engine.moves.active())
 
@@ -163,11 +163,11 @@ async def test_a_node_with_a_cache_of_its_own_does_not_start_among_others(monkey
     town = Town()
     await town.node("a", is_cache_shared=False)
 
-    async def beating(pause_ms: float) -> None:
-        town.clock.advance_ms(round(pause_ms * 1_000))
-        await town.nodes["a"].engine.cluster.membership.beat()
+    async def beating(duration_s: float) -> None:
+        town.clock.advance_ms(round(duration_s * 1_000))
+        await town.nodes["a"].engine.cluster.membership.send_heartbeat()
 
-    monkeypatch.setattr("asyncio.sleep", beating)
+    monkeypatch.setattr(town.clock, "sleep", beating)
     with pytest.raises(CannotStart, match="node a serves"):
         await town.node("b", is_cache_shared=False)
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.cluster.membership import NODE_TTL_MS
+from cqs.coherence.dirty_marks import FRESH_S
 from cqs.errors import CacheUnavailable
-from cqs.service import heartbeat, repair
+from cqs.node import heartbeat
 from cqs.service.delete import delete
-from cqs.service.fallback import _own_first
-from cqs.service.marking import FRESH_S
-from cqs.service.membership import LIFE_MS
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from tests.cluster import PLACE, Cut, two_nodes, waits_for_marks
@@ -94,14 +93,14 @@ async def test_a_mark_goes_when_all_is_repaired() -> None:
     cut.cut()
     await a.send(queue, "one")
     await town.beat()
-    assert b.engine.marks.is_on(shard_of(queue))
+    assert shard_of(queue) in b.engine.coherence.marks
 
     cut.mend()
-    await repair.step(a.engine)
+    await a.engine.coherence.repair.step()
     await town.beat("a", "b")
 
-    assert not a.engine.marks.is_on(shard_of(queue))
-    assert not b.engine.marks.is_on(shard_of(queue))
+    assert shard_of(queue) not in a.engine.coherence.marks
+    assert shard_of(queue) not in b.engine.coherence.marks
     assert await b.bodies(queue) == ["one"]
 
 
@@ -114,7 +113,7 @@ async def test_a_node_that_ends_repairs_what_it_can_and_leaves_no_mark() -> None
 
     await heartbeat.leave(a.engine)
     del town.nodes["a"]
-    town.clock.advance_ms(LIFE_MS)
+    town.clock.advance_ms(NODE_TTL_MS)
     await town.beat()
     await town.beat()
 
@@ -168,8 +167,8 @@ async def test_what_one_node_handed_out_from_the_store_another_does_not_take_fro
     for name in ("a", "b"):
         town.lost[name].clear()
     await town.beat()
-    await repair.step(a.engine)
-    await repair.step(b.engine)
+    await a.engine.coherence.repair.step()
+    await b.engine.coherence.repair.step()
 
     (second,) = await b.receive(queue)
     assert {first.message.body, second.message.body} == {"one", "two"}
@@ -198,7 +197,7 @@ async def test_nodes_that_serve_from_the_store_begin_with_rows_of_their_own() ->
     await town.beat()
     rows = list(range(100))
 
-    mine, yours = (_own_first(bench.engine, queue, rows) for bench in (a, b))
+    mine, yours = (bench.engine.coherence.fallback.sort_own_rows_first(queue, rows) for bench in (a, b))
 
     assert sorted(mine) == sorted(yours) == rows
     assert not set(mine[:30]) & set(yours[:30])
@@ -211,7 +210,7 @@ async def test_a_node_that_was_taken_for_dead_makes_its_mark_anew(monkeypatch: p
     (one,) = await a.receive(queue)
     Cut(town, "a").cut()
     await delete(a.engine, queue, one.handle)
-    town.clock.advance_ms(2 * LIFE_MS)
+    town.clock.advance_ms(2 * NODE_TTL_MS)
     await town.beat("b")
     town.clock.advance_ms(SECOND_MS)
     await town.beat("b")
@@ -240,7 +239,7 @@ async def test_a_mark_of_a_former_life_is_taken_over_though_the_clock_was_set_ba
     town.clock.advance_ms(-3_600_000)
     town.shared.nodes.clear()
     town.shared.leaders.clear()
-    object.__setattr__(b.engine.marks, "read_s", float("-inf"))
+    object.__setattr__(b.engine.coherence.marks, "read_s", float("-inf"))
 
     await town.node("a")
     await town.beat()

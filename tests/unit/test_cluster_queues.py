@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.coherence.registry_sync import LOOKUPS_BURST
 from cqs.errors import (
     OutcomeUnknown,
     QueueDoesNotExist,
@@ -15,8 +16,7 @@ from cqs.errors import (
     StoreUnavailable,
 )
 from cqs.queue import Queue, QueueName, Redrive
-from cqs.service import lookup, news, queues, tags
-from cqs.service.cluster import LOOKUPS_BURST
+from cqs.service import queues, tags
 from cqs.service.engine import Engine
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
@@ -31,7 +31,7 @@ async def test_a_queue_works_through_another_node_at_once() -> None:
     a, b = await town.node("a"), await town.node("b")
     await a.create("orders")
 
-    found = await lookup.find(b.engine, ORDERS)
+    found = await b.engine.coherence.registry_sync.find(ORDERS)
     await b.send(found, "one")
 
     assert await a.bodies(found) == ["one"]
@@ -42,16 +42,16 @@ async def test_looking_up_unknown_names_is_bounded_and_news_still_come() -> None
     a, b = await town.node("a"), await town.node("b")
     for number in range(LOOKUPS_BURST):
         with pytest.raises(QueueDoesNotExist):
-            await lookup.find(b.engine, QueueName(ACCOUNT, f"none-{number}"))
+            await b.engine.coherence.registry_sync.find(QueueName(ACCOUNT, f"none-{number}"))
     town.store.fail("find", StoreUnavailable("asked too often"))
     await a.create("orders")
 
     with pytest.raises(QueueDoesNotExist):
-        await lookup.find(b.engine, ORDERS)
+        await b.engine.coherence.registry_sync.find(ORDERS)
     with pytest.raises(StoreUnavailable):
         await town.beat("b")
     await town.beat("b")
-    assert await lookup.find(b.engine, ORDERS)
+    assert await b.engine.coherence.registry_sync.find(ORDERS)
 
 
 async def test_a_node_that_is_alone_never_asks_the_store_for_a_name() -> None:
@@ -59,7 +59,7 @@ async def test_a_node_that_is_alone_never_asks_the_store_for_a_name() -> None:
     bench.store.fail("find", StoreUnavailable("asked"))
 
     with pytest.raises(QueueDoesNotExist):
-        await lookup.find(bench.engine, ORDERS)
+        await bench.engine.coherence.registry_sync.find(ORDERS)
 
 
 async def test_changes_tags_and_deletion_are_heard_at_the_next_beat() -> None:
@@ -192,7 +192,7 @@ async def test_news_that_could_not_be_told_are_told_at_the_next_beat(monkeypatch
     await town.beat("a", "b")
 
     assert b.engine.registry.get(ORDERS) is not None
-    assert a.engine.cluster.unsaid == []
+    assert a.engine.cluster.announcements.outbox == []
 
 
 async def test_a_node_that_was_away_too_long_reads_everything(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -203,7 +203,7 @@ async def test_a_node_that_was_away_too_long_reads_everything(monkeypatch: pytes
     await queues.delete(a.engine, gone)
     await a.create("orders")
 
-    await news.reload(b.engine)
+    await b.engine.coherence.registry_sync.reload()
 
     assert [queue.name for queue in b.engine.registry] == ["orders"]
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.coherence import dirty_marks
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import marking, repair
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
 from tests.cluster import Cut, Town, two_nodes, waits_for_marks
@@ -22,9 +22,9 @@ async def send_in_an_outage(town: Town, a: Bench, queue: Queue) -> None:
 
 
 async def settle(town: Town, a: Bench) -> None:
-    for _ in range(round(2 * marking.LINGER_S)):
+    for _ in range(round(2 * dirty_marks.LINGER_S)):
         town.clock.advance_ms(1_000)
-        await repair.step(a.engine)
+        await a.engine.coherence.repair.step()
         try:
             await town.beat()
         except CqsError:
@@ -49,24 +49,24 @@ async def test_a_mark_whose_writing_had_no_answer_is_removed_when_nothing_needs_
     await settle(town, a)
 
     assert await coordination.dirty_marks() == []
-    assert not b.engine.marks.is_on(shard_of(queue))
+    assert shard_of(queue) not in b.engine.coherence.marks
     assert await b.bodies(queue) == ["one"]
 
 
 async def test_a_mark_of_a_node_that_has_just_come_stays_though_the_leader_has_not_seen_that_node() -> None:
     town, a, _, queue = await two_nodes()
     new = await town.node("c")
-    membership, marks = a.engine.cluster.membership, a.engine.marks
-    await marking.look(a.engine)
-    await new.engine.cluster.membership.beat()
-    await marking.is_known(new.engine, shard_of(queue))
-    assert membership.is_of_the_dead(new.engine.cluster.membership.me.life)
+    membership, marks = a.engine.cluster.membership, a.engine.coherence.marks
+    await a.engine.coherence.marks.read()
+    await new.engine.cluster.membership.send_heartbeat()
+    await new.engine.coherence.marks.try_publish(shard_of(queue))
+    assert membership.is_dead(new.engine.cluster.membership.me.incarnation)
 
-    await marking.step(a.engine)
+    await a.engine.coherence.marks.step()
 
-    assert marks.is_on(shard_of(queue))
+    assert shard_of(queue) in marks
     assert len(town.shared.marks) == 1
-    assert not membership.is_of_the_dead(new.engine.cluster.membership.me.life)
+    assert not membership.is_dead(new.engine.cluster.membership.me.incarnation)
 
 
 async def test_a_mark_whose_removal_failed_is_removed_at_a_later_beat(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.membership import NODE_TTL_MS
+from cqs.coherence import dirty_set
+from cqs.coherence.handoff import DROP, DROPPED, REPAIR, REPAIRED
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import dirt
-from cqs.service.membership import LIFE_MS
-from cqs.service.send import Draft, send
-from cqs.service.telling import DROPPED, TELL, TOLD, WHOLE, hear
+from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Announcement
 from tests.cluster import PLACE, Cut, Town, waits_for_marks
@@ -24,7 +24,7 @@ def waited(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 async def send_each(bench: Bench, queue: Queue, *bodies: str) -> None:
     for body in bodies:
-        draft = Draft(body, group="g", dedup_id=body) if queue.settings.is_fifo else Draft(body)
+        draft = MessageInput(body, group="g", dedup_id=body) if queue.settings.is_fifo else MessageInput(body)
         await send(bench.engine, queue, draft, "sender")
 
 
@@ -44,7 +44,7 @@ async def cut_off_with_a_message(name: str = "orders.fifo") -> tuple[Town, Bench
 async def pass_lives(town: Town) -> None:
     """Nodes that no longer beat are known to be dead, and what was told before that is told again."""
     for _ in range(5):
-        town.clock.advance_ms(LIFE_MS // 2)
+        town.clock.advance_ms(NODE_TTL_MS // 2)
         await town.beat()
     await town.beat()
 
@@ -55,7 +55,7 @@ async def test_news_that_had_no_answer_is_told_again() -> None:
     announce = coordination.announce
 
     async def lost(news: Announcement) -> None:
-        assert news.kind == TELL
+        assert news.kind == REPAIR
         raise OutcomeUnknown("lost")
 
     coordination.announce = lost  # type: ignore[method-assign]
@@ -82,7 +82,7 @@ async def test_a_message_that_can_t_be_read_now_stops_no_beat_and_is_put_later()
     town, _, b, _, queue = await cut_off_with_a_message()
     town.store.fail("read", StoreUnavailable("its partition has no quorum"))
     await town.beat("a", "b")
-    assert b.engine.cluster.unheard == []
+    assert b.engine.cluster.announcements.inbox == []
 
     await pass_lives(town)
 
@@ -93,20 +93,20 @@ async def test_a_message_that_can_t_be_read_now_stops_no_beat_and_is_put_later()
 @pytest.fixture
 def few(monkeypatch: pytest.MonkeyPatch) -> None:
     """More than two dirty addresses make a shard dirty as a whole."""
-    monkeypatch.setattr(dirt, "ADDRESSES_MAX", 2)
+    monkeypatch.setattr(dirty_set, "ADDRESSES_MAX", 2)
 
 
 @pytest.mark.usefixtures("few")
 async def test_a_shard_dirty_as_a_whole_is_filled_anew_for_a_node_that_stays_cut_off() -> None:
     town, a, b, _, queue = await cut_off_with_a_message("orders")
     await send_each(a, queue, "8", "9")
-    assert a.engine.dirt.is_whole(shard_of(queue))
+    assert a.engine.coherence.dirty.is_whole(shard_of(queue))
 
     await pass_lives(town)
     await b.engine.background.drain()
 
     assert sorted(await b.bodies(queue)) == ["7", "8", "9"]
-    assert len(a.engine.dirt) == 0
+    assert len(a.engine.coherence.dirty) == 0
     assert town.shared.marks == {}
 
 
@@ -119,12 +119,12 @@ async def test_what_is_sent_after_a_whole_shard_was_told_is_told_after_that() ->
 
     await town.beat("b", "a")
     await b.engine.background.drain()
-    assert not a.engine.dirt.is_whole(shard_of(queue))
-    assert len(a.engine.dirt) == 1
+    assert not a.engine.coherence.dirty.is_whole(shard_of(queue))
+    assert len(a.engine.coherence.dirty) == 1
     await pass_lives(town)
 
     assert sorted(await b.bodies(queue), key=int) == ["7", "8", "9", "10"]
-    assert [one.kind for one in town.shared.news].count(WHOLE) == 1
+    assert [one.kind for one in town.shared.news].count(DROP) == 1
     assert town.shared.marks == {}
 
 
@@ -138,27 +138,27 @@ async def test_a_whole_shard_that_can_t_be_dropped_is_told_again() -> None:
     await b.engine.background.drain()
 
     assert sorted(await b.bodies(queue)) == ["7", "8", "9"]
-    assert len(a.engine.dirt) == 0
+    assert len(a.engine.coherence.dirty) == 0
 
 
 async def test_an_answer_to_an_earlier_run_of_a_node_cleans_nothing_of_the_next() -> None:
     town, a, b, _, queue = await cut_off_with_a_message()
-    a.engine.dirt.tell(shard_of(queue), 1, 0.0, 0.0)
-    for kind in (TOLD, DROPPED):
+    a.engine.coherence.dirty.hand_off(shard_of(queue), 1, 0.0, 0.0)
+    for kind in (REPAIRED, DROPPED):
         await b.engine.cluster.coordination.announce(Announcement(kind, f"a 1/{queue.storage_id}/1/"))
 
     await town.beat("b")
-    news = await a.engine.cluster.coordination.news()
+    news = await a.engine.cluster.coordination.read_announcements()
     assert news is not None
-    await hear(a.engine, news)
+    await a.engine.coherence.handoff.apply(news)
 
-    assert len(a.engine.dirt) == 1
+    assert len(a.engine.coherence.dirty) == 1
 
 
 async def test_news_that_was_heard_is_not_told_again() -> None:
     town, a, b, _, queue = await cut_off_with_a_message()
     await pass_lives(town)
 
-    assert [one.kind for one in town.shared.news].count(TELL) == 1
-    assert len(a.engine.dirt) == 0
+    assert [one.kind for one in town.shared.news].count(REPAIR) == 1
+    assert len(a.engine.coherence.dirty) == 0
     assert await b.bodies(queue) == ["7"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from cqs import ids
 from cqs.queue import Queue
-from cqs.service import repair
 from tests.engine import Bench, make_bench
 
 
@@ -28,5 +27,5 @@ async def test_sends_spread_over_the_rows_only_while_the_cache_is_away() -> None
     assert len(await rows_of_sends(bench, queue)) > 10
 
     bench.cache.mend()
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     assert len(await rows_of_sends(bench, queue)) == 1

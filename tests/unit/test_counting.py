@@ -6,12 +6,13 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from cqs.cache.interface import Residency, Sight
+from cqs.coherence.fill import FAILURES_MAX
 from cqs.errors import CacheUnavailable, StoreUnavailable
+from cqs.node.statistics import survey
 from cqs.queue import Queue
-from cqs.service import counting
+from cqs.service import counts
 from cqs.service import queues as queues_service
 from cqs.service.peek import with_messages
-from cqs.service.statistics import survey
 from cqs.sharding.shard import Shard, shard_of
 from tests.engine import Bench, make_bench
 
@@ -32,10 +33,10 @@ async def test_a_lost_queue_is_filled_when_somebody_asks_how_full_it_is() -> Non
     bench = await make_bench()
     queue = await lost(bench, "orders")
 
-    await counting.counts(bench.engine, queue)
+    await counts.count(bench.engine, queue)
     await bench.engine.background.drain()
 
-    assert (await counting.counts(bench.engine, queue)).ready == 2
+    assert (await counts.count(bench.engine, queue)).ready == 2
 
 
 async def test_how_full_an_empty_queue_is_costs_one_question() -> None:
@@ -49,7 +50,7 @@ async def test_how_full_an_empty_queue_is_costs_one_question() -> None:
 
     alike = replace(bench.engine, cache=SimpleNamespace(survey=look))
 
-    assert (await counting.counts(alike, queue)).ready == 0
+    assert (await counts.count(alike, queue)).ready == 0
     assert asked == [shard_of(queue)]
 
 
@@ -79,7 +80,7 @@ async def test_a_queue_that_can_not_be_filled_may_hold_messages() -> None:
     queue = await lost(bench, "orders")
     bench.cache.fail("begin_fill", CacheUnavailable("full"))
 
-    assert await counting.holding(bench.engine, [queue]) == [queue]
+    assert await counts.filter_nonempty(bench.engine, [queue]) == [queue]
 
 
 async def test_a_lost_queue_keeps_the_depth_it_had() -> None:
@@ -114,8 +115,8 @@ async def test_one_that_can_not_be_filled_holds_up_no_other() -> None:
 
 async def test_filling_stops_when_it_fails_again_and_again() -> None:
     bench = await make_bench()
-    queues = [await lost(bench, f"q{number}") for number in range(counting.FAILURES_MAX + 1)]
-    bench.cache.fail("begin_fill", StoreUnavailable("away"), times=counting.FAILURES_MAX)
+    queues = [await lost(bench, f"q{number}") for number in range(FAILURES_MAX + 1)]
+    bench.cache.fail("begin_fill", StoreUnavailable("away"), times=FAILURES_MAX)
 
     await survey(bench.engine, queues)
     await bench.engine.background.drain()
@@ -127,9 +128,9 @@ async def test_a_server_without_room_is_left_to_the_queues_that_are_used() -> No
     bench = await make_bench()
     queue = await lost(bench, "orders")
     cluster = bench.engine.cluster
-    full = replace(cluster, short=lambda: [cluster.place(shard_of(queue))])
+    full = replace(cluster, low_on_memory=lambda: [cluster.locate(shard_of(queue))])
 
-    counting.refill(replace(bench.engine, cluster=full), [queue])
+    replace(bench.engine, cluster=full).coherence.filler.start_lost([queue])
     await bench.engine.background.drain()
 
     assert await ready(bench, queue) == 0
@@ -140,12 +141,11 @@ async def test_what_may_be_at_home_in_another_data_centre_is_left_there() -> Non
     queue = await lost(bench, "orders")
     here: set[int] = set()
     homes = SimpleNamespace(is_known_here=lambda shard: shard.storage_id in here)
-    cluster = SimpleNamespace(homes=homes)
-    engine = SimpleNamespace(cluster=cluster)
+    filler = replace(bench.engine.coherence.filler, cluster=SimpleNamespace(homes=homes))
 
-    told = [counting.is_lost(engine, shard_of(queue), state) for state in Residency]  # type: ignore[arg-type]
+    told = [filler.is_lost(queue, state) for state in Residency]
     here.add(queue.storage_id)
-    now = [counting.is_lost(engine, shard_of(queue), state) for state in Residency]  # type: ignore[arg-type]
+    now = [filler.is_lost(queue, state) for state in Residency]
 
     assert told == [False, False, False]
     assert dict(zip(Residency, now, strict=True)) == {

@@ -14,14 +14,10 @@ from cqs.service import delete, move_tasks, queues, visibility
 from cqs.service.engine import Engine
 from cqs.service.move_runner import step
 from tests.cluster import two_nodes
-from tests.engine import make_bench
+from tests.engine import make_bench, no_pause, sleeping
 from tests.unit.dead_letters import one_pair
 
 HOUR_MS = 3_600_000
-
-
-async def no_pause(_: int) -> None:
-    pass
 
 
 @pytest.mark.parametrize("is_done", [True, False])
@@ -90,7 +86,7 @@ async def test_move_that_is_broken_off_is_in_doubt_in_both_queues(is_done: bool)
     bench.store.fail("move", asyncio.CancelledError(), is_done=is_done)
 
     with pytest.raises(asyncio.CancelledError):
-        await step(bench.engine, handle, no_pause)
+        await sleeping(bench.engine, no_pause, step(bench.engine, handle))
 
     assert [queue for queue, _ in bench.listener.of("doubtful")] == [dead.name, orders.name]
 
@@ -102,7 +98,7 @@ async def test_move_that_the_store_has_done_is_told() -> None:
     bench.cache.fail("remove", asyncio.CancelledError())
 
     with pytest.raises(asyncio.CancelledError):
-        await step(bench.engine, handle, no_pause)
+        await sleeping(bench.engine, no_pause, step(bench.engine, handle))
 
     assert [(source, target) for source, target, _ in bench.listener.moves][-1] == (dead.name, orders.name)
 
@@ -165,6 +161,6 @@ async def test_purge_of_which_the_others_may_not_have_heard_is_in_doubt() -> Non
         raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await queues.purge(a.engine, queue, broken_off)
+        await sleeping(a.engine, broken_off, queues.purge(a.engine, queue))
 
     assert a.listener.of("queue_doubtful") == [(queue.name, (queue.generation,))]

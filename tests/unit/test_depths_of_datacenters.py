@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import StoreUnavailable
+from cqs.node import statistics
 from cqs.queue import Queue
-from cqs.service import statistics
-from cqs.service.homes import BELIEVED_MS
 from tests.cluster import Town
 from tests.datacenters import move_to, two
 from tests.engine import Bench
@@ -72,6 +72,6 @@ async def test_while_homes_cannot_be_read_a_scrape_tells_what_the_cache_has(monk
         raise StoreUnavailable("no quorum")
 
     monkeypatch.setattr(returned.engine.cluster.coordination, "home", away)
-    await returned.engine.cluster.tending.renew()
+    await returned.engine.cluster.maintenance.renew()
 
     assert await ready(returned, queue) == 2

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
+from cqs.coherence.expiry import DELETED_AT_ONCE, SKEW_MS_MAX
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import expiry, repair, residency, revisibility
-from cqs.service.expiry import DELETED_AT_ONCE, SKEW_MS_MAX
+from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
 from tests.cluster import Town
@@ -60,7 +60,7 @@ async def test_what_could_not_be_deleted_is_not_told_to_have_expired() -> None:
     bench.store.fail("delete", StoreUnavailable("the disk is full"))
 
     with pytest.raises(StoreUnavailable):
-        await expiry.erase(bench.engine, queue, [message.address])
+        await bench.engine.coherence.expiry.delete(queue, [message.address])
 
     assert bench.listener.of("expired") == []
 
@@ -71,7 +71,7 @@ async def test_a_fill_by_a_node_whose_clock_jumped_deletes_nothing() -> None:
     one.put_store(HOUR_MS)
     await one.node.cache.drop(shard_of(one.queue))
 
-    await residency.fill(one.node.engine, one.queue)
+    await one.node.engine.coherence.filler.fill(one.queue)
 
     assert await one.stored() == ["one"]
     assert (await one.node.counts(one.queue)).ready == 1
@@ -90,7 +90,7 @@ async def test_what_a_cache_whose_clock_jumped_drops_stays_and_comes_back(is_rec
     assert await one.stored() == ["one"]
     assert one.node.listener.of("expired") == []
     one.cache_clock.advance_ms(-HOUR_MS)
-    await repair.step(one.node.engine)
+    await one.node.engine.coherence.repair.step()
     for clock in (one.here, one.cache_clock):
         clock.advance_ms(1_000)
     await revisibility.step(one.node.engine)
@@ -107,7 +107,7 @@ async def test_what_is_over_by_the_node_and_not_by_the_store_is_left_where_it_is
     await one.node.bodies(one.queue)
 
     assert await one.stored() == ["one"]
-    assert not len(one.node.engine.dirt)
+    assert not len(one.node.engine.coherence.dirty)
 
 
 async def test_clocks_that_differ_a_little_make_nothing_dirty() -> None:
@@ -118,7 +118,7 @@ async def test_clocks_that_differ_a_little_make_nothing_dirty() -> None:
     assert await one.node.bodies(one.queue) == []
 
     assert await one.stored() == []
-    assert not len(one.node.engine.dirt)
+    assert not len(one.node.engine.coherence.dirty)
 
 
 async def test_what_is_old_by_all_clocks_is_deleted() -> None:
@@ -167,7 +167,7 @@ async def test_many_that_expire_at_once_are_deleted_a_few_at_a_time(is_filled: b
     bench.store.delete = watched  # type: ignore[method-assign]
     if is_filled:
         await bench.cache.drop(shard_of(queue))
-        await residency.fill(bench.engine, queue)
+        await bench.engine.coherence.filler.fill(queue)
     while await revisibility.step(bench.engine):
         pass
     await bench.engine.background.drain()

@@ -8,7 +8,7 @@ import pytest
 
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import residency, revisibility
+from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
 from tests.engine import Bench, make_bench
 
@@ -64,7 +64,8 @@ async def test_what_each_fill_finds_again_while_deletes_fail_waits_once() -> Non
     await stored_after(bench, queue, MINUTE_MS)
     for _ in range(2):
         await bench.cache.drop(shard_of(queue))
-        await residency.fill(bench.engine, queue)
+        await bench.engine.coherence.filler.fill(queue)
         await bench.engine.background.drain()
 
-    assert bench.engine.expiring.take(10) == (queue, [message.address for message in await bench.stored(queue)])
+    pending = [(one, list(addresses)) for one, addresses in bench.engine.coherence.expiry.pending.values()]
+    assert pending == [(queue, [message.address for message in await bench.stored(queue)])]

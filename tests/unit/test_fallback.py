@@ -7,7 +7,7 @@ import pytest
 
 from cqs.cache.interface import Residency
 from cqs.errors import CacheUnavailable, InvalidParameterValue
-from cqs.service import delete, repair, residency, visibility
+from cqs.service import delete, visibility
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
 from tests.engine import make_bench, until
@@ -75,7 +75,7 @@ async def test_a_fifo_queue_gives_nothing_while_its_order_can_not_be_kept() -> N
     assert await bench.bodies(queue) == []
 
     bench.cache.mend()
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     assert await bench.bodies(queue) == ["one", "two"]
 
 
@@ -86,10 +86,10 @@ async def test_what_was_sent_past_a_cut_off_cache_is_in_it_after_the_repair() ->
     await bench.send(queue, "one")
     bench.cache.mend()
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert (await bench.cache.counts(shard_of(queue))).ready == 1
-    assert not len(bench.engine.dirt)
+    assert not len(bench.engine.coherence.dirty)
 
 
 async def test_what_was_deleted_past_a_cut_off_cache_never_returns() -> None:
@@ -103,7 +103,7 @@ async def test_what_was_deleted_past_a_cut_off_cache_never_returns() -> None:
     bench.clock.advance_ms(5_000)
 
     before_repair = await bench.bodies(queue)
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert before_repair == [] == await bench.bodies(queue)
     assert (await bench.counts(queue)).ready == 0
@@ -115,7 +115,7 @@ async def test_a_put_that_happened_though_its_answer_was_lost_is_not_a_duplicate
     bench.cache.fail("put", CacheUnavailable("no answer"), is_done=True)
     await bench.send(queue, "one")
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert await bench.bodies(queue) == ["one"]
     assert await bench.bodies(queue) == []
@@ -194,9 +194,9 @@ async def test_too_much_dirt_drops_the_shard_to_be_filled_anew() -> None:
     bench = await make_bench()
     queue = await bench.create("orders")
     await bench.send(queue, "one")
-    bench.engine.dirt.note(shard_of(queue), range(100_001))
+    bench.engine.coherence.dirty.add(shard_of(queue), range(100_001))
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.ABSENT
     assert await bench.bodies(queue) == ["one"]
@@ -209,7 +209,7 @@ async def test_one_fill_runs_at_a_time() -> None:
     bench.cache.slow("fill")
 
     for _ in range(5):
-        residency.ensure(bench.engine, queue)
+        bench.engine.coherence.filler.start(queue)
     await until(lambda: not bench.engine.background.is_busy)
 
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY

@@ -12,8 +12,7 @@ import pytest
 from cqs.cache.interface import Entry
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import delete, repair, residency, revisibility
-from cqs.service.handed import Handed
+from cqs.service import delete, revisibility
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease
@@ -112,7 +111,7 @@ async def test_whoever_takes_a_message_that_was_left_to_takers_has_a_newer_lease
     assert await bench.bodies(queue) == ["one"]
 
     await bench.cache.drop(shard)
-    await residency.fill(bench.engine, queue)
+    await bench.engine.coherence.filler.fill(queue)
 
     assert await bench.bodies(queue) == []
 
@@ -142,7 +141,7 @@ async def test_two_nodes_share_a_queue_while_it_is_filled() -> None:
     await bench.send(queue, *"abcdef")
     await bench.cache.drop(shard_of(queue))
     await bench.cache.begin_fill(shard_of(queue), queue.settings.retention_ms)
-    other = dataclasses.replace(bench.engine, fallback=Handed(), rng=random.Random(2))
+    other = dataclasses.replace(bench.engine, rng=random.Random(2))
     bench.store.slow("occupied", "head", "leases", "read", "lease")
     request = ReceiveRequest(6, wait_ms=0)
 
@@ -165,10 +164,10 @@ async def test_send_of_unknown_outcome_is_looked_up_in_the_store(name: str, is_s
         with pytest.raises(OutcomeUnknown):
             await bench.send(queue, "one")
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert await bench.bodies(queue) == ["one"] * is_stored
-    assert not len(bench.engine.dirt)
+    assert not len(bench.engine.coherence.dirty)
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
@@ -197,7 +196,7 @@ async def test_what_was_received_too_often_waits_for_the_cache_to_become_a_dead_
     given.append(await bench.bodies(orders))
 
     bench.cache.mend()
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     given += [await bench.bodies(orders), await bench.bodies(dead)]
 
     assert given == [["one"], [], [], ["one"]]

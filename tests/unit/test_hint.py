@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from cqs.cluster.hint import AUTO, FALL_MS, K_MAX, SPREAD, Spread, collided, parse, pick, width
+from cqs.coherence.consistency_hint import AUTO, FALL_MS, K_MAX, SPREAD, Spread, compute_k, parse, pick, widen
 
 NOW_MS = 1_000_000
 
@@ -23,14 +23,14 @@ def test_anything_else_is_no_hint(text: str) -> None:
 
 
 def test_auto_is_one_until_something_collides_and_without_rivals() -> None:
-    assert width(Spread(), 64, NOW_MS) == 1
-    assert width(Spread(500, NOW_MS), 0, NOW_MS) == 1
+    assert compute_k(Spread(), 64, NOW_MS) == 1
+    assert compute_k(Spread(500, NOW_MS), 0, NOW_MS) == 1
 
 
 def test_collision_widens_at_once_and_time_takes_one_after_the_other_away() -> None:
-    spread = collided(Spread(), 4, NOW_MS)
+    spread = widen(Spread(), 4, NOW_MS)
 
-    widths = [width(spread, 4, NOW_MS + step * FALL_MS) for step in (0, 1, 2, 4 * SPREAD - 1, 999)]
+    widths = [compute_k(spread, 4, NOW_MS + step * FALL_MS) for step in (0, 1, 2, 4 * SPREAD - 1, 999)]
 
     assert widths == [4 * SPREAD, 4 * SPREAD - 1, 4 * SPREAD - 2, 1, 1]
 
@@ -39,23 +39,23 @@ def test_collisions_of_one_moment_widen_it_once() -> None:
     spread = Spread()
 
     for _ in range(10):
-        spread = collided(spread, 4, NOW_MS)
+        spread = widen(spread, 4, NOW_MS)
 
-    assert width(spread, 4, NOW_MS) == 4 * SPREAD
+    assert compute_k(spread, 4, NOW_MS) == 4 * SPREAD
 
 
 def test_collision_among_few_does_not_narrow_what_many_made_wide() -> None:
     later_ms = NOW_MS + 10 * FALL_MS
 
-    assert width(collided(Spread(100, NOW_MS), 1, later_ms), 1, later_ms) == 90
+    assert compute_k(widen(Spread(100, NOW_MS), 1, later_ms), 1, later_ms) == 90
 
 
 def test_auto_is_never_above_the_maximum() -> None:
-    assert width(collided(Spread(), 10_000, NOW_MS), 10_000, NOW_MS) == K_MAX
+    assert compute_k(widen(Spread(), 10_000, NOW_MS), 10_000, NOW_MS) == K_MAX
 
 
 def test_clock_that_steps_back_widens_nothing() -> None:
-    assert width(Spread(8, NOW_MS), 64, NOW_MS - 60_000) == 8
+    assert compute_k(Spread(8, NOW_MS), 64, NOW_MS - 60_000) == 8
 
 
 def test_one_picks_strictly_the_oldest() -> None:

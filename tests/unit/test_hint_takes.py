@@ -7,14 +7,14 @@ from collections.abc import Sequence
 
 import pytest
 
-from cqs.cluster import hint
+from cqs.coherence import consistency_hint
+from cqs.coherence.row_heads import Head, find_too_short, merge_heads
 from cqs.errors import InvalidParameterValue
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import queues, tags
-from cqs.service.deliver import Delivery
 from cqs.service.engine import Tuning
-from cqs.service.oldest import Head, behind, merged, oldest
+from cqs.service.receive import Delivery
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
 from cqs.testing.clock import ManualClock
@@ -53,7 +53,7 @@ def in_rows() -> RowStore:
 
 async def hinted(bench: Bench, value: str, *known_to: Bench) -> Queue:
     queue = await bench.create("orders")
-    await tags.tag(bench.engine, queue, {hint.TAG: value})
+    await tags.tag(bench.engine, queue, {consistency_hint.TAG: value})
     queue = bench.engine.registry.find(queue.key)
     for other in known_to:
         other.engine.registry.put(queue)
@@ -64,7 +64,7 @@ async def nodes(town: Town, count: int) -> list[Bench]:
     """Nodes that know each other and have all lost the cache."""
     benches = [await town.node(f"node-{number}") for number in range(count)]
     for bench in benches:
-        bench.engine.cluster.membership.open()
+        bench.engine.cluster.membership.start_serving()
     await town.beat()
     await town.beat()
     return benches
@@ -92,7 +92,7 @@ async def test_only_the_row_that_holds_the_oldest_is_read_further() -> None:
     queue = await hinted(bench, "1")
     await bench.send(queue, *BODIES)
 
-    found = await oldest(bench.engine, queue, range(10), 90)
+    found = await bench.engine.coherence.fallback.row_heads.read_oldest(queue, range(10), 90)
 
     assert [message.body for message, _ in found][:90] == BODIES[:90]
     assert {row for row, limits in store.limits.items() if len(limits) > 1} == {3}
@@ -183,13 +183,13 @@ async def test_collisions_widen_auto_and_quiet_narrows_it() -> None:
     await a.send(queue, *BODIES)
     await town.lose_cache(queue)
     town.store.slow("leases", "lease")
-    hints, shard = (a.engine.hints, b.engine.hints), shard_of(queue)
+    hints, shard = (a.engine.coherence.fallback.hints, b.engine.coherence.fallback.hints), shard_of(queue)
 
     await asyncio.gather(*[node.receive(queue, 1) for node in (a, b) for _ in range(8)])
     now_ms = town.clock.now_ms()
     with hints[0].taking(shard, 8), hints[1].taking(shard, 8):
-        wide = max(one.width(shard, hint.AUTO, 1, now_ms) for one in hints)
-        narrow = [one.width(shard, hint.AUTO, 1, now_ms + 60_000) for one in hints]
+        wide = max(one.choose_k(shard, consistency_hint.AUTO, 1, now_ms) for one in hints)
+        narrow = [one.choose_k(shard, consistency_hint.AUTO, 1, now_ms + 60_000) for one in hints]
 
     assert wide >= 2
     assert narrow == [1, 1]
@@ -201,15 +201,15 @@ async def test_bad_hint_is_refused_when_tagged_and_when_created(value: str) -> N
     queue = await bench.create("orders")
 
     with pytest.raises(InvalidParameterValue, match="1 to 1000, or auto"):
-        await tags.tag(bench.engine, queue, {hint.TAG: value})
+        await tags.tag(bench.engine, queue, {consistency_hint.TAG: value})
     with pytest.raises(InvalidParameterValue, match="1 to 1000, or auto"):
-        await queues.create(bench.engine, queue.key, {}, {hint.TAG: value})
+        await queues.create(bench.engine, queue.key, {}, {consistency_hint.TAG: value})
 
 
 async def test_strict_mode_takes_any_value_and_heeds_none() -> None:
     bench = await make_bench(tuning=Tuning(is_hint_on=False))
     queue = await hinted(bench, "as you like")
-    await tags.tag(bench.engine, queue, {hint.TAG: "1000"})
+    await tags.tag(bench.engine, queue, {consistency_hint.TAG: "1000"})
     await bench.send(queue, *BODIES)
     bench.cache.cut()
 
@@ -231,5 +231,5 @@ async def test_queue_tagged_in_strict_mode_keeps_its_other_tags_changeable() -> 
 def test_row_read_as_far_as_rows_are_read_stops_no_other() -> None:
     stuck = Head(row=1, limit=1_000, free=[], end=None)
 
-    assert merged([stuck]) == []
-    assert behind([stuck], 10) == []
+    assert merge_heads([stuck]) == []
+    assert find_too_short([stuck], 10) == []

@@ -11,7 +11,7 @@ from cqs.cache.interface import Entry, Residency
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import delete, queues, repair
+from cqs.service import delete, queues
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
 from tests.cluster import two_nodes
@@ -114,7 +114,7 @@ async def test_repair_that_read_a_message_before_its_delete_does_not_put_it_into
         return found
 
     bench.store.read = slow  # type: ignore[method-assign]
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     bench.store.read = read  # type: ignore[method-assign]
     await end_all(bench, queue)
 
@@ -137,12 +137,12 @@ async def test_message_that_becomes_dirty_again_while_it_is_repaired_is_repaired
         return answer
 
     setattr(bench.cache, call, then_deleted)
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     setattr(bench.cache, call, done)
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     await end_all(bench, queue)
 
-    assert not len(bench.engine.dirt)
+    assert not len(bench.engine.coherence.dirty)
     assert await bench.bodies(queue) == []
 
 
@@ -150,22 +150,22 @@ async def test_what_becomes_dirty_while_an_absent_shard_is_looked_at_stays_dirty
     bench = await make_bench()
     queue = await bench.create("orders")
     shard = shard_of(queue)
-    bench.engine.dirt.note(shard, [1])
+    bench.engine.coherence.dirty.add(shard, [1])
     await bench.cache.drop(shard)
     state = bench.cache.state
 
     async def then_dirty(shard: Shard) -> object:
         answer = await state(shard)
-        bench.engine.dirt.note(shard, [2])
+        bench.engine.coherence.dirty.add(shard, [2])
         return answer
 
     bench.cache.state = then_dirty  # type: ignore[method-assign, assignment]
-    await repair.step(bench.engine)
-    assert bench.engine.dirt.is_on(shard)
+    await bench.engine.coherence.repair.step()
+    assert shard in bench.engine.coherence.dirty
 
     bench.cache.state = state  # type: ignore[method-assign]
-    await repair.step(bench.engine)
-    assert not len(bench.engine.dirt)
+    await bench.engine.coherence.repair.step()
+    assert not len(bench.engine.coherence.dirty)
 
 
 async def test_message_that_another_node_hands_out_before_its_put_is_put_with_its_lease() -> None:
@@ -200,9 +200,9 @@ async def test_what_repair_puts_was_received_as_often_as_the_store_says() -> Non
     await bench.cache.drop(shard_of(queue))
     await fill_empty(bench, queue)
     bench.clock.advance_ms(SECOND_MS)
-    bench.engine.dirt.note(shard_of(queue), [one.message.address])
+    bench.engine.coherence.dirty.add(shard_of(queue), [one.message.address])
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert [again.received.receive_count for again in await bench.receive(queue)] == [2]
 
@@ -214,7 +214,7 @@ async def test_a_fifo_queues_present_delay_rules_what_is_put_later() -> None:
     await bench.send(queue, "one")
     queue = await queues.change_settings(bench.engine, queue, {"delay_ms": 0})
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
     await bench.send(queue, "two")
 
     assert await bench.bodies(queue) == ["one", "two"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from graphlib import TopologicalSorter
 
 from tests.unit.sources import sources
@@ -81,3 +82,26 @@ def test_time_and_chance_come_in_as_parameters() -> None:
                 wrong.append(f"{source.path}:{getattr(node, 'lineno', 0)}: {called}")
 
     assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("operation", ["send", "receive", "delete", "visibility"])
+def test_message_operations_use_only_the_write_path_and_the_read_path(operation):
+    (source,) = [source for source in SERVER if source.module == f"cqs.service.{operation}"]
+    attributes = [node for node in source.nodes if isinstance(node, ast.Attribute)]
+    of_engine = {node.attr for node in attributes if _word(node.value) == "engine"}
+    of_coherence = {node.attr for node in attributes if _word(node.value) == "coherence"}
+
+    assert of_engine <= {"clock", "coherence", "listener", "metrics", "receipts", "registry", "tuning", "waiters"}
+    assert of_coherence in ({"write_path"}, {"read_path"})
+    assert not re.findall(r"(?i)\b(?:cluster|epoch|mark|home|shard)(?:s|_of)?\b", source.text)
+
+
+def test_the_core_takes_all_time_and_sleep_from_the_clock():
+    """`sleep(0)` only yields to other tasks, and `perf_counter_ns` only feeds metrics."""
+    wrong = [
+        f"{source.path}: {found}"
+        for source in sources("cqs/node", "cqs/service", "cqs/coherence", "cqs/cluster")
+        for found in re.findall(r"asyncio\.sleep\((?!0\))|\.time\b|time\.monotonic\b", source.text)
+    ]
+
+    assert not wrong

@@ -13,17 +13,12 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import delete, move_tasks, queues
-from cqs.service.move_batch import NO_QUEUE, NO_SOURCE
-from cqs.service.move_runner import LEASE_MS, TOO_LONG, step
-from cqs.service.send import Draft, send
+from cqs.service.move_runner import LEASE_MS, NO_QUEUE, NO_SOURCE, TOO_LONG, step
+from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus
-from tests.engine import Bench, make_bench, until
+from tests.engine import Bench, make_bench, no_pause, sleeping, until
 from tests.unit.dead_letters import carry_out, newest, one_pair, running
-
-
-async def no_pause(_: int) -> None:
-    pass
 
 
 async def test_target_that_disappears_fails_the_task() -> None:
@@ -82,7 +77,7 @@ async def test_purged_source_completes_the_task() -> None:
 async def test_message_without_an_original_source_fails_the_task_and_stays() -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench, "one")
-    await send(bench.engine, dead, Draft("sent to the dead-letter queue"), "s")
+    await send(bench.engine, dead, MessageInput("sent to the dead-letter queue"), "s")
     await move_tasks.start(bench.engine, dead.arn, "", 0)
 
     await carry_out(bench)
@@ -127,7 +122,7 @@ async def test_failed_move_hides_nothing_while_it_waits() -> None:
     bench.store.fail("move", StoreUnavailable("disk full"))
 
     with pytest.raises(StoreUnavailable):
-        await step(bench.engine, handle, no_pause)
+        await sleeping(bench.engine, no_pause, step(bench.engine, handle))
 
     (delivery,) = await bench.receive(dead)
     assert delivery.received.receive_count == 1
@@ -206,7 +201,7 @@ async def test_restart_goes_on_and_moves_nothing_twice() -> None:
     orders, dead = await one_pair(bench, *map(str, range(10)))
     handle = await move_tasks.start(bench.engine, dead.arn, "", 4)
     for _ in range(3):
-        await step(bench.engine, handle, no_pause)
+        await sleeping(bench.engine, no_pause, step(bench.engine, handle))
 
     bench = await bench.restart()
     await carry_out(bench)

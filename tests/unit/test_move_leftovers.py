@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from cqs.queue import QueueName
-from cqs.service import move_news, move_tasks, queues
-from cqs.service.move_board import MoveBoard
+from cqs.service import move_tasks, queues
+from cqs.service.move_table import MoveTable
 from cqs.store.interface import MoveTask
 from tests.engine import ACCOUNT, make_bench
 from tests.unit.dead_letters import carry_out, newest, one_pair, with_dead_letters
@@ -48,13 +48,13 @@ async def test_an_ended_task_that_the_store_still_has_is_not_one_of_a_new_queue_
     await bench.create("dead")
     await bench.store.save_move_task(task)
 
-    await move_news.read_all(bench.engine)
+    await move_tasks.load_all(bench.engine)
 
     assert bench.engine.moves.newest() == []
 
 
 def test_a_task_that_is_learned_of_late_is_listed_by_when_it_started() -> None:
-    board = MoveBoard()
+    board = MoveTable()
     older = MoveTask(handle="older", source=QueueName(ACCOUNT, "dead"), source_arn="arn", started_ms=1)
     newer = msgspec.structs.replace(older, handle="newer", started_ms=2)
 

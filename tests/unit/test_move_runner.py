@@ -10,7 +10,7 @@ from cqs import ids
 from cqs.message import Attribute
 from cqs.service import move_tasks, queues
 from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.send import Draft, send
+from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveStatus
 from tests.engine import make_bench, until
@@ -37,7 +37,7 @@ async def test_messages_go_back_to_their_sources() -> None:
 async def test_messages_go_to_the_target_named() -> None:
     bench = await make_bench()
     _, dead = await one_pair(bench, "one")
-    await send(bench.engine, dead, Draft("sent to the dead-letter queue"), "s")
+    await send(bench.engine, dead, MessageInput("sent to the dead-letter queue"), "s")
     other = await bench.create("other")
 
     await move_tasks.start(bench.engine, dead.arn, other.arn, 0)
@@ -50,7 +50,7 @@ async def test_moved_message_is_a_new_one_with_the_old_content() -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench)
     kinds = (Attribute("kind", "String", b"x"),)
-    await send(bench.engine, orders, Draft("one", kinds, trace_header="Root=1", group="tenant"), "sender")
+    await send(bench.engine, orders, MessageInput("one", kinds, trace_header="Root=1", group="tenant"), "sender")
     await bury(bench, orders)
     (before,) = await bench.stored(dead)
     bench.clock.advance_ms(5_000)
@@ -91,7 +91,7 @@ async def test_delayed_and_in_flight_messages_stay() -> None:
     await bury(bench, orders, "in flight")
     (held,) = [one for one in await bench.receive(dead, 2) if one.message.body == "in flight"]
     await bench.cache.hide(shard_of(dead), held.received.ticket, bench.clock.now_ms() + 600_000)
-    await send(bench.engine, dead, Draft("delayed", delay_ms=600_000), "s")
+    await send(bench.engine, dead, MessageInput("delayed", delay_ms=600_000), "s")
     bench.clock.advance_ms(30_000)
     await bench.cache.reveal(shard_of(dead), dead.settings.retention_ms, 10)
 

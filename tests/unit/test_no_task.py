@@ -9,11 +9,11 @@ CQS = Path(__file__).parents[2] / "cqs"
 NEEDS_A_TASK = re.compile(r"async with asyncio\.(timeout|timeout_at|TaskGroup)\(")
 IN_TASKS = {
     "api/http/body.py",
-    "api/siblings.py",
+    "cluster/worker_rpc.py",
     "cache/redis/connection.py",
     "server.py",
     "service/move_runner.py",
-    "service/statistics.py",
+    "node/statistics.py",
 }
 """Where no request runs them but a task of their own."""
 

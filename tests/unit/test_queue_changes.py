@@ -18,7 +18,7 @@ from cqs.errors import (
 )
 from cqs.queue import DedupScope, Redrive, ThroughputLimit
 from cqs.service import queues, tags
-from cqs.service.send import Draft, send
+from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from tests.engine import make_bench
 
@@ -225,13 +225,13 @@ async def test_send_beside_a_purge_is_kept_or_purged_and_later_ones_are_kept() -
     bench.slow()
 
     await asyncio.gather(
-        send(bench.engine, queue, Draft("beside"), "s"),
+        send(bench.engine, queue, MessageInput("beside"), "s"),
         queues.purge(bench.engine, queue),
-        send(bench.engine, queue, Draft("beside"), "s"),
+        send(bench.engine, queue, MessageInput("beside"), "s"),
     )
     purged = bench.engine.registry.find(queue.key)
-    await send(bench.engine, purged, Draft("later"), "s")
-    await send(bench.engine, queue, Draft("began before the purge"), "s")
+    await send(bench.engine, purged, MessageInput("later"), "s")
+    await send(bench.engine, queue, MessageInput("began before the purge"), "s")
 
     assert await bench.bodies(purged) == ["later"]
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.ABSENT

@@ -7,15 +7,15 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.coherence.registry_sync import SYNC_MS
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import queues
 from cqs.service.engine import Engine
-from cqs.service.hearing import HEARD_MS
-from cqs.service.send import Draft, send_batch
+from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from tests.cluster import Cut, two_nodes, waits_for_marks
-from tests.engine import make_bench
+from tests.engine import make_bench, sleeping
 
 
 async def test_delete_with_a_lost_answer_takes_no_more_messages() -> None:
@@ -70,7 +70,7 @@ async def test_a_stored_message_is_never_told_as_not_written() -> None:
 async def test_a_batch_that_is_stored_in_part_is_never_told_as_not_written(monkeypatch: pytest.MonkeyPatch) -> None:
     waits_for_marks(monkeypatch)
     town, a, b, queue = await two_nodes("orders.fifo")
-    drafts = [Draft(body, group="g", dedup_id=body) for body in ("one", "two")]
+    drafts = [MessageInput(body, group="g", dedup_id=body) for body in ("one", "two")]
     await send_batch(a.engine, queue, drafts[:1], "sender")
     town.store.fail("read", StoreUnavailable("away"), times=2)
 
@@ -101,10 +101,10 @@ async def test_purge_that_could_not_drop_the_shard_returns_when_all_nodes_have_h
         waited.append(duration_ms)
         await town.beat()
 
-    await queues.purge(a.engine, queue, pause)
+    await sleeping(a.engine, pause, queues.purge(a.engine, queue))
     await b.send(b.engine.registry.find(queue.key), "new")
 
-    assert waited == [HEARD_MS]
+    assert waited == [SYNC_MS]
     assert [message.body for message in await a.stored(a.engine.registry.find(queue.key))] == ["new"]
 
 
@@ -112,7 +112,7 @@ async def test_a_node_that_was_stopped_acknowledges_nothing_behind_a_purge_that_
     town, a, b, queue = await two_nodes()
     town.cache.fail("drop", CacheUnavailable("lost"))
 
-    await queues.purge(a.engine, queue, town.pause_of("a"))
+    await sleeping(a.engine, town.pause_of("a"), queues.purge(a.engine, queue))
     with pytest.raises(ServiceUnavailable, match="purged"):
         await b.send(queue, "lost")
     await b.send(b.engine.registry.find(queue.key), "again")

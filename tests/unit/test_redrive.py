@@ -10,6 +10,7 @@ from cqs.cache.interface import DEAD_BATCH_MAX
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.service import redrive
 from cqs.sharding.shard import shard_of
+from cqs.testing.clock import ManualClock
 from tests.cluster import Town
 from tests.engine import Bench, make_bench, until
 from tests.unit.dead_letters import one_pair
@@ -22,11 +23,11 @@ def is_back(monkeypatch: pytest.MonkeyPatch) -> asyncio.Event:
     """An event; when it is set, failed moves are retried. Receives wait only 10 ms for a move."""
     event = asyncio.Event()
 
-    async def pause(_: int) -> None:
+    async def sleep(*_) -> None:
         await event.wait()
 
-    monkeypatch.setattr(redrive, "pause_ms", pause)
-    monkeypatch.setattr(redrive, "BURY_S", 0.01)
+    monkeypatch.setattr(ManualClock, "sleep", sleep)
+    monkeypatch.setattr(redrive, "WAIT_S", 0.01)
     return event
 
 
@@ -85,4 +86,4 @@ async def test_a_dead_letter_that_is_gone_by_then_is_no_dirt_of_a_cache_that_fai
     assert await bench.bodies(orders) == []
 
     assert await bench.bodies(dead) == []
-    assert not len(bench.engine.dirt)
+    assert not len(bench.engine.coherence.dirty)

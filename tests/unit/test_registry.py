@@ -7,10 +7,10 @@ from itertools import chain, count
 import msgspec
 import pytest
 
+from cqs.coherence.registry import DISCARDED_MAX, Registry
 from cqs.errors import QueueDoesNotExist
 from cqs.queue import Queue, QueueName, Redrive, Settings
 from cqs.service import queues
-from cqs.service.registry import DISCARDED_MAX, Registry
 from tests.engine import make_bench
 
 ACCOUNT = "000000000000"

@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.coherence import repair
 from cqs.errors import CacheUnavailable
-from cqs.service import repair
 from cqs.sharding.shard import shard_of
-from tests.engine import make_bench
+from tests.engine import make_bench, sleeping
 
 
 async def test_a_full_cache_is_not_asked_over_and_over_to_take_what_has_to_be_read_from_the_store_each_time() -> None:
@@ -28,11 +28,11 @@ async def test_a_full_cache_is_not_asked_over_and_over_to_take_what_has_to_be_re
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await repair.run(bench.engine, pause)
+        await sleeping(bench.engine, pause, bench.engine.coherence.repair.run())
 
     assert waits[0] == waits[-1] == repair.PAUSE_MS
     assert waits[-3:-1] == [repair.PAUSE_MS_MAX, repair.PAUSE_MS]
-    assert not len(bench.engine.dirt)
+    assert not len(bench.engine.coherence.dirty)
 
 
 async def test_what_a_cache_with_room_did_not_confirm_leaves_the_fifo_queue_where_it_is() -> None:
@@ -42,7 +42,7 @@ async def test_what_a_cache_with_room_did_not_confirm_leaves_the_fifo_queue_wher
     bench.cache.fail("put", CacheUnavailable("no answer for 1 s"), times=2)
     await bench.send(queue, "two", group="g")
 
-    await repair.step(bench.engine)
+    await bench.engine.coherence.repair.step()
 
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY
 
@@ -60,6 +60,6 @@ async def test_a_cache_that_is_away_is_looked_for_all_the_time() -> None:
             raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await repair.run(bench.engine, pause)
+        await sleeping(bench.engine, pause, bench.engine.coherence.repair.run())
 
     assert set(waits) == {repair.PAUSE_MS}

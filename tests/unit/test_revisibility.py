@@ -13,7 +13,7 @@ from cqs.errors import CacheUnavailable
 from cqs.service.revisibility import PAUSE_MAX_MS, run, step
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
-from tests.engine import make_bench
+from tests.engine import make_bench, sleeping
 
 STEPS_AWAY = 100
 
@@ -32,7 +32,7 @@ async def test_an_outage_is_told_once_when_it_begins_and_once_when_it_is_over() 
             raise asyncio.CancelledError
 
     with capture_logs() as logs, pytest.raises(asyncio.CancelledError):
-        await run(bench.engine, pause)
+        await sleeping(bench.engine, pause, run(bench.engine))
 
     assert [line["event"] for line in logs] == ["revisibility_failed", "revisibility_resumed"] * 2
     assert logs[0]["reason"] == "cut off by the test"

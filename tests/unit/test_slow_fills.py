@@ -8,9 +8,10 @@ from collections.abc import AsyncIterator, Sequence
 import pytest
 
 from cqs.cache.interface import Entry, Residency
+from cqs.coherence import fill as residency
 from cqs.errors import ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import move_tasks, residency
+from cqs.service import move_tasks
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Stored
 from tests.engine import Bench, make_bench
@@ -40,7 +41,7 @@ class SlowStore:
                 self.is_read.set()
             return await fill(shard, epoch, entries, is_last=is_last)
 
-        monkeypatch.setattr(residency, "KEEP_S", 0.001)
+        monkeypatch.setattr(residency, "RENEW_S", 0.001)
         monkeypatch.setattr(bench.store, "scan", slow)
         monkeypatch.setattr(bench.cache, "fill", counted)
 
@@ -53,7 +54,7 @@ async def test_it_says_that_it_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
     store = SlowStore(bench, 5, monkeypatch)
 
     async with asyncio.timeout(PATIENCE_S):
-        await residency.fill(bench.engine, queue)
+        await bench.engine.coherence.filler.fill(queue)
 
     assert store.said >= 5
     assert await bench.bodies(queue) == ["one", "two"]
@@ -65,7 +66,7 @@ async def test_it_ends_when_its_shard_is_another_ones(monkeypatch: pytest.Monkey
     await bench.send(queue, "one")
     await bench.cache.drop(shard_of(queue))
     store = SlowStore(bench, 1_000_000, monkeypatch)
-    filling = asyncio.ensure_future(residency.fill(bench.engine, queue))
+    filling = asyncio.ensure_future(bench.engine.coherence.filler.fill(queue))
     async with asyncio.timeout(PATIENCE_S):
         await store.is_keeping.wait()
         await bench.cache.drop(shard_of(queue))

@@ -12,9 +12,9 @@ from cqs.cache.interface import SURVEYED_MAX, Counts, Sight
 from cqs.errors import CacheUnavailable
 from cqs.metrics.node import NodeMetrics
 from cqs.metrics.timeseries import Ring
+from cqs.node import statistics
+from cqs.node.statistics import PASS_S_MAX, Sampler
 from cqs.queue import Queue
-from cqs.service import statistics
-from cqs.service.statistics import PASS_S_MAX, Sampler
 from cqs.sharding.shard import Shard, shard_of
 from tests.engine import Bench, until
 from tests.protocol.measured import measured_bench
@@ -114,13 +114,13 @@ async def test_a_sample_learns_the_epoch_that_a_send_would_ask_for() -> None:
     queue = await bench.create("orders")
     await bench.send(queue, "one")
     epoch = (await bench.cache.state(shard_of(queue))).epoch
-    bench.engine.epochs.note(shard_of(queue), epoch + 1)
+    bench.engine.coherence.epochs.record(shard_of(queue), epoch + 1)
     await Sampler(bench.engine).sample()
     bench.store.fail("read", AssertionError("asked"))
 
     await bench.send(queue, "two")
 
-    assert bench.engine.epochs.of(shard_of(queue)).epoch == epoch
+    assert bench.engine.coherence.epochs.observe(shard_of(queue)).epoch == epoch
     assert (await bench.counts(queue)).ready == 2
 
 
@@ -145,15 +145,12 @@ async def test_a_pass_that_takes_too_long_is_gone_on_with_by_the_next(monkeypatc
     for number in range(2 * SURVEYED_MAX + 1):
         await bench.create(f"q{number}")
     sampler, survey = Sampler(bench.engine), bench.cache.survey
-    now_s, late_s = asyncio.get_running_loop().time, 0.0
 
     async def slow(shards: Sequence[Shard]) -> list[Sight | None]:
-        nonlocal late_s
-        late_s += PASS_S_MAX
+        bench.clock.advance_ms(round(PASS_S_MAX * 1_000))
         return await survey(shards)
 
     monkeypatch.setattr(bench.cache, "survey", slow)
-    monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now_s() + late_s)
     known = []
     for _ in range(3):
         await sampler.sample()

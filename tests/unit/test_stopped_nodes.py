@@ -9,10 +9,7 @@ from cqs.cache.interface import TOMBSTONE_MS
 from cqs.errors import CacheUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import repair
 from cqs.service.delete import delete
-from cqs.service.entries import new_entries
-from cqs.service.epochs import Epochs
 from cqs.sharding.shard import shard_of
 from tests.engine import Bench, make_bench
 
@@ -22,21 +19,18 @@ class Stopped:
 
     def __init__(self, bench: Bench) -> None:
         self._bench = bench
-        self._now_s = 0.0
-        object.__setattr__(bench.engine, "epochs", Epochs(lambda: self._now_s))
 
     async def learn(self, queue: Queue) -> None:
         shard = shard_of(queue)
-        self._bench.engine.epochs.note(shard, (await self._bench.cache.state(shard)).epoch)
+        self._bench.engine.coherence.epochs.record(shard, (await self._bench.cache.state(shard)).epoch)
 
     async def stop(self, queue: Queue, messages: Sequence[Message]) -> None:
         bench, shard = self._bench, shard_of(queue)
-        await bench.cache.put(shard, new_entries(bench.engine, queue, messages))
-        bench.engine.dirt.forget(shard, bench.engine.dirt.stand)
+        await bench.cache.put(shard, bench.engine.coherence.entries.build_new(queue, messages))
+        bench.engine.coherence.dirty.clean_shard(shard, bench.engine.coherence.dirty.sequence)
         for one in await bench.receive(queue):
             await delete(bench.engine, queue, one.handle)
         bench.clock.advance_ms(2 * TOMBSTONE_MS)
-        self._now_s += 2 * TOMBSTONE_MS / 1_000
 
 
 async def test_what_it_had_just_stored_is_not_put_when_it_wakes() -> None:
@@ -63,7 +57,7 @@ async def test_what_it_had_read_to_repair_is_not_put_when_it_wakes() -> None:
     stopped = Stopped(bench)
     bench.cache.fail("put", CacheUnavailable("lost"))
     await bench.send(queue, "one")
-    addresses, read = bench.engine.dirt.some(shard_of(queue), 10), bench.store.read
+    addresses, read = bench.engine.coherence.dirty.list_addresses(shard_of(queue), 10), bench.store.read
 
     async def then_stopped(queue: Queue, addresses: Sequence[int]) -> list[Message]:
         bench.store.read = read  # type: ignore[method-assign]
@@ -73,9 +67,9 @@ async def test_what_it_had_read_to_repair_is_not_put_when_it_wakes() -> None:
 
     bench.store.read = then_stopped  # type: ignore[method-assign]
     try:
-        await repair.make_true(bench.engine, queue, addresses)
+        await bench.engine.coherence.repair.reconcile(queue, addresses)
     except CacheUnavailable:
-        await repair.make_true(bench.engine, queue, addresses)
+        await bench.engine.coherence.repair.reconcile(queue, addresses)
 
     assert await bench.bodies(queue) == []
     assert (await bench.counts(queue)).in_flight == 0

@@ -8,10 +8,9 @@ import msgspec
 from structlog.testing import capture_logs
 
 from cqs.cache.interface import Sight
-from cqs.service.sweep import Sweep
 from cqs.sharding.shard import Shard, shard_of
 from tests.cluster import Town
-from tests.unit.test_cluster_sweep import no_pause
+from tests.engine import no_pause, sleeping
 
 
 async def test_a_shard_whose_line_misses_messages_is_filled_anew() -> None:
@@ -28,10 +27,10 @@ async def test_a_shard_whose_line_misses_messages_is_filled_anew() -> None:
 
     town.cache.survey = stranded  # type: ignore[method-assign]
     with capture_logs() as logs:
-        await Sweep().sweep(a.engine, no_pause)
+        await sleeping(a.engine, no_pause, a.engine.coherence.sweep.run_pass())
     await a.engine.background.drain()
 
     reasons = [log["reason"] for log in logs if log["event"] == "shard_dropped_to_be_filled"]
-    assert reasons == ["not in its line: 1"]
+    assert reasons == ["missing from its ready queue: 1"]
     assert (await town.cache.state(shard_of(queue))).epoch != epoch
     assert await a.bodies(queue) == ["one"]

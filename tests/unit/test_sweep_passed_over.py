@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from cqs.cache.interface import ShardState
+from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
-from cqs.service.registry import Registry
-from cqs.service.sweep import Sweep
 from cqs.sharding.shard import Shard, shard_of
-from tests.unit.test_cluster_sweep import no_pause, one_that_was_never_put
+from tests.engine import no_pause, sleeping
+from tests.unit.test_cluster_sweep import one_that_was_never_put
 
 
 async def test_queues_of_a_cache_server_that_is_away_keep_no_others_from_being_swept() -> None:
@@ -25,9 +25,9 @@ async def test_queues_of_a_cache_server_that_is_away_keep_no_others_from_being_s
     for one in (away, queue):
         registry.put(one)
     object.__setattr__(a.engine, "registry", registry)
-    sweep = Sweep()
-    sweep.is_hurried = True
+    sweep = a.engine.coherence.sweep
+    sweep.is_urgent = True
 
-    await sweep.sweep(a.engine, no_pause)
+    await sleeping(a.engine, no_pause, a.engine.coherence.sweep.run_pass())
 
     assert sweep.found == 1

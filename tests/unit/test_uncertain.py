@@ -10,8 +10,7 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown
 from cqs.ids import text_of
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import repair, residency
-from cqs.service.send import Draft, send
+from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from tests.cluster import two_nodes, waits_for_marks
 from tests.engine import Bench, make_bench
@@ -23,7 +22,7 @@ class Ruled:
     def __init__(self, bench: Bench) -> None:
         self.asked: list[int] = []
         self.out: set[int] = set()
-        object.__setattr__(bench.engine.cluster, "certain", self.certain)
+        object.__setattr__(bench.engine.cluster, "filter_confirmed", self.certain)
 
     async def certain(self, _: Queue, addresses: Sequence[int]) -> set[int]:
         self.asked += addresses
@@ -35,7 +34,7 @@ async def stored(bench: Bench, queue: Queue) -> list[int]:
 
 
 async def say(bench: Bench, queue: Queue, body: str) -> str:
-    return (await send(bench.engine, queue, Draft(body, group=body, dedup_id=body), "sender")).message_id
+    return (await send(bench.engine, queue, MessageInput(body, group=body, dedup_id=body), "sender")).message_id
 
 
 async def a_ruled_out_and_b() -> tuple[Bench, Queue, Ruled, list[int]]:
@@ -53,7 +52,7 @@ async def test_a_fill_leaves_out_what_is_ruled_out() -> None:
     bench, queue, ruled, addresses = await a_ruled_out_and_b()
 
     await bench.cache.drop(shard_of(queue))
-    await residency.fill(bench.engine, queue)
+    await bench.engine.coherence.filler.fill(queue)
 
     assert await bench.bodies(queue) == ["b"]
     assert ruled.asked == addresses
@@ -62,8 +61,8 @@ async def test_a_fill_leaves_out_what_is_ruled_out() -> None:
 async def test_a_repair_removes_what_is_ruled_out() -> None:
     bench, queue, _, addresses = await a_ruled_out_and_b()
 
-    bench.engine.dirt.note(shard_of(queue), addresses)
-    await repair.step(bench.engine)
+    bench.engine.coherence.dirty.add(shard_of(queue), addresses)
+    await bench.engine.coherence.repair.step()
 
     assert await bench.bodies(queue) == ["b"]
 
@@ -74,7 +73,7 @@ async def test_a_send_of_unknown_outcome_that_is_found_but_ruled_out_is_not_ackn
     bench.store.fail("append", OutcomeUnknown("cut off"), times=2, is_done=True)
 
     assert await say(bench, queue, "a") == text_of((await stored(bench, queue))[0])
-    object.__setattr__(bench.engine.cluster, "certain", _none)
+    object.__setattr__(bench.engine.cluster, "filter_confirmed", _none)
     with pytest.raises(OutcomeUnknown):
         await say(bench, queue, "b")
 
@@ -88,10 +87,10 @@ async def test_messages_of_a_standard_queue_are_not_asked_about() -> None:
     queue, ruled = await bench.create("orders"), Ruled(bench)
     await bench.send(queue, "a")
 
-    bench.engine.dirt.note(shard_of(queue), await stored(bench, queue))
-    await repair.step(bench.engine)
+    bench.engine.coherence.dirty.add(shard_of(queue), await stored(bench, queue))
+    await bench.engine.coherence.repair.step()
     await bench.cache.drop(shard_of(queue))
-    await residency.fill(bench.engine, queue)
+    await bench.engine.coherence.filler.fill(queue)
 
     assert (await bench.bodies(queue), ruled.asked) == (["a"], [])
 
@@ -116,7 +115,7 @@ async def test_a_repeat_of_a_message_that_few_replicas_have_puts_it_where_it_is_
         asked.extend(addresses)
         return [message]
 
-    object.__setattr__(b.engine.cluster, "seek", found)
+    object.__setattr__(b.engine.cluster, "read_underreplicated", found)
     monkeypatch.setattr(b.engine.store, "read", not_found)
     repeat = await say(b, queue, "a")
 

@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from cqs.errors import OutcomeUnknown
-from cqs.service.delete import delete, erase
-from cqs.service.deliver import Delivery
-from cqs.service.receive import ReceiveRequest, receive
+from cqs.service.delete import delete
+from cqs.service.receive import Delivery, ReceiveRequest, receive
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import LEASE_SOON_MS
@@ -82,7 +81,7 @@ async def test_sends_and_deletes_of_an_unknown_outcome_are_told(is_done: bool) -
     with pytest.raises(OutcomeUnknown):
         await bench.send(queue, "two")
     with pytest.raises(OutcomeUnknown):
-        await erase(bench.engine, queue, [one.message.address])
+        await bench.engine.coherence.write_path.delete(queue, [one.message.address])
 
     (sent, deleted) = bench.listener.of("doubtful")
     assert len(sent[1]) == 1

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from cqs.cluster.leadership import LEASE_MS
+from cqs.node import heartbeat
 from cqs.queue import Queue
-from cqs.service import heartbeat, news, queues
-from cqs.service.leadership import LEASE_MS
+from cqs.service import queues
 from cqs.store.interface import Unreadable
 from tests.cluster import two_nodes
 
@@ -21,13 +22,13 @@ async def test_news_of_it_stops_neither_other_news_nor_the_rest_of_the_beat() ->
 
     assert b.engine.registry.find(other.key) == other
     assert b.engine.registry.find(queue.key) == queue
-    assert not b.engine.cluster.unheard
+    assert not b.engine.cluster.announcements.inbox
 
 
 async def test_a_node_that_hears_of_it_goes_on_to_lead() -> None:
     town, a, b, queue = await two_nodes()
     town.store.fail("find", Unreadable("The definition of Queue can't be read."), times=1_000)
-    await news.tell_doubt(a.engine, queue)
+    await a.engine.coherence.registry_sync.announce_in_doubt(queue)
 
     for _ in range(3):
         town.clock.advance_ms(LEASE_MS)
@@ -47,7 +48,7 @@ async def test_a_node_that_was_away_keeps_what_it_knows_of_it_and_forgets_what_i
         town.store.fail("find", Unreadable("The definition of Queue can't be read."))
     monkeypatch.setattr(town.store, "queues", _none)
 
-    await news.reload(b.engine)
+    await b.engine.coherence.registry_sync.reload()
 
     assert b.engine.registry.get(queue.key) == (None if is_gone else queue)
 

@@ -22,7 +22,7 @@ from cqs.api.shapes.batches import (
 )
 from cqs.errors import MissingParameter, SqsError
 from cqs.service import delete, send, visibility
-from cqs.service.draft_rules import Draft
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import Sent
 
 
@@ -32,7 +32,7 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     parameters.check_entries(request)
     failed: list[BatchResultErrorEntry] = []
     ids: list[str] = []
-    drafts: list[Draft] = []
+    drafts: list[MessageInput] = []
     for entry in request.entries:
         if queue.settings.is_fifo:
             send.check_ids(queue, entry.message_group_id, entry.message_deduplication_id)

@@ -30,12 +30,14 @@ from cqs.api.shapes.extensions import (
 from cqs.api.shapes.queues import ListQueuesResult
 from cqs.cache.interface import State
 from cqs.errors import InvalidParameterValue, MissingParameter
+from cqs.node import drain, statistics
 from cqs.queue import Queue
-from cqs.service import chosen, drain, lookup, page_token, peek, resend, statistics
+from cqs.service import by_id, peek
 from cqs.service.peek import Filter, Peeked
+from cqs.service.queues import read_page_token, write_page_token
 
 _STATES = ", ".join(state.value for state in State)
-_CHANGES = ", ".join(chosen.Change)
+_CHANGES = ", ".join(by_id.Change)
 
 
 async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekMessagesResult:
@@ -78,14 +80,14 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
     if request.delete_original:
         context.access.authorize(context.caller, "DeleteMessage", source)
     given = request.message_attributes
-    edits = resend.Edits(
+    edits = by_id.Edits(
         body=request.message_body,
         attributes=None if given is None else parse_attributes(given),
         delay_ms=parameters.delay_ms(request.delay_seconds),
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,
     )
-    resent = await resend.resend(
+    resent = await by_id.resend(
         context.engine,
         source,
         target,
@@ -107,14 +109,14 @@ async def change_messages(context: Context, request: ChangeMessagesRequest) -> C
     raises."""
     queue = await context.queue(request.queue_url)
     what = _parse_change(request.change)
-    context.access.authorize(context.caller, chosen.PERMISSION_OF[what], queue)
+    context.access.authorize(context.caller, by_id.PERMISSION_OF[what], queue)
     wanted = list(dict.fromkeys(request.message_ids))
-    if not 1 <= len(wanted) <= chosen.CHOSEN_MAX:
-        raise InvalidParameterValue.of(len(wanted), "MessageIds", f"Must be 1 to {chosen.CHOSEN_MAX} ids.")
+    if not 1 <= len(wanted) <= by_id.IDS_MAX:
+        raise InvalidParameterValue.of(len(wanted), "MessageIds", f"Must be 1 to {by_id.IDS_MAX} ids.")
     hide_ms = 0
-    if what is chosen.Change.HIDE:
+    if what is by_id.Change.HIDE:
         hide_ms = _hide_ms(request.visibility_timeout)
-    missed = await chosen.change(context.engine, queue, wanted, what, context.caller.sender_id, hide_ms)
+    missed = await by_id.change(context.engine, queue, wanted, what, context.caller.sender_id, hide_ms)
     return ChangeMessagesResult(changed=len(wanted) - len(missed), missed=missed)
 
 
@@ -140,16 +142,16 @@ async def list_queues(context: Context, request: ListQueuesExtendedRequest) -> L
     if not request.containing_messages_only:
         return await queues.list_queues(context, request)
     limit = parameters.page_limit(request.max_results)
-    after = page_token.read(request.next_token or "")
+    after = read_page_token(request.next_token or "")
     prefix = request.queue_name_prefix or ""
     found, is_more = await peek.with_messages(context.engine, context.caller.account, prefix, after, limit)
-    token = page_token.write(found[-1].name) if is_more else ""
+    token = write_page_token(found[-1].name) if is_more else ""
     return ListQueuesResult(queue_urls=[context.queue_url(queue) for queue in found], next_token=token)
 
 
 async def _destination(context: Context, url: str) -> Queue:
     """The queue of the URL, if the caller may send to it."""
-    return await lookup.find(context.engine, context.resolve_name(url))
+    return await context.engine.coherence.registry_sync.find(context.resolve_name(url))
 
 
 def _parse_state(name: str) -> State:
@@ -159,9 +161,9 @@ def _parse_state(name: str) -> State:
         raise InvalidParameterValue.of(name[:100], "State", f"Must be one of {_STATES}.") from error
 
 
-def _parse_change(name: str) -> chosen.Change:
+def _parse_change(name: str) -> by_id.Change:
     try:
-        return chosen.Change(name)
+        return by_id.Change(name)
     except ValueError as error:
         raise InvalidParameterValue.of(name[:100], "Change", f"Must be one of {_CHANGES}.") from error
 

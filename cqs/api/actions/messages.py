@@ -22,9 +22,8 @@ from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
 from cqs.errors import InvalidAttributeName
 from cqs.message import Message as StoredMessage
 from cqs.service import delete, receive, send, visibility
-from cqs.service.deliver import Delivery
-from cqs.service.draft_rules import Draft
-from cqs.service.receive import ReceiveRequest
+from cqs.service.message_rules import MessageInput
+from cqs.service.receive import Delivery, ReceiveRequest
 
 SYSTEM_ATTRIBUTES = frozenset(
     {
@@ -78,7 +77,7 @@ async def receive_message(context: Context, request: ReceiveMessageRequest) -> R
     )
     deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     if deliveries:
-        context.undelivered = partial(receive.give_back, context.engine, queue, deliveries, wish.attempt_id)
+        context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)
     return ReceiveMessageResult(messages=_messages(deliveries, wanted_system, wanted))
 
 
@@ -87,9 +86,9 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
     await delete.delete(context.engine, queue, request.receipt_handle)
 
 
-def parse_message(request: SendMessageRequest | SendMessageBatchRequestEntry) -> Draft:
+def parse_message(request: SendMessageRequest | SendMessageBatchRequestEntry) -> MessageInput:
     """Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
-    return Draft(
+    return MessageInput(
         body=request.message_body,
         attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
         delay_ms=None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),

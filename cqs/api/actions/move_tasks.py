@@ -15,7 +15,7 @@ from cqs.api.shapes.move_tasks import (
 )
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist
 from cqs.queue import Queue
-from cqs.service import lookup, move_tasks
+from cqs.service import move_tasks
 from cqs.store.interface import MoveStatus, MoveTask
 
 
@@ -23,8 +23,8 @@ async def start_message_move_task(context: Context, request: StartMessageMoveTas
     """Also requires the permissions for what the task does (see `move_tasks.needed`)."""
     source, target_arn = await _authorize(context, request.source_arn), request.destination_arn or ""
     if source is not None:
-        await lookup.meet(context.engine, target_arn)
-        for permission, queue in move_tasks.needed(context.engine, source, target_arn):
+        await context.engine.coherence.registry_sync.load_by_arn(target_arn)
+        for permission, queue in move_tasks.list_permissions(context.engine, source, target_arn):
             context.access.authorize(context.caller, permission, queue)
     rate = _within(
         "MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, limits.MOVE_RATE_MAX, absent=0
@@ -51,7 +51,7 @@ async def list_message_move_tasks(context: Context, request: ListMessageMoveTask
 async def _authorize(context: Context, source_arn: str) -> Queue | None:
     """The queue of the ARN. None if the ARN names none; the service refuses that. A queue that the caller may not know
     about is refused in the same way."""
-    await lookup.meet(context.engine, source_arn)
+    await context.engine.coherence.registry_sync.load_by_arn(source_arn)
     queue = context.engine.registry.of_arn(source_arn)
     if queue is None:
         return None

@@ -17,16 +17,16 @@ from cqs.api.shapes.extensions import (
     StorePlaces,
 )
 from cqs.cache.interface import Counts
+from cqs.cluster.home_status import read_home_status
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
 from cqs.metrics.declarations import CONNECTIONS
 from cqs.metrics.depths import age_s
 from cqs.metrics.node import NodeMetrics, hit_ratio
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, RANGES, Ring
+from cqs.node import statistics
 from cqs.queue import Queue
-from cqs.service import statistics
 from cqs.service.engine import Engine
-from cqs.service.whereabouts import whereabouts
 
 
 async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -> GetNodeStatisticsResult:
@@ -62,7 +62,7 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
 async def _home(engine: Engine, queue: Queue) -> Home | None:
     """None where queues have no homes, and while the store does not answer."""
     try:
-        found = await whereabouts(engine, queue)
+        found = await read_home_status(engine.cluster.homes, queue)
     except (StoreUnavailable, OutcomeUnknown):
         return None
     if found is None:

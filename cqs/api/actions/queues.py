@@ -24,7 +24,8 @@ from cqs.api.shapes.queues import (
 from cqs.cache.interface import Counts
 from cqs.errors import MissingParameter
 from cqs.queue import QueueName
-from cqs.service import counting, queues
+from cqs.service import counts as counting
+from cqs.service import queues
 
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
@@ -67,7 +68,7 @@ async def list_dead_letter_source_queues(
 async def get_queue_attributes(context: Context, request: GetQueueAttributesRequest) -> GetQueueAttributesResult:
     queue = await context.queue(request.queue_url)
     names = attributes.expand_names(request.attribute_names or ())
-    counts = await counting.counts(context.engine, queue) if attributes.needs_counts(names) else Counts()
+    counts = await counting.count(context.engine, queue) if attributes.needs_counts(names) else Counts()
     return GetQueueAttributesResult(attributes=attributes.read(queue, names, counts))
 
 

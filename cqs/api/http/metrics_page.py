@@ -25,8 +25,8 @@ from cqs.metrics.depths import Depth
 from cqs.metrics.jmx import Bean, BeanCollector, Facts, as_json, node_bean, queue_bean
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, Ring
 from cqs.metrics.workers import Share, build_share, gathered, queue_key, together
+from cqs.node import statistics
 from cqs.queue import QueueName
-from cqs.service import statistics
 from cqs.service.engine import Engine
 
 _NO_TRAFFIC = Ring(QUEUE_SUMS, QUEUE_PEAKS).recent(0)
@@ -49,14 +49,14 @@ class _Pages:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._lock = asyncio.Lock()
-        engine.fellows.answer(_METRICS, self._own)
-        engine.fellows.answer(_SHARE, self._own_share)
-        engine.metrics.watch(WORKERS, engine.fellows.count)
+        engine.workers.answer(_METRICS, self._own)
+        engine.workers.answer(_SHARE, self._own_share)
+        engine.metrics.watch(WORKERS, engine.workers.count)
 
     async def metrics(self, request: web.Request) -> web.Response:
         accept = request.headers.get(hdrs.ACCEPT, "")
         body, content_type = await self._scraped(accept)
-        fellows = self._engine.fellows
+        fellows = self._engine.workers
         if fellows.name:
             texts = {fellows.name: body, **await fellows.ask(_METRICS, accept)}
             body = await asyncio.to_thread(gathered, dict(sorted(texts.items())))
@@ -73,7 +73,7 @@ class _Pages:
 
     async def jmx(self, request: web.Request) -> web.Response:
         """Beans whose name matches `qry` (`*` for any text); `format=prometheus`: in the format of jmx_exporter."""
-        fellows = self._engine.fellows
+        fellows = self._engine.workers
         shares = [_decode(text, type=Share) for text in (await fellows.ask(_SHARE)).values()] if fellows.name else []
         async with self._lock:
             depths = await statistics.admitted_depths(self._engine)

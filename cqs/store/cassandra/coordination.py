@@ -62,7 +62,7 @@ class CassandraCoordination:
         return not all(isinstance(answer, CqsError) for answer in answers)
 
     async def beat(self, node: Node, ttl_ms: int) -> None:
-        values = (self.datacenter, node.life, _encode(node).decode(), _ttl_s(ttl_ms))
+        values = (self.datacenter, node.incarnation, _encode(node).decode(), _ttl_s(ttl_ms))
         await self._session.write([Write(cql.BEAT, values)])
 
     async def nodes(self, datacenter: str = "") -> list[Node]:
@@ -133,7 +133,7 @@ class CassandraCoordination:
         minute = self._clock.now_ms() // MINUTE_MS
         await self._session.write([Write(cql.ANNOUNCE, (minute, news.kind, news.subject))])
 
-    async def news(self) -> list[Announcement] | None:
+    async def read_announcements(self) -> list[Announcement] | None:
         now = self._clock.now_ms() // MINUTE_MS
         first = self._minute - LOOK_BACK_MINUTES
         is_too_long = now - first > MINUTES_MAX

@@ -18,11 +18,11 @@ from pathlib import Path
 from playwright.async_api import async_playwright
 
 from cqs.metrics.timeseries import SAMPLE_S
+from cqs.node.statistics import Sampler
 from cqs.queue import Queue, Redrive
 from cqs.service import revisibility
-from cqs.service.deliver import Delivery
-from cqs.service.resend import discard
-from cqs.service.statistics import Sampler
+from cqs.service.by_id import discard
+from cqs.service.receive import Delivery
 from tests.console.browser.conftest import ARGUMENTS
 from tests.console.desk import Desk, make_desk
 from tests.engine import ACCOUNT, Bench

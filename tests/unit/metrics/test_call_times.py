@@ -14,11 +14,11 @@ from cqs.metrics.histogram import BUCKETS, CallTimes
 from cqs.metrics.queues import QueueStats
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, QUEUE_TIMES, Ring
 from cqs.metrics.workers import build_share, together
+from cqs.node.statistics import Sampler
 from cqs.queue import Queue
 from cqs.service import delete, receive, send
-from cqs.service.draft_rules import Draft
+from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest
-from cqs.service.statistics import Sampler
 from tests.engine import Bench, until
 from tests.protocol.measured import measured_bench
 
@@ -140,9 +140,9 @@ def only(**times: float) -> dict[str, float]:
 async def test_sends_receives_and_deletes_are_told_apart_and_a_batch_is_one_call(name: str) -> None:
     bench = await measured_bench()
     queue, other = await bench.create(name), await bench.create("other")
-    drafts = [Draft(str(number), group="g", dedup_id=str(number)) for number in range(9)]
+    drafts = [MessageInput(str(number), group="g", dedup_id=str(number)) for number in range(9)]
     if not queue.settings.is_fifo:
-        drafts = [Draft(draft.body) for draft in drafts]
+        drafts = [MessageInput(draft.body) for draft in drafts]
 
     await send.send_batch(bench.engine, queue, drafts, "s")
     assert times_of(bench, queue) == only(send_half_ms=TOLD_MS, send_most_ms=TOLD_MS)

@@ -9,12 +9,12 @@ from typing import cast
 import pytest
 from structlog.testing import capture_logs
 
+from cqs.cluster.membership import MISSED_MAX, Membership
 from cqs.config import Config
 from cqs.errors import StoreUnavailable
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.runtime.readiness import Readiness
-from cqs.service.membership import MISSED_MAX, Membership
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import Store
 from cqs.testing.clock import ManualClock
@@ -55,7 +55,7 @@ class Place:
         self.problems = {name: [text] for name, text in problems.items()}
         with capture_logs() as logs:
             with contextlib.suppress(StoreUnavailable):
-                await self.membership.beat()
+                await self.membership.send_heartbeat()
             await self.surroundings.check()
         return [(log["event"], log["reason"]) for log in logs]
 

@@ -21,7 +21,7 @@ PLURALS = (
 )
 _AFTER_A_NUMBER = re.compile(rf"^,? (?:more |waiting |dead |cache )?(?:{PLURALS})\b")
 _IN_A_TEMPLATE = re.compile(rf"\}}\}}(?:</strong>)?{_AFTER_A_NUMBER.pattern[1:]}[^}}]{{0,40}}")
-AWS = ("cqs/errors.py", "cqs/service/draft_rules.py", "cqs/service/permissions.py", "cqs/service/visibility.py")
+AWS = ("cqs/errors.py", "cqs/service/message_rules.py", "cqs/service/permissions.py", "cqs/service/visibility.py")
 """These files have texts taken from SQS."""
 
 

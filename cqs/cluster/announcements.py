@@ -1,0 +1,57 @@
+"""Announcements tell all nodes, through the store, that something changed: a queue, a move task, a home.
+
+    publish ──► outbox ──► store ──► inbox of every node, at its next heartbeat ──► applied ──► cleared
+
+The store delivers an announcement to a node only once, so both boxes keep theirs until the step has succeeded.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+import structlog
+
+from cqs.errors import CqsError
+from cqs.store.coordination import Announcement, Coordination
+
+_log = structlog.get_logger("cqs.announcements")
+
+
+class Announcements:
+    """One node's outbox and inbox. Belongs to one event loop."""
+
+    def __init__(self, coordination: Coordination, *, is_standalone: bool = False) -> None:
+        self._coordination = coordination
+        self._is_standalone = is_standalone
+        self.outbox: list[Announcement] = []
+        self.inbox: list[Announcement] = []
+        self.has_missed = False
+        """Some announcements are too old to be read, so everything that they could concern must be reloaded."""
+
+    async def publish(self, announcement: Announcement) -> None:
+        """Announces now if possible, else at a later heartbeat. Never raises."""
+        if self._is_standalone:
+            return
+        self.outbox.append(announcement)
+        try:
+            await self.flush()
+        except CqsError as error:
+            _log.warning("announcement_postponed", reason=str(error))
+
+    async def flush(self) -> None:
+        """Empties the outbox. Raises StoreUnavailable, OutcomeUnknown."""
+        while self.outbox:
+            first = self.outbox[0]
+            await self._coordination.announce(first)
+            with contextlib.suppress(ValueError):  # a concurrent flush has removed it
+                self.outbox.remove(first)
+
+    async def receive(self) -> None:
+        """Adds new announcements to the inbox. Raises StoreUnavailable."""
+        received = await self._coordination.read_announcements()
+        self.inbox += received or ()
+        self.has_missed |= received is None
+
+    def clear_inbox(self) -> None:
+        """Everything received has been applied."""
+        self.inbox, self.has_missed = [], False

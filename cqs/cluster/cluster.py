@@ -1,0 +1,166 @@
+"""This node's view of its cluster in one value: the members, its leases, and what the backends tell about themselves.
+
+A server with a store of its own is standalone: it is always the leader, no other node changes a queue, and no work
+between nodes is done.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from cqs.clock import Clock, SystemClock
+from cqs.cluster.announcements import Announcements
+from cqs.cluster.homes import Homes
+from cqs.cluster.leadership import Leadership
+from cqs.cluster.membership import Membership
+from cqs.cluster.server_lists import ServerListUser
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.sharding.shard import Shard
+from cqs.store.coordination import Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
+from cqs.store.interface import Stored
+
+_LEADER, _BOOTSTRAP, _MAINTENANCE = "cluster", "opening", "caches"
+"""Names of leases in the store; nodes of other versions use them."""
+
+DeepScan = Callable[[Queue], AsyncIterator[list[Stored]]]
+FilterConfirmed = Callable[[Queue, Sequence[int]], Awaitable[set[int]]]
+ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
+
+
+async def _scan_nothing(_: Queue) -> AsyncIterator[list[Stored]]:
+    pages: list[list[Stored]] = []
+    for page in pages:
+        yield page
+
+
+async def _confirm_all(_: Queue, addresses: Sequence[int]) -> set[int]:
+    return set(addresses)
+
+
+async def _read_nothing(_: Queue, __: Sequence[int]) -> list[Message]:
+    return []
+
+
+def _locate_in_memory(_: Shard) -> str:
+    return ""
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """Belongs to one event loop."""
+
+    coordination: Coordination
+    membership: Membership
+    announcements: Announcements
+    leadership: Leadership
+    bootstrap: Leadership
+    """The lease of the node that refills the caches when no other node is serving."""
+    maintenance: Leadership
+    """The lease of the node that maintains the caches of its data centre."""
+    is_standalone: bool = False
+    is_cache_shared: bool = True
+    """All nodes use one cache, as they must."""
+    homes: Homes | None = None
+    """None = the store has one data centre."""
+    remote_datacenters: Sequence[str] = ()
+    locate: Callable[[Shard], str] = _locate_in_memory
+    """The cache server that holds a shard."""
+    low_on_memory: Callable[[], Sequence[str]] = tuple
+    """The cache servers that have little or no memory left."""
+    deep_scan: DeepScan = _scan_nothing
+    """All messages of a queue in the store, including those below its low-water marks."""
+    filter_confirmed: FilterConfirmed = _confirm_all
+    """Which of a FIFO queue's messages found in the store may be delivered. One in doubt may not, until it is decided
+    that it counts as sent. Raises StoreUnavailable, OutcomeUnknown."""
+    read_underreplicated: ReadUnderreplicated = _read_nothing
+    """Messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
+
+    @property
+    def name(self) -> str:
+        return self.membership.me.name
+
+    @property
+    def datacenter(self) -> str:
+        """This node's data centre; "" = the store has only one."""
+        return self.homes.datacenter if self.homes is not None else ""
+
+    async def nodes(self) -> Sequence[Node]:
+        """The live nodes, as of the last heartbeat."""
+        return self.membership.nodes
+
+    async def read_remote_nodes(self) -> dict[str, Sequence[Node]]:
+        """The live nodes of each other data centre, as far as replicated to here. Raises StoreUnavailable."""
+        return {name: keep_newest(await self.coordination.nodes(name)) for name in self.remote_datacenters}
+
+    async def leave(self) -> None:
+        """This node stops: it gives up its leases and its membership. Raises StoreUnavailable, OutcomeUnknown."""
+        if not self.is_standalone:
+            await self.leadership.resign()
+            await self.maintenance.resign()
+            await self.membership.leave()
+
+
+def build_standalone(
+    clock: Clock | None = None,
+    *,
+    locate: Callable[[Shard], str] = _locate_in_memory,
+    low_on_memory: Callable[[], Sequence[str]] = tuple,
+) -> Cluster:
+    """The cluster of a node that has no peers."""
+    clock = clock or SystemClock()
+    coordination = MemoryCoordination(MemoryCluster(clock))
+    me = Node(name="alone", started_ms=clock.now_ms(), beat_ms=clock.now_ms(), is_open=True)
+    leadership = Leadership(coordination, clock, _LEADER, me.name).hold_forever()
+    return Cluster(
+        coordination,
+        Membership(coordination, clock, me),
+        Announcements(coordination, is_standalone=True),
+        leadership=leadership,
+        bootstrap=Leadership(coordination, clock, _BOOTSTRAP, me.name),
+        maintenance=leadership,
+        is_standalone=True,
+        locate=locate,
+        low_on_memory=low_on_memory,
+    )
+
+
+def build_clustered(
+    coordination: Coordination,
+    clock: Clock,
+    me: Node,
+    nonce: str,
+    *,
+    datacenter: str = "",
+    remote_datacenters: Sequence[str] = (),
+    is_cache_shared: bool = True,
+    locate: Callable[[Shard], str] = _locate_in_memory,
+    unreachable: Callable[[], Sequence[str]] = tuple,
+    server_list: ServerListUser | None = None,
+    low_on_memory: Callable[[], Sequence[str]] = tuple,
+    deep_scan: DeepScan = _scan_nothing,
+    filter_confirmed: FilterConfirmed = _confirm_all,
+    read_underreplicated: ReadUnderreplicated = _read_nothing,
+) -> Cluster:
+    """The cluster of a node with peers. `nonce` distinguishes it from its earlier incarnations. `datacenter` is this
+    node's; "" = there is only one."""
+    holder = f"{datacenter} {me.name} {nonce}".strip()
+    leadership = Leadership(coordination, clock, _LEADER, holder)
+    local = Leadership(coordination, clock, f"{_MAINTENANCE} {datacenter}", holder)
+    return Cluster(
+        coordination,
+        Membership(coordination, clock, me, unreachable, server_list),
+        Announcements(coordination),
+        leadership=leadership,
+        bootstrap=Leadership(coordination, clock, f"{_BOOTSTRAP} {datacenter}".strip(), holder),
+        maintenance=local if datacenter else leadership,
+        homes=Homes(coordination, clock, datacenter, me.name) if datacenter else None,
+        remote_datacenters=remote_datacenters,
+        is_cache_shared=is_cache_shared,
+        locate=locate,
+        low_on_memory=low_on_memory,
+        deep_scan=deep_scan,
+        filter_confirmed=filter_confirmed,
+        read_underreplicated=read_underreplicated,
+    )

@@ -1,0 +1,198 @@
+"""Which nodes are alive. Each node writes a heartbeat every HEARTBEAT_MS and then reads the others'; a node without one
+for NODE_TTL_MS is dead.
+
+A node whose store is unreachable keeps its last view: nobody can be served then anyway. Incarnations of a node are told
+apart by their start time (`Node.incarnation`).
+
+Operators choose the names, and cloned machines may have the same one. A node does not see one of its own name among the
+others, so it would start as if nobody were serving, and would treat the other's marks as left by a dead node. So the
+older of the two stops accepting messages when it sees the newer one's heartbeats, and the newer one reports that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from cqs.clock import Clock
+from cqs.cluster.clock_skew import ClockSkew
+from cqs.cluster.server_lists import NoServerList, ServerLists, ServerListUser
+from cqs.errors import CqsError, ServiceUnavailable
+from cqs.store.coordination import Coordination, Node, keep_newest
+
+HEARTBEAT_MS = 1_000
+NODE_TTL_MS = 5_000
+AHEAD_MS_MAX = 5_000
+MISSED_MAX = 3
+"""Failed heartbeats in a row before this node checks whether anything of the store answers."""
+
+
+def _nothing() -> Sequence[str]:
+    return ()
+
+
+class Membership:
+    """Belongs to one event loop. `unreachable` returns the cache servers that this node can't reach now."""
+
+    def __init__(
+        self,
+        coordination: Coordination,
+        clock: Clock,
+        me: Node,
+        unreachable: Callable[[], Sequence[str]] = _nothing,
+        server_list: ServerListUser | None = None,
+    ) -> None:
+        self._coordination = coordination
+        self._clock = clock
+        self._unreachable = unreachable
+        self.server_lists = ServerLists(server_list or NoServerList())
+        self._has_left = False
+        self._missed = 0
+        self.me = me
+        self.nodes: Sequence[Node] = (me,)
+        """The live nodes by name, including this one."""
+        self.store_problem = ""
+        """Why the last heartbeat failed; "" = it did not."""
+        self.is_cut_off = False
+        """Heartbeats have failed for a while, and no part of the store answers."""
+        self.clocks = ClockSkew()
+        """Clocks of the other nodes."""
+        self._same_name: dict[str, int] = {}
+        """The last heartbeats of other incarnations under this node's name."""
+        self._alive: set[str] = set()
+        """Those that have sent a heartbeat since."""
+        self.has_newer_duplicate = False
+        """Another node was started later with this one's name, and is alive."""
+        self.ahead_ms = 0
+        """This node's clock offset from the store's if it is too large, else 0; < 0 = behind."""
+
+    @property
+    def others(self) -> list[Node]:
+        return [node for node in self.nodes if node.name != self.me.name]
+
+    async def send_heartbeat(self) -> None:
+        """Announces this node, and reads the other nodes and the store's clock. Raises StoreUnavailable,
+        OutcomeUnknown."""
+        if self._has_left:
+            return
+        try:
+            await self._exchange()
+        except CqsError as error:
+            self._missed += 1
+            self.store_problem = str(error)
+            self.is_cut_off = self._missed >= MISSED_MAX and not await self._coordination.is_reached()
+            raise
+        self._missed, self.store_problem, self.is_cut_off = 0, "", False
+
+    async def _exchange(self) -> None:
+        await self._check_clock()
+        self.me = msgspec.structs.replace(
+            self.me,
+            beat_ms=self._clock.now_ms(),
+            lost=tuple(self._unreachable()),
+            servers=self.server_lists.own.in_use,
+            run_ids=dict(self.server_lists.own.run_ids),
+        )
+        await self._coordination.beat(self.me, NODE_TTL_MS)
+        begin_ms = self._clock.now_ms()
+        found = await self._coordination.nodes()
+        self._check_duplicate_names(
+            [one for one in found if one.name == self.me.name and one.incarnation != self.me.incarnation]
+        )
+        nodes = self._set_nodes(found)
+        self.clocks.record([(node.name, node.beat_ms) for node in nodes], begin_ms, self._clock.now_ms())
+        self.server_lists.compare(self.me, nodes)
+
+    async def refresh(self) -> None:
+        """Reads the other nodes, for a caller that judges by them what was written after the last heartbeat. Raises
+        StoreUnavailable."""
+        self._set_nodes(await self._coordination.nodes())
+
+    def _set_nodes(self, found: Sequence[Node]) -> list[Node]:
+        nodes = [node for node in keep_newest(found) if node.name != self.me.name]
+        self.nodes = sorted([*nodes, self.me], key=lambda node: node.name)
+        return nodes
+
+    def _check_duplicate_names(self, found: Sequence[Node]) -> None:
+        """If the clock was set back, this node's earlier incarnation may look newer, but it sends no heartbeats."""
+        before, self._same_name = self._same_name, {one.incarnation: one.beat_ms for one in found}
+        alive = [
+            one
+            for one in found
+            if one.incarnation in self._alive or before.get(one.incarnation, one.beat_ms) != one.beat_ms
+        ]
+        self._alive = {one.incarnation for one in alive}
+        self.has_newer_duplicate = any(one.started_ms > self.me.started_ms for one in alive)
+
+    async def _check_clock(self) -> None:
+        before_ms = self._clock.now_ms()
+        store_ms = await self._coordination.now_ms()
+        after_ms = self._clock.now_ms()
+        unsure_ms = abs(after_ms - before_ms) // 2
+        ahead_ms = (before_ms + after_ms) // 2 - store_ms
+        self.ahead_ms = ahead_ms if abs(ahead_ms) - unsure_ms > AHEAD_MS_MAX else 0
+
+    def clock_problem(self) -> str:
+        """What is wrong with this node's clock, as a sentence; "" = nothing."""
+        if not self.ahead_ms:
+            return ""
+        side = "ahead of" if self.ahead_ms > 0 else "behind"
+        return f"This node's clock is {abs(self.ahead_ms) / 1_000:.0f} s {side} the store's: it accepts no messages."
+
+    def name_problem(self) -> str:
+        """What is wrong with this node's name, as a sentence; "" = nothing."""
+        if not self.has_newer_duplicate:
+            return ""
+        return (
+            f"Another node is also named {self.me.name}, so this one accepts no messages. Give each its own node_name."
+        )
+
+    def name_trouble(self) -> str:
+        """Like `name_problem`, on the newer of the two nodes, which keeps serving."""
+        if not self._alive or self.has_newer_duplicate:
+            return ""
+        return f"An older node is also named {self.me.name}, and accepts no messages. Give each its own node_name."
+
+    def check(self) -> None:
+        """Raises ServiceUnavailable on a node with a wrong clock, whose messages would be out of order and expire too
+        early or too late, and on one with another's name, which the others take for dead."""
+        if self.ahead_ms or self.has_newer_duplicate:
+            raise ServiceUnavailable(self.clock_problem() or self.name_problem())
+
+    def start_serving(self) -> None:
+        """Announces from the next heartbeat on that this node serves."""
+        self.me = msgspec.structs.replace(self.me, is_open=True)
+
+    def drain(self, is_draining: bool) -> None:
+        """The others learn of it at the next heartbeat."""
+        self.me = msgspec.structs.replace(self.me, is_draining=is_draining)
+
+    async def leave(self) -> None:
+        """Ends this node's membership at once, so that the others need not wait for its heartbeats to expire. It sends
+        no more. Raises StoreUnavailable, OutcomeUnknown."""
+        self._has_left = True
+        self.me = msgspec.structs.replace(self.me, is_open=False, servers="")
+        await self._coordination.beat(self.me, 1)
+
+    def is_another_serving(self) -> bool:
+        """Whether another node serves, and so maintains what is in the caches."""
+        return any(node.is_open for node in self.others)
+
+    def is_dead(self, incarnation: str) -> bool:
+        """Whether this incarnation of a node is over."""
+        return all(node.incarnation != incarnation for node in self.nodes)
+
+    def is_partitioned_from(self, server: str) -> bool:
+        """Whether this node can't reach the cache server while some other node can."""
+        return server in self._unreachable() and self.is_reached_by_others(server)
+
+    def owns(self, server: str) -> bool:
+        """Whether this node maintains the cache server: it is the first serving node, by name, that can reach it."""
+        mine = self.server_lists.own.text
+        able = [node.name for node in self.nodes if node.is_open and node.servers == mine and server not in node.lost]
+        return able[:1] == [self.me.name]
+
+    def is_reached_by_others(self, server: str) -> bool:
+        """Whether some other node reaches this cache server."""
+        return any(node.is_open and server not in node.lost for node in self.others)

@@ -1,0 +1,208 @@
+"""Builds the mechanisms of this package and connects them. Each gets only those built before it."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+
+from cqs.cache.interface import QueueCache
+from cqs.cache.long_poll import Waiters
+from cqs.cache.wakeups import Wakeups
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.cross_dc import CrossDatacenter
+from cqs.coherence.dirty_marks import DirtyMarks
+from cqs.coherence.dirty_set import DirtySet
+from cqs.coherence.entries import Entries
+from cqs.coherence.epochs import Epochs
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.fallback import Fallback
+from cqs.coherence.fallback_leases import FallbackLeases
+from cqs.coherence.fill import Filler
+from cqs.coherence.handoff import Handoff
+from cqs.coherence.read_path import ReadPath
+from cqs.coherence.registry import Registry
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.repair import Repair
+from cqs.coherence.row_heads import RowHeads
+from cqs.coherence.sweep import Sweep
+from cqs.coherence.transfer import Transfer
+from cqs.coherence.write_path import WritePath
+from cqs.event_listener import EventListener
+from cqs.ids import Addresses
+from cqs.metrics.node import NodeMetrics
+from cqs.store.interface import Store
+from cqs.util.tasks import Background
+
+
+class Coherence:
+    """The mechanisms of one node."""
+
+    def __init__(
+        self,
+        *,
+        clock: Clock,
+        rng: random.Random,
+        addresses: Addresses,
+        store: Store,
+        cache: QueueCache,
+        cluster: Cluster,
+        registry: Registry,
+        waiters: Waiters,
+        wakeups: Wakeups,
+        listener: EventListener,
+        metrics: NodeMetrics,
+        background: Background,
+        on_queue_gone: Callable[[], None],
+        is_leases_on: bool,
+        is_hint_on: bool,
+    ) -> None:
+        self.dirty = DirtySet()
+        self.fallback_leases = FallbackLeases()
+        self.registry_sync = RegistrySync(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            waiters=waiters,
+            on_queue_gone=on_queue_gone,
+        )
+        self.entries = Entries(clock=clock, store=store, registry=registry)
+        self.epochs = Epochs(clock=clock, store=store, cache=cache, entries=self.entries)
+        self.marks = DirtyMarks(
+            clock=clock,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            dirty=self.dirty,
+            fallback_leases=self.fallback_leases,
+        )
+        self.expiry = Expiry(
+            clock=clock,
+            store=store,
+            cluster=cluster,
+            registry=registry,
+            listener=listener,
+            background=background,
+            marks=self.marks,
+        )
+        self.filler = Filler(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            waiters=waiters,
+            metrics=metrics,
+            background=background,
+            registry_sync=self.registry_sync,
+            epochs=self.epochs,
+            expiry=self.expiry,
+            fallback_leases=self.fallback_leases,
+        )
+        self.fallback = Fallback(
+            clock=clock,
+            rng=rng,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            epochs=self.epochs,
+            marks=self.marks,
+            leases=self.fallback_leases,
+            row_heads=RowHeads(clock=clock, store=store, registry=registry, leases=self.fallback_leases),
+            is_hint_on=is_hint_on,
+        )
+        self.repair = Repair(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            waiters=waiters,
+            entries=self.entries,
+            epochs=self.epochs,
+            dirty=self.dirty,
+        )
+        self.handoff = Handoff(
+            clock=clock,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            dirty=self.dirty,
+            marks=self.marks,
+            filler=self.filler,
+            repair=self.repair,
+        )
+        self.sweep = Sweep(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            metrics=metrics,
+            dirty=self.dirty,
+            filler=self.filler,
+            repair=self.repair,
+        )
+        self.cross_dc = CrossDatacenter(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            waiters=waiters,
+            entries=self.entries,
+            epochs=self.epochs,
+            filler=self.filler,
+        )
+        self.write_path = WritePath(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            waiters=waiters,
+            listener=listener,
+            addresses=addresses,
+            registry_sync=self.registry_sync,
+            entries=self.entries,
+            epochs=self.epochs,
+            dirty=self.dirty,
+            marks=self.marks,
+            filler=self.filler,
+            fallback=self.fallback,
+            fallback_leases=self.fallback_leases,
+            cross_dc=self.cross_dc,
+        )
+        self.read_path = ReadPath(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            waiters=waiters,
+            wakeups=wakeups,
+            listener=listener,
+            metrics=metrics,
+            registry_sync=self.registry_sync,
+            dirty=self.dirty,
+            marks=self.marks,
+            expiry=self.expiry,
+            filler=self.filler,
+            fallback=self.fallback,
+            fallback_leases=self.fallback_leases,
+            write_path=self.write_path,
+            is_leases_on=is_leases_on,
+        )
+        self.transfer = Transfer(
+            clock=clock,
+            store=store,
+            cache=cache,
+            waiters=waiters,
+            listener=listener,
+            registry_sync=self.registry_sync,
+            entries=self.entries,
+            epochs=self.epochs,
+            expiry=self.expiry,
+            filler=self.filler,
+            write_path=self.write_path,
+        )

@@ -1,0 +1,127 @@
+"""BDQS's consistency hint (section IV): a receive takes a random one of the K oldest messages.
+
+K is a trade-off. With K = 1, uncoordinated receivers (Return-From-Cassandra) all try to take the same message: best
+order, most collisions. A large K spreads them, at the cost of order. `auto`:
+
+    a collision               K = SPREAD * rivals, unless it is more       in one step
+    FALL_MS without one       K = K - 1                                    until K = 1
+
+Rivals are the messages that other nodes may be taking at this moment. Without rivals a take is atomic: K = 1. With
+rivals, the absence of collisions does not show whether they are active; the first collision is taken to mean that all
+are. K stays nearly constant while they are, which is better than oscillating: the collision rate goes with 1/K, and the
+mean of 1/K is lowest when K does not vary.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from cqs.sharding.shard import Shard
+
+TAG = "cqs:consistency-hint"
+AUTO = 0
+"""The number that represents `auto`."""
+K_MAX = 1_000
+SPREAD = 4
+"""Positions per rival. More would cost more order than they save collisions: see docs/benchmarks.md."""
+FALL_MS = 50
+
+
+@dataclass(frozen=True, slots=True)
+class Spread:
+    """The value that K reached through collisions, and when."""
+
+    k: int = 1
+    at_ms: int = 0
+
+
+def parse(value: str) -> int | None:
+    """K, AUTO, or None if the text is not a valid hint."""
+    if value == "auto":
+        return AUTO
+    is_number = value.isascii() and value.isdigit() and not value.startswith("0") and len(value) <= len(str(K_MAX))
+    return int(value) if is_number and int(value) <= K_MAX else None
+
+
+def compute_k(spread: Spread, rivals: int, now_ms: int) -> int:
+    """K under `auto` for a take that begins now."""
+    return _decay(spread, now_ms) if rivals else 1
+
+
+def widen(spread: Spread, rivals: int, now_ms: int) -> Spread:
+    """The new state after a take with this many rivals lost a message to another node."""
+    return Spread(min(max(_decay(spread, now_ms), SPREAD * rivals), K_MAX), now_ms)
+
+
+def _decay(spread: Spread, now_ms: int) -> int:
+    return max(1, spread.k - max(0, now_ms - spread.at_ms) // FALL_MS)
+
+
+def pick(k: int, present: int, count_max: int, rng: random.Random) -> list[int]:
+    """Which of `present` messages, oldest first, a take of up to `count_max` gets: each a random one of the K oldest of
+    those left. In order."""
+    left = list(range(min(present, k + count_max - 1)))
+    return sorted(left.pop(rng.randrange(min(k, len(left)))) for _ in range(min(count_max, present)))
+
+
+SHARDS_MAX = 1_000
+
+
+@dataclass(slots=True)
+class _Takes:
+    wanted: int = 0
+    spread: Spread = field(default_factory=Spread)
+
+
+class Hints:
+    """The takes from the store in progress, and the K that `auto` has reached, by shard. Beyond SHARDS_MAX it forgets
+    idle shards, oldest first."""
+
+    def __init__(self) -> None:
+        self._takes: dict[Shard, _Takes] = {}
+
+    @contextmanager
+    def taking(self, shard: Shard, count_max: int) -> Iterator[None]:
+        """Registers a take of up to `count_max` messages while it is in progress."""
+        takes = self._takes.setdefault(shard, _Takes())
+        takes.wanted += count_max
+        try:
+            yield
+        finally:
+            takes.wanted -= count_max
+            if len(self._takes) > SHARDS_MAX:
+                self._forget_idle()
+
+    def count_wanted(self, shard: Shard) -> int:
+        """How many messages the takes in progress want together."""
+        takes = self._takes.get(shard)
+        return 0 if takes is None else takes.wanted
+
+    def choose_k(self, shard: Shard, hint: int, others: int, now_ms: int) -> int:
+        """K for a take that has just been registered. `hint` is the tag's value, `others` the number of other serving
+        nodes; each is assumed to be as busy as this one."""
+        if hint != AUTO:
+            return hint
+        takes = self._takes.get(shard, _Takes())
+        return compute_k(takes.spread, others * takes.wanted, now_ms)
+
+    def record_collision(self, shard: Shard, others: int, now_ms: int) -> None:
+        """A take in progress lost a message to another node."""
+        takes = self._takes.get(shard)
+        if takes is not None:
+            takes.spread = widen(takes.spread, others * takes.wanted, now_ms)
+
+    def _forget_idle(self) -> None:
+        for shard in [shard for shard, takes in self._takes.items() if not takes.wanted]:
+            if len(self._takes) <= SHARDS_MAX:
+                return
+            del self._takes[shard]
+
+
+def parse_tags(tags: Mapping[str, str]) -> int | None:
+    """K, AUTO, or None if the queue has no hint or an invalid one (tagged in strict mode)."""
+    value = tags.get(TAG)
+    return None if value is None else parse(value)

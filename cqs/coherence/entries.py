@@ -1,0 +1,106 @@
+"""Converts between the store's view of a message (its lease) and the cache's (its entry).
+
+New messages have no lease. Messages that have been in the store for a while are put with their last lease, whoever puts
+them. Without it, a message in flight would become ready:
+
+    consumer                       this node                              cache
+    ────────                       ─────────                              ─────
+    receives m, works on it                                               lost; being filled, m not read yet
+                                   m is sent again: a duplicate, so
+                                   m is put again ──────────────────────► m is ready, and delivered
+                                                                          page of the fill: m, leased … known already
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import Entry, Received, State
+from cqs.clock import Clock
+from cqs.coherence.registry import Registry
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.store.interface import Lease, Store, Stored
+
+
+@dataclass(eq=False, kw_only=True)
+class Entries:
+    """Builds entries by a queue's newest settings: it may have been changed while a message was being stored."""
+
+    clock: Clock
+    store: Store
+    registry: Registry
+
+    def build_new(self, queue: Queue, messages: Sequence[Message]) -> list[Entry]:
+        """The entries of messages that were stored a moment ago and have not been received yet."""
+        is_fifo = queue.settings.is_fifo
+        newest = self.registry.get_newest(queue) if is_fifo else queue
+        entries = []
+        for one in messages:
+            entry = Entry(address=one.address, sent_ms=one.sent_ms, group=one.group, sequence=one.sequence, message=one)
+            if (is_fifo or one.visible_ms) and (until_ms := _delayed_until_ms(newest, one.sent_ms, one.visible_ms)):
+                entry.state, entry.visible_ms = State.DELAYED, until_ms
+            entries.append(entry)
+        return entries
+
+    async def load(self, queue: Queue, messages: Sequence[Message]) -> list[Entry]:
+        """The entries of messages that were just read from the store, with their contents and stored leases. Raises
+        StoreUnavailable."""
+        if not messages:
+            return []
+        leases = await self.store.leases(queue, [message.address for message in messages])
+        newest, now_ms = self.registry.get_newest(queue), self.clock.now_ms()
+        entries = []
+        for one, lease in zip(messages, leases, strict=True):
+            stored = Stored(one.address, one.sent_ms, one.visible_ms, one.group, one.sequence, lease)
+            entry = to_entry(newest, stored, now_ms)
+            entry.message = one
+            entries.append(entry)
+        return entries
+
+
+def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
+    """An entry without content, in flight until its lease expires. An expired lease still counts as a receive."""
+    entry = Entry(address=stored.address, sent_ms=stored.sent_ms, group=stored.group, sequence=stored.sequence)
+    lease = stored.lease
+    if lease is not None:
+        entry.receive_count = lease.receive_count
+        entry.first_receive_ms = lease.first_receive_ms
+        entry.receive_number = lease.receive_number
+        if lease.hidden_until_ms > now_ms:
+            entry.state, entry.visible_ms = State.IN_FLIGHT, lease.hidden_until_ms
+            return entry
+    delayed_until_ms = _delayed_until_ms(queue, stored.sent_ms, stored.visible_ms)
+    if lease is None and delayed_until_ms > now_ms:
+        entry.state, entry.visible_ms = State.DELAYED, delayed_until_ms
+    return entry
+
+
+def _delayed_until_ms(queue: Queue, sent_ms: int, visible_ms: int) -> int:
+    """0 = not delayed, even if it was sent by a clock that has been set back since. On a FIFO queue the current delay
+    also applies to messages sent before it was set (SQS); on a standard queue it does not."""
+    if not queue.settings.is_fifo:
+        return visible_ms
+    delay_ms = queue.settings.delay_ms
+    return sent_ms + delay_ms if delay_ms else 0
+
+
+def to_leases(received: Sequence[Received]) -> list[Lease]:
+    """The lease of each receive."""
+    return [
+        Lease(one.address, one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number)
+        for one in received
+    ]
+
+
+def to_released_lease(received: Received) -> Lease:
+    """The lease to store when a receive is undone, so that after a cache loss it neither hides the message nor
+    counts."""
+    count = received.receive_count - 1
+    return Lease(received.address, 0, count, received.first_receive_ms if count else 0, received.receive_number)
+
+
+def to_changed_lease(entry: Entry, until_ms: int) -> Lease:
+    """The lease of a message in flight, with a new end."""
+    return Lease(entry.address, until_ms, entry.receive_count, entry.first_receive_ms, entry.receive_number)

@@ -1,0 +1,259 @@
+"""Serves receives from the store while the cache is absent, being filled, dirty or unreachable: the CQS paper's
+Return-From-Cassandra.
+
+    heads of rows ──► not leased, not hidden by this node, not delayed, not expired ──► recorded as hidden by this node
+                                                                                                  │
+    response ◄── entered into the cache ◄── lease stored and waited for ◄── read once more: not deleted ◄┘
+
+The paper hides nothing in this mode and accepts many duplicates. Here each node remembers what it has delivered, reads
+leases from the store before it delivers a message, and writes one before it responds. So a duplicate needs two nodes at
+the same row at the same moment while the cache is absent or unreachable. On a queue with a consistency hint even that
+is detected: the lease is read again after it is written. The store keeps the highest number, and a node that finds
+another node's number releases the message.
+
+    this node                      another node
+    ─────────                      ────────────
+    leases: none of m              leases: none of m
+    lease of m written, number 5
+                                   lease of m written, number 3: the store keeps 5
+    leases: m is mine              leases: m is another's, a collision
+
+(A higher number written after the other node's second read still makes a duplicate.) A queue's consistency hint spreads
+the nodes over its K oldest messages; without one, they start with different rows.
+
+A FIFO queue returns nothing in this mode, since its order can't be kept without the cache; SQS allows an empty
+response. A message is read a second time because a delete removes the lease along with the message:
+
+    this node                      consumer of m
+    ─────────                      ─────────────
+    head: m, n
+                                   deletes m, and its lease with it … acknowledged
+    leases: none of m              without the second read, m would be delivered now
+
+While a shard is being filled, it arbitrates between the filler and the nodes that serve from the store: the first to
+enter a message owns it. Each node then reads whose lease is there. It releases messages that belong to another or are
+ready in the cache, and undoes its lease in the store, which would otherwise hide a message that nobody holds:
+
+    this node                      filler                       a receiver
+    ─────────                      ──────                       ──────────
+                                   page: m, no lease
+    leases: none of m
+                                   fill m … last page: ready
+    lease of m written                                          takes m: without the entry, both would have it
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Ticket
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence import consistency_hint
+from cqs.coherence.consistency_hint import Hints
+from cqs.coherence.dirty_marks import DirtyMarks
+from cqs.coherence.entries import to_leases, to_released_lease
+from cqs.coherence.epochs import Epochs, ObservedEpoch
+from cqs.coherence.fallback_leases import FallbackLeases
+from cqs.coherence.row_heads import HEAD_MAX, READ_AHEAD, Free, RowHeads
+from cqs.errors import CacheUnavailable
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease, Store
+
+Held = list[tuple[Message, Received]]
+
+
+@dataclass(eq=False, kw_only=True)
+class Fallback:
+    """The store's counterparts of the cache's take, hide and fence. They raise StoreUnavailable, OutcomeUnknown."""
+
+    clock: Clock
+    rng: random.Random
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    epochs: Epochs
+    marks: DirtyMarks
+    leases: FallbackLeases
+    row_heads: RowHeads
+    is_hint_on: bool
+    """Whether the tag `cqs:consistency-hint` is honoured."""
+
+    def __post_init__(self) -> None:
+        self.hints = Hints()
+
+    async def take(self, queue: Queue, count_max: int, visibility_ms: int) -> Held:
+        """Up to `count_max` messages from the store, hidden from every node that reads leases there. After an error
+        none stays hidden."""
+        if queue.settings.is_fifo:
+            return []
+        shard = shard_of(queue)
+        epoch = self.epochs.observe(shard)
+        hint = consistency_hint.parse_tags(queue.tags) if self.is_hint_on else None
+        with self.hints.taking(shard, count_max):
+            others = sum(node.is_open for node in self.cluster.membership.others)
+            k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
+            held: Held = []
+            try:
+                await self._choose(queue, k, count_max, visibility_ms, held)
+                if held:
+                    await self.store.lease(queue, to_leases([received for _, received in held]))
+                if not held or not visibility_ms:
+                    return held
+                won = held if k is None else await self._filter_won(queue, held)
+                kept = await self._enter_in_cache(queue, won, epoch)
+            except BaseException:
+                self.leases.discard(shard, [message.address for message, _ in held])
+                if visibility_ms:
+                    self.store.lease_soon(queue, [to_released_lease(received) for _, received in held])
+                raise
+            if len(kept) < len(held):
+                self.hints.record_collision(shard, others, self.clock.now_ms())
+        return kept
+
+    async def hide(self, queue: Queue, ticket: Ticket, until_ms: int) -> Outcome:
+        """Changes the end of a lease, if the store's leases say that it is current. Durable when it returns."""
+        lease = (await self.store.leases(queue, [ticket.address]))[0]
+        if lease is None:
+            return Outcome.GONE if not await self.store.read(queue, [ticket.address]) else Outcome.STALE
+        is_over = lease.hidden_until_ms <= self.clock.now_ms()
+        if lease.receive_number != ticket.receive_number or (queue.settings.is_fifo and is_over):
+            return Outcome.STALE
+        shard = shard_of(queue)
+        changed = Lease(lease.address, until_ms, lease.receive_count, lease.first_receive_ms, lease.receive_number)
+        self.leases.add(shard, changed)
+        await self.store.lease(queue, [changed])
+        await self.marks.record_unconfirmed(shard, [ticket.address])
+        return Outcome.DONE
+
+    async def check_leases(self, queue: Queue, tickets: Sequence[Ticket]) -> list[Outcome]:
+        """Which of these leases are valid according to the store, where FIFO receives always write theirs."""
+        now_ms = self.clock.now_ms()
+        leases = await self.store.leases(queue, [ticket.address for ticket in tickets])
+        return [_check_lease(ticket, lease, now_ms) for ticket, lease in zip(tickets, leases, strict=True)]
+
+    async def _choose(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> None:
+        """Adds up to `count_max` messages to `held`: random ones of the queue's K oldest; without K the oldest of each
+        row, this node's rows first."""
+        shard = shard_of(queue)
+        rows = await self.store.occupied(queue, range(self.store.rows))
+        if k is not None:
+            ahead = max(READ_AHEAD * count_max, self.hints.count_wanted(shard) + count_max)
+            oldest = await self.row_heads.read_oldest(queue, rows, min(HEAD_MAX, k + ahead))
+            ours = self.leases.get_active(shard, self.clock.now_ms())  # may have grown while the rows were read
+            free = [one for one in oldest if one[0].address not in ours]
+            picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.rng)]
+            await self._hold(queue, picked, visibility_ms, held)
+            return
+        self.rng.shuffle(rows)
+        for row in self.sort_own_rows_first(queue, rows):
+            hidden = len(self.leases.get_active(shard, self.clock.now_ms()))
+            free = (await self.row_heads.read(queue, row, min(HEAD_MAX, READ_AHEAD * count_max + hidden))).free
+            await self._hold(queue, free[: count_max - len(held)], visibility_ms, held)
+            if len(held) >= count_max:
+                return
+
+    def sort_own_rows_first(self, queue: Queue, rows: list[int]) -> list[int]:
+        """Nodes that serve from the store at the same time start with different rows, and meet only where theirs are
+        empty."""
+        nodes = [node.name for node in self.cluster.membership.nodes if node.is_open]
+        if len(nodes) < 2:
+            return rows
+        ring, me = Ring(dict.fromkeys(nodes, 1.0)), self.cluster.name
+        return sorted(rows, key=lambda row: ring.owner(b"%d/%d" % (queue.storage_id, row)) != me)
+
+    async def _hold(self, queue: Queue, free: list[Free], visibility_ms: int, held: Held) -> None:
+        """Adds these messages to `held`, unless they were deleted meanwhile. Nothing may be awaited between checking
+        what this node holds and this call."""
+        if not free:
+            return
+        shard, now_ms = shard_of(queue), self.clock.now_ms()
+        new = [(message, self._build_received(message, lease, now_ms, visibility_ms)) for message, lease in free]
+        held += new
+        if visibility_ms:
+            for given in to_leases([received for _, received in new]):
+                self.leases.add(shard, given)
+        stored = {message.address for message in await self.store.read(queue, [m.address for m, _ in new])}
+        gone = [message.address for message, _ in new if message.address not in stored]
+        self.leases.discard(shard, gone)
+        held[:] = [one for one in held if one[0].address not in gone]
+
+    async def _filter_won(self, queue: Queue, held: Held) -> Held:
+        """The messages whose stored lease is ours. One without a lease was received by another node and deleted."""
+        if not self.cluster.membership.others:
+            return held
+        leases = await self.store.leases(queue, [message.address for message, _ in held])
+        return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
+
+    def _keep_ours(self, queue: Queue, held: Held, numbers: Sequence[int | None]) -> Held:
+        """The messages whose receive number is the one given for them; the others are released."""
+        pairs = list(zip(held, numbers, strict=True))
+        lost = [one[0].address for one, number in pairs if number != one[1].receive_number]
+        self.leases.discard(shard_of(queue), lost)
+        return [one for one, number in pairs if number == one[1].receive_number]
+
+    async def _enter_in_cache(self, queue: Queue, held: Held, epoch: ObservedEpoch) -> Held:
+        """Enters the leases into the shard, unless it is absent or unreachable. Returns the messages whose lease is
+        ours there. A message unknown to the shard was deleted, or the shard was dropped; in the latter case the store's
+        lease is ours."""
+        shard = shard_of(queue)
+        if not held:
+            return held
+        try:
+            if await self.epochs.put_fenced(queue, [_to_entry(*one) for one in held], epoch) is Residency.ABSENT:
+                return held
+            cached = await self.cache.lookup(shard, [message.address for message, _ in held])
+        except CacheUnavailable:
+            await self.marks.record_unconfirmed(shard, [message.address for message, _ in held])
+            await self.marks.publish(shard)
+            return await self._filter_won(queue, held)
+        unknown = [message.address for (message, _), entry in zip(held, cached, strict=True) if entry is None]
+        stored = {message.address for message in await self.store.read(queue, unknown)} if unknown else set()
+        numbers = [
+            entry.receive_number if entry is not None else ours.receive_number if ours.address in stored else None
+            for (_, ours), entry in zip(held, cached, strict=True)
+        ]
+        ready = {entry.address for entry in cached if entry is not None and entry.state is not State.IN_FLIGHT}
+        if ready:
+            self.store.lease_soon(queue, [to_released_lease(ours) for _, ours in held if ours.address in ready])
+        return self._keep_ours(queue, held, numbers)
+
+    def _build_received(self, message: Message, last: Lease | None, now_ms: int, visibility_ms: int) -> Received:
+        return Received(
+            address=message.address,
+            sent_ms=message.sent_ms,
+            group=message.group,
+            sequence=message.sequence,
+            message=message,
+            receive_count=1 + (last.receive_count if last is not None else 0),
+            first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
+            receive_number=self.leases.next_number(now_ms, self.rng),
+            received_ms=now_ms,
+            hidden_until_ms=now_ms + visibility_ms,
+        )
+
+
+def _check_lease(ticket: Ticket, lease: Lease | None, now_ms: int) -> Outcome:
+    if lease is None:
+        return Outcome.GONE
+    is_current = lease.receive_number == ticket.receive_number and lease.hidden_until_ms > now_ms
+    return Outcome.DONE if is_current else Outcome.STALE
+
+
+def _to_entry(message: Message, received: Received) -> Entry:
+    return Entry(
+        address=message.address,
+        sent_ms=message.sent_ms,
+        group=message.group,
+        message=message,
+        state=State.IN_FLIGHT,
+        visible_ms=received.hidden_until_ms,
+        receive_count=received.receive_count,
+        first_receive_ms=received.first_receive_ms,
+        receive_number=received.receive_number,
+    )

@@ -1,0 +1,218 @@
+"""Fills a shard of the cache from the store. Its residency is the CQS paper's Q.STATE:
+
+    absent ──begin_fill──► Initializing ──last page──► ready
+       ▲                                                 │
+       └────────── drop (purged, deleted), or lost ◄─────┘
+
+A fill reads ids, times and leases, but no bodies: those are read when a message is received. Leases keep messages in
+flight hidden until their own time, with their receive counts.
+
+Where several data centres share the store, a fill moves a queue's home to its data centre (`cqs.cluster.homes`). It
+misses messages that the other data centre acknowledged but had not replicated when it died. They reappear when that
+data centre returns, and then the sweep finds them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from time import perf_counter_ns
+
+import structlog
+
+from cqs.cache.interface import Entry, QueueCache, Residency, State
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.entries import to_entry
+from cqs.coherence.epochs import Epochs
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.fallback_leases import FallbackLeases
+from cqs.coherence.registry import Registry
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.metrics.node import NodeMetrics
+from cqs.queue import Queue
+from cqs.sharding.shard import Shard, shard_of
+from cqs.store.interface import Lease, Store, Stored
+from cqs.util.tasks import Background
+
+RENEW_S = 3.0
+"""A fill in progress renews its hold on the shard at least this often."""
+REFILL_S_MAX = 4.0
+"""How long one call of `fill_lost` keeps starting fills. A stopping server waits for it."""
+FAILURES_MAX = 3
+_log = structlog.get_logger("cqs.fill")
+
+
+@dataclass(eq=False, kw_only=True)
+class Filler:
+    """Starts and runs fills."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    registry: Registry
+    waiters: Waiters
+    metrics: NodeMetrics
+    background: Background
+    registry_sync: RegistrySync
+    epochs: Epochs
+    expiry: Expiry
+    fallback_leases: FallbackLeases
+
+    def start(self, queue: Queue) -> None:
+        """Fills the queue's shard in the background, unless that is under way; the store serves receives meanwhile.
+        Only a few fills run at a time: after a Redis server has lost hundreds of shards, parallel fills would be too
+        slow to renew their holds, and all would start over repeatedly."""
+        self.background.start_in_turn(f"fill {queue.storage_id}", lambda: self.fill(queue))
+
+    async def fill(self, queue: Queue) -> None:
+        """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
+        CacheUnavailable, StoreUnavailable; the shard is absent then, and the next access starts over."""
+        shard = shard_of(queue)
+        epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms)
+        if epoch is None:
+            return
+        self.epochs.record(shard, epoch)
+        try:
+            await self._copy(queue, shard, epoch)
+        except CqsError:
+            with contextlib.suppress(CacheUnavailable):
+                if (await self.cache.state(shard)).epoch == epoch:
+                    await self.cache.drop(shard)
+            raise
+
+    async def fill_for_peek(self, queue: Queue) -> None:
+        """As `fill`, but it does not take a queue's home from a data centre with live nodes, whose senders and
+        receivers would be refused for a while."""
+        homes = self.cluster.homes
+        if homes is not None and not homes.is_known_here(shard_of(queue)):
+            home = await homes.read(shard_of(queue))
+            datacenter = home.datacenter if home is not None else homes.datacenter
+            if datacenter != homes.datacenter and await self.cluster.coordination.nodes(datacenter):
+                return
+        await self.fill(queue)
+
+    async def create_empty(self, queue: Queue) -> None:
+        """Creates an empty, ready shard; only for a storage id that has never been used. A cache that fails now is
+        filled later."""
+        shard = shard_of(queue)
+        with contextlib.suppress(CacheUnavailable):
+            epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms)
+            if epoch is not None:
+                self.epochs.record(shard, epoch)
+                await self.cache.fill(shard, epoch, [], is_last=True)
+
+    async def refill_all(self) -> None:
+        """Drops and fills the shard of every queue whose home is here. One whose cache is unreachable is filled later.
+        Raises StoreUnavailable, OutcomeUnknown."""
+        is_logged = False
+        for queue in self.registry:
+            homes = self.cluster.homes
+            if homes is not None and not await homes.is_here(shard_of(queue)):
+                continue
+            try:
+                await self.cache.drop(shard_of(queue))
+                await self.fill(queue)
+            except CacheUnavailable as error:
+                if not is_logged:
+                    served = "from the store until it is reached"
+                    _log.warning("cache_unreachable_at_start", reason=str(error), served=served)
+                is_logged = True
+
+    def is_lost(self, queue: Queue, residency: Residency) -> bool:
+        """Whether the cache should have the queue but has not, so that its counts mean nothing. Of several data
+        centres, only the home should: a fill elsewhere would move the home."""
+        homes = self.cluster.homes
+        return residency is Residency.ABSENT and (homes is None or homes.is_known_here(shard_of(queue)))
+
+    def start_lost(self, lost: Sequence[Queue]) -> None:
+        """Runs `fill_lost` in the background, unless it is running. A cache server that is low on memory is reserved
+        for queues in use."""
+        low = self.cluster.low_on_memory()
+        wanted = [queue for queue in lost if self.cluster.locate(shard_of(queue)) not in low]
+        if wanted:
+            self.background.start_in_turn("fill what the cache has lost", lambda: self.fill_lost(wanted))
+
+    async def fill_lost(self, lost: Sequence[Queue]) -> None:
+        """Fills idle queues one after another, for REFILL_S_MAX. After FAILURES_MAX failed fills it raises the last
+        error and leaves the rest to the next call."""
+        begun_s, failures = self.clock.monotonic_s(), 0
+        for queue in lost:
+            if self.clock.monotonic_s() - begun_s >= REFILL_S_MAX:
+                return
+            try:
+                await self.fill(queue)
+            except (CacheUnavailable, StoreUnavailable, OutcomeUnknown):
+                failures += 1
+                if failures == FAILURES_MAX:
+                    raise
+
+    async def _copy(self, queue: Queue, shard: Shard, epoch: int) -> None:
+        """The queue is read again while the shard is Initializing: a later purge or deletion drops the shard, and an
+        earlier one is seen here."""
+        current = await self.registry_sync.read_current(queue.key)
+        if current is None or current.storage_id != queue.storage_id:
+            await self.cache.drop(shard)
+            return
+        queue = self.registry.of_storage(queue.storage_id) or queue
+        started_ns = perf_counter_ns()
+        now_ms = await self.expiry.read_earlier_clock_ms()
+        oldest_ms = now_ms - queue.settings.retention_ms
+        async for page in self._renew_while_reading(shard, epoch, self._scan_confirmed(queue)):
+            self.expiry.schedule(queue, [stored.address for stored in page if stored.sent_ms <= oldest_ms])
+            entries = [to_entry(queue, stored, now_ms) for stored in page if stored.sent_ms > oldest_ms]
+            _apply_leases(self.fallback_leases.get_active(shard, now_ms), entries)
+            if not await self.cache.fill(shard, epoch, entries, is_last=False):
+                return
+        if not await self.cache.fill(shard, epoch, [], is_last=True):
+            return
+        self.metrics.fill_duration.observe(perf_counter_ns() - started_ns)
+        self.waiters.wake_all(queue.uid)
+
+    async def _scan_confirmed(self, queue: Queue) -> AsyncIterator[list[Stored]]:
+        """The pages of the store, without FIFO messages in doubt that do not count as sent."""
+        async for page in self.store.scan(queue):
+            if queue.settings.is_fifo:
+                confirmed = await self.cluster.filter_confirmed(queue, [stored.address for stored in page])
+                yield [stored for stored in page if stored.address in confirmed]
+            else:
+                yield page
+
+    async def _renew_while_reading(
+        self, shard: Shard, epoch: int, pages: AsyncIterator[list[Stored]]
+    ) -> AsyncIterator[list[Stored]]:
+        """Yields the pages for as long as the fill holds its shard, and renews the hold while a page is slow, such as
+        one behind many tombstones. Otherwise this fill would lose the shard, and so would the next one."""
+        while True:
+            reading = asyncio.ensure_future(_read_page(pages))
+            try:
+                while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:
+                    if not await self.cache.fill(shard, epoch, [], is_last=False):
+                        return
+            finally:
+                reading.cancel()
+            page = reading.result()
+            if page is None:
+                return
+            yield page
+
+
+async def _read_page(pages: AsyncIterator[list[Stored]]) -> list[Stored] | None:
+    return await anext(pages, None)
+
+
+def _apply_leases(leases: Mapping[int, Lease], entries: Sequence[Entry]) -> None:
+    """Keeps messages hidden that this node delivered from the store after their page was read."""
+    if not leases:
+        return
+    for entry in entries:
+        lease = leases.get(entry.address)
+        if lease is not None:
+            entry.state, entry.visible_ms = State.IN_FLIGHT, lease.hidden_until_ms
+            entry.receive_count, entry.receive_number = lease.receive_count, lease.receive_number
+            entry.first_receive_ms = lease.first_receive_ms

@@ -1,0 +1,228 @@
+"""Keeps this node's registry of queues in step with the other nodes.
+
+    node A                                  store                     node B
+    ──────                                  ─────                     ──────
+    store.save (version 4) ═════════════════► 4
+    announce "queue a/orders uid 4" ════════► announcement
+    responds to its client                                            next heartbeat: receives it, knows 3 ── reads 4
+
+    a send through B, to the generation that A purged a moment ago
+                                              append to generation 3: garbage
+                                                                      put: the shard is absent, A dropped it
+                                                                      ── so B re-reads the queue: 4 ── refuses (503)
+
+An announcement carries the version, so a node reads nothing for changes that it already knows. A node that was away for
+too long reads all queues. A queue whose record can't be read stays as the node knows it, and holds up nothing else.
+
+Another data centre's cache still has the shard of a queue that was purged or deleted, and so has a Redis that A could
+not reach. Then A responds only SYNC_MS after its announcement. A node whose heartbeats are late, because it was stopped
+or its Cassandra is slow, may have missed it even so. It re-reads the queue before it acknowledges a send:
+
+    dc2, home, stopped                      store                       dc1
+    ──────────────────                      ─────                       ───
+                                            generation 4 ◄───────────── purges, waits SYNC_MS, responds
+    continues: knows generation 3
+    append to 3, put: its cache has 3
+    last sync is over SYNC_MS ago ────────► reads 4, refuses (503)      without the read: acknowledged, and garbage
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+
+import structlog
+
+from cqs.cache.interface import QueueCache
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.cluster.membership import HEARTBEAT_MS
+from cqs.coherence.registry import Registry
+from cqs.errors import CacheUnavailable, QueueDoesNotExist
+from cqs.queue import Queue, QueueName, name_of_arn
+from cqs.sharding.shard import shard_of
+from cqs.store.coordination import Announcement
+from cqs.store.interface import Store, Unreadable
+from cqs.util.aio import run_concurrently
+from cqs.util.token_bucket import TokenBuckets
+
+CHANGED, GONE = "queue", "queue gone"
+"""Kinds of announcements; nodes of other versions read them."""
+SYNC_MS = 2 * HEARTBEAT_MS
+READS = 16
+"""How many queues are read from the store at a time."""
+LOOKUPS_A_SECOND, LOOKUPS_BURST = 100, 200
+"""Each lookup of an unknown name costs a read of the store. Beyond this rate a node responds that the queue does not
+exist, which can be wrong only until its next heartbeat."""
+_ANY_VERSION = 1 << 62
+_log = structlog.get_logger("cqs.registry")
+
+
+@dataclass(eq=False, kw_only=True)
+class RegistrySync:
+    """Finds, re-reads and announces queues. Methods that read raise StoreUnavailable; those that announce never
+    raise."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    registry: Registry
+    waiters: Waiters
+    on_queue_gone: Callable[[], None]
+
+    def __post_init__(self) -> None:
+        self._lookups = TokenBuckets(LOOKUPS_A_SECOND, LOOKUPS_BURST)
+        self._synced_s = float("-inf")
+        """When the last read of announcements began that has been applied, by the monotonic clock."""
+        self._read_s: dict[QueueName, float] = {}
+        """The same for single queues that were read since."""
+
+    async def find(self, key: QueueName) -> Queue:
+        """The queue of that name, even if it was created through another node a moment ago. Raises
+        QueueDoesNotExist."""
+        queue = self.registry.get(key)
+        if queue is None:
+            queue = await self._look_up(key)
+        if queue is None:
+            raise QueueDoesNotExist
+        return queue
+
+    async def load_by_arn(self, arn: str) -> None:
+        """Loads the queue with this ARN into the registry, if it exists."""
+        key = name_of_arn(arn)
+        if key is not None and self.registry.get(key) is None:
+            await self._look_up(key)
+
+    async def _look_up(self, key: QueueName) -> Queue | None:
+        if self.cluster.is_standalone or self._lookups.take("node", self.clock.now_ms()):
+            return None
+        return await self._refresh(key)
+
+    async def read_current(self, key: QueueName) -> Queue | None:
+        """The queue of that name as it is now, even if another node changed, purged or deleted it a moment ago."""
+        return self.registry.get(key) if self.cluster.is_standalone else await self._refresh(key)
+
+    async def reread(self, queue: Queue) -> Queue:
+        """This queue as it is now. Raises QueueDoesNotExist if it is gone, even if a new queue has its name."""
+        found = await self.read_current(queue.key)
+        if found is None or found.uid != queue.uid:
+            raise QueueDoesNotExist
+        return found
+
+    def is_stale(self, key: QueueName) -> bool:
+        """Whether another node may have acknowledged a purge or deletion of the queue that this node has missed."""
+        return self.clock.monotonic_s() - self._read_s.get(key, self._synced_s) >= SYNC_MS / 1_000
+
+    async def announce_changed(self, queue: Queue) -> None:
+        """The queue is new or has a new version."""
+        await self._announce(CHANGED, queue, queue.version)
+
+    async def announce_gone(self, queue: Queue) -> None:
+        """The queue was deleted."""
+        await self._announce(GONE, queue, queue.version)
+
+    async def announce_in_doubt(self, queue: Queue) -> None:
+        """The outcome of a change, purge or deletion is unknown: all nodes, including this one, re-read the queue at
+        their next heartbeat."""
+        await self._announce(CHANGED, queue, _ANY_VERSION)
+
+    async def _announce(self, kind: str, queue: Queue, version: int) -> None:
+        subject = f"{queue.account}/{queue.name}/{queue.uid}/{version}"
+        await self.cluster.announcements.publish(Announcement(kind, subject))
+
+    async def wait_until_synced(self, is_dropped: bool) -> None:
+        """Returns when no node sends to a purged or deleted generation any more. `is_dropped`: the result of
+        `drop_cached`; nodes that share the cache then find the shard absent."""
+        if not self.cluster.is_standalone and not (is_dropped and self.cluster.homes is None):
+            await self.clock.sleep(SYNC_MS / 1_000)
+
+    async def apply(self, announcements: Iterable[Announcement], began_s: float) -> None:
+        """Updates the registry from all announcements that a read begun at `began_s` found."""
+        changed: dict[QueueName, None] = {}
+        for one in announcements:
+            if one.kind not in (CHANGED, GONE):
+                continue
+            account, name, uid, version = one.subject.split("/")
+            known = self.registry.get(QueueName(account, name))
+            if known is None or known.uid != int(uid):
+                if one.kind == CHANGED:
+                    changed[QueueName(account, name)] = None
+            elif one.kind == GONE:
+                await self.forget(known)
+            elif self._may_be_outdated(known, int(version)):
+                changed[known.key] = None
+        await run_concurrently([partial(self._refresh_or_log, key) for key in changed], READS)
+        self._synced_s = began_s
+        self._read_s.clear()
+
+    def _may_be_outdated(self, known: Queue, version: int) -> bool:
+        """Two data centres that change a queue at the same time create the same version of it, and the store keeps the
+        later write."""
+        return known.version < version if self.cluster.homes is None else known.version <= version
+
+    async def reload(self) -> None:
+        """Reads all queues."""
+        before = {queue.uid for queue in self.registry}
+        found = {queue.uid: queue for queue in await self.store.queues()}
+        missing = [queue.key for queue in self.registry if queue.uid in before and queue.uid not in found]
+        await run_concurrently([partial(self._refresh_or_log, key) for key in missing], READS)
+        for queue in found.values():
+            await self._register(self.registry.get(queue.key), queue)
+
+    async def _refresh_or_log(self, key: QueueName) -> None:
+        try:
+            await self._refresh(key)
+        except Unreadable as error:
+            _log.error("queue_not_read", queue=key.name, reason=str(error))
+
+    async def _refresh(self, key: QueueName) -> Queue | None:
+        before, began_s = self.registry.get(key), self.clock.monotonic_s()
+        found = await self.store.find(key)
+        known = self.registry.get(key)
+        if known is not None and (found is None or found.uid != known.uid) and known is before:
+            await self.forget(known)
+        if found is not None:
+            await self._register(known, found)
+        self._read_s[key] = began_s
+        return self.registry.get(key)
+
+    async def _register(self, known: Queue | None, found: Queue) -> None:
+        self.registry.put(found)
+        if known is None or known.uid != found.uid:
+            return
+        if known.generation < found.generation:
+            await self.drop_cached(known)
+        if known.version < found.version:
+            await self._redelay(known, found)
+            self.waiters.wake_all(found.uid)
+
+    async def _redelay(self, known: Queue, found: Queue) -> None:
+        """Messages that this node sent to a FIFO queue with the old delay would be overtaken by later ones. A data
+        centre that is not the queue's home sent none, and the home receives the same announcement."""
+        homes, shard = self.cluster.homes, shard_of(found)
+        is_delay_new = found.settings.is_fifo and found.settings.delay_ms != known.settings.delay_ms
+        if is_delay_new and (homes is None or homes.is_known_here(shard)):
+            with contextlib.suppress(CacheUnavailable):
+                await self.cache.redelay(shard, found.settings.delay_ms)
+
+    async def forget(self, queue: Queue) -> bool:
+        """The queue is gone: ends its waiting receives and frees its memory. Returns as `drop_cached`."""
+        self.registry.discard(queue)
+        self.waiters.end_queue(queue.uid)
+        self.on_queue_gone()
+        is_dropped = await self.drop_cached(queue)
+        if self.cluster.homes is not None:
+            self.cluster.homes.forget(shard_of(queue))
+        return is_dropped
+
+    async def drop_cached(self, queue: Queue) -> bool:
+        """Frees the cache of a generation that no queue refers to any more. Never raises. False: it may still be there,
+        for nodes that have not received the announcement."""
+        with contextlib.suppress(CacheUnavailable):
+            await self.cache.drop(shard_of(queue))
+            return True
+        return False

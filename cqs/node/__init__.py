@@ -1,0 +1,1 @@
+"""The work of a node as a whole: bootstrap, heartbeat, drain and statistics."""

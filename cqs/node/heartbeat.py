@@ -1,0 +1,77 @@
+"""The heartbeat of a node with peers:
+
+    renew membership ──► send announcements ──► receive and apply them ──► dirty marks ──► take or renew leadership
+
+An unreachable store is logged once per outage. The node keeps its state meanwhile; its leases expire by themselves.
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from cqs.cluster.membership import HEARTBEAT_MS
+from cqs.errors import CqsError
+from cqs.service import move_tasks
+from cqs.service.engine import Engine
+
+_log = structlog.get_logger("cqs.heartbeat")
+
+
+async def run(engine: Engine) -> None:
+    """Runs for ever; returns at once on a standalone node."""
+    is_failing = False
+    while not engine.cluster.is_standalone:
+        try:
+            await step(engine)
+            is_failing = False
+        except CqsError as error:
+            if not is_failing:
+                _log.warning("cluster_out_of_reach", reason=str(error))
+            is_failing = True
+        await engine.clock.sleep(HEARTBEAT_MS / 1_000)
+
+
+async def step(engine: Engine) -> None:
+    """One heartbeat. Raises StoreUnavailable, OutcomeUnknown."""
+    cluster, coherence = engine.cluster, engine.coherence
+    began_s = engine.clock.monotonic_s()
+    await cluster.membership.send_heartbeat()
+    coherence.marks.heartbeat_s = began_s
+    await cluster.announcements.flush()
+    await coherence.handoff.send()
+    await _apply_announcements(engine)
+    await coherence.marks.step()
+    was_leader = cluster.leadership.is_held
+    await cluster.leadership.renew()
+    await cluster.maintenance.renew()
+    if cluster.leadership.is_held and not was_leader:
+        _log.info("became_leader", node=cluster.name)
+        await move_tasks.load_all(engine)
+        engine.moves.wake_runner()
+
+
+async def leave(engine: Engine) -> None:
+    """This node stops, with all calls answered. First it repairs what its caches did not confirm, as far as they
+    respond. A mark left behind would make other nodes drop the shard, and the refill would miss the leases of the last
+    moment. Raises StoreUnavailable, OutcomeUnknown."""
+    try:
+        if not engine.cluster.is_standalone:
+            await engine.coherence.repair.step()
+            await engine.coherence.marks.remove_unneeded(is_stopping=True)
+    finally:
+        await engine.cluster.leave()
+
+
+async def _apply_announcements(engine: Engine) -> None:
+    """If a step fails, the inbox is kept, and all steps are repeated at the next heartbeat."""
+    announcements, coherence = engine.cluster.announcements, engine.coherence
+    began_s, began_ms = engine.clock.monotonic_s(), engine.clock.now_ms()
+    await announcements.receive()
+    if announcements.has_missed:
+        await coherence.registry_sync.reload()
+        await move_tasks.load_all(engine)
+    await coherence.registry_sync.apply(announcements.inbox, began_s)
+    await move_tasks.apply(engine, announcements.inbox)
+    await coherence.handoff.apply(announcements.inbox)
+    await coherence.cross_dc.step(announcements.inbox, began_ms)
+    announcements.clear_inbox()

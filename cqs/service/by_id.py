@@ -1,0 +1,180 @@
+"""Changes to messages chosen by id, without receiving them: the console's manual repairs, ResendMessage and
+ChangeMessages.
+
+    resend:  find ──► send (a new message, durable) ──► on request: delete the original
+
+A crash between the two leaves both messages, never none. On a FIFO queue the copy gets a new deduplication id unless
+one is given. If the copy is a duplicate of an earlier message, nothing new was sent, so the original stays.
+
+`change` handles each message separately. One that is gone by then, or in another state, is skipped and reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+import msgspec
+
+from cqs import ids
+from cqs.cache.interface import State
+from cqs.errors import (
+    CqsError,
+    InvalidParameterValue,
+    OutcomeUnknown,
+    ResourceNotFound,
+    UnsupportedOperation,
+    after_a_write,
+)
+from cqs.message import Attribute
+from cqs.queue import Queue
+from cqs.receipt import Receipt
+from cqs.service import visibility
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
+from cqs.service.peek import Peeked, find
+from cqs.service.send import Sent, send
+from cqs.sharding.shard import shard_of
+from cqs.util.plural import counted
+
+_DEDUP_BITS = 64
+
+
+class Edits(msgspec.Struct, frozen=True, kw_only=True):
+    """Changes to the original; None = unchanged."""
+
+    body: str | None = None
+    attributes: tuple[Attribute, ...] | None = None
+    delay_ms: int | None = None
+    group: str | None = None
+    dedup_id: str | None = None
+
+
+class Resent(msgspec.Struct, frozen=True):
+    """The result."""
+
+    sent: Sent
+    is_original_deleted: bool
+
+
+async def resend(
+    engine: Engine,
+    source: Queue,
+    target: Queue,
+    message_id: str,
+    edits: Edits,
+    sender_id: str,
+    *,
+    is_original_deleted: bool = False,
+) -> Resent:
+    """Sends a copy to `target`, which may be `source`. Raises ResourceNotFound, and as `send`; also OutcomeUnknown,
+    which says so, if the copy was sent but the original could not be deleted."""
+    original = await find(engine, source, message_id, is_acting=True)
+    before = engine.addresses.next(engine.store.rows)
+    sent = await send(engine, target, _build_copy(engine, target, original, edits), sender_id)
+    address = ids.parse(sent.message_id)
+    is_new = address is not None and address > before
+    if not (is_original_deleted and is_new):
+        return Resent(sent, False)
+    with after_a_write(f"It was sent to {target.name} as {sent.message_id}, but the original is still there:"):
+        await discard(engine, source, original.message.address)
+    return Resent(sent, True)
+
+
+async def discard(engine: Engine, queue: Queue, address: int) -> None:
+    """Deletes the message in any state, without a receipt handle. Idempotent. Raises StoreUnavailable,
+    OutcomeUnknown."""
+    await engine.coherence.write_path.delete(queue, [address])
+
+
+def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits) -> MessageInput:
+    message = original.message
+    is_fifo = target.settings.is_fifo
+    group = message.group if edits.group is None else edits.group
+    own_id = f"resent-{engine.rng.getrandbits(_DEDUP_BITS):016x}" if is_fifo else None
+    return MessageInput(
+        body=message.body if edits.body is None else edits.body,
+        attributes=message.attributes if edits.attributes is None else edits.attributes,
+        delay_ms=edits.delay_ms,
+        trace_header=message.trace_header,
+        group=group,
+        dedup_id=own_id if edits.dedup_id is None else edits.dedup_id,
+    )
+
+
+IDS_MAX = 1_000
+
+
+class Change(StrEnum):
+    """What to do to each message."""
+
+    DELETE = "delete"
+    REVEAL = "reveal"
+    """A message in flight becomes visible now."""
+    HIDE = "hide"
+    """A message in flight stays hidden for the given time, counted from now."""
+    HASTEN = "hasten"
+    """A delayed message becomes visible now, under a new id. Not on a FIFO queue, where a resent message is delayed
+    again."""
+
+
+PERMISSION_OF = {
+    Change.DELETE: "DeleteMessage",
+    Change.REVEAL: "ChangeMessageVisibility",
+    Change.HIDE: "ChangeMessageVisibility",
+    Change.HASTEN: "ResendMessage",
+}
+"""The permission on the queue that each change needs."""
+
+
+async def change(
+    engine: Engine, queue: Queue, message_ids: Sequence[str], what: Change, sender_id: str, hide_ms: int = 0
+) -> list[str]:
+    """Returns the ids that were not changed: gone, or in another state. `sender_id` becomes the sender of messages that
+    are sent again; `hide_ms` applies to HIDE. DELETE and HIDE are idempotent; a hastened message no longer exists under
+    its old id. Raises UnsupportedOperation; a failure before the first change as it is, and a later one as
+    OutcomeUnknown, which says how many had been changed."""
+    if what is Change.HASTEN and queue.settings.is_fifo:
+        raise UnsupportedOperation(
+            f"{queue.name} is a FIFO queue, with one delay for all messages. Shorten its DelaySeconds instead."
+        )
+    missed: list[str] = []
+    for index, message_id in enumerate(message_ids):
+        try:
+            found = await find(engine, queue, message_id, is_acting=True)
+            await _change_one(engine, queue, found, what, sender_id, hide_ms)
+        except (ResourceNotFound, InvalidParameterValue):
+            missed.append(message_id)
+        except CqsError as error:
+            if index == len(missed):
+                raise
+            done = f"Of {counted(len(message_ids), 'message')}, {index - len(missed)} had been changed before this"
+            raise OutcomeUnknown(f"{done}: {error}") from error
+    return missed
+
+
+async def _change_one(engine: Engine, queue: Queue, found: Peeked, what: Change, sender_id: str, hide_ms: int) -> None:
+    if what is Change.DELETE:
+        await discard(engine, queue, found.message.address)
+    elif what is Change.HASTEN:
+        await _hasten(engine, queue, found, sender_id)
+    else:
+        await _hide(engine, queue, found, hide_ms if what is Change.HIDE else 0)
+
+
+async def _hasten(engine: Engine, queue: Queue, found: Peeked, sender_id: str) -> None:
+    """A message's delay can't be shortened, so a copy is sent without one and the delayed message is deleted."""
+    if found.state is not State.DELAYED:
+        raise InvalidParameterValue("It is not delayed.")
+    message_id = found.message.message_id
+    await resend(engine, queue, queue, message_id, Edits(delay_ms=0), sender_id, is_original_deleted=True)
+
+
+async def _hide(engine: Engine, queue: Queue, found: Peeked, hide_ms: int) -> None:
+    """Uses the current lease: its holder loses or keeps the message as if it had changed the visibility itself."""
+    address = found.message.address
+    entry = (await engine.cache.lookup(shard_of(queue), [address]))[0]
+    if entry is None or entry.state is not State.IN_FLIGHT:
+        raise InvalidParameterValue("It is not in flight.")
+    receipt = Receipt(address, queue.uid, entry.receive_number, engine.clock.now_ms())
+    await visibility.change(engine, queue, engine.receipts.write(receipt), hide_ms)
