@@ -25,7 +25,7 @@ from cqs.store.interface import Claim, Wanted
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import there
 from tests.engine import ACCOUNT, until
-from tests.unit.dead_letters import bury, one_pair
+from tests.unit.service.dead_letters import bury, one_pair
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ import json
 from cqs.queue import Queue, Redrive
 from cqs.service import move_tasks
 from tests.protocol.world import BASE, World, make_world
-from tests.unit.dead_letters import carry_out
+from tests.unit.service.dead_letters import carry_out
 
 TOLD = ["ApproximateReceiveCount", "ApproximateFirstReceiveTimestamp"]
 

@@ -6,6 +6,8 @@ import ast
 import re
 from graphlib import TopologicalSorter
 
+import pytest
+
 from tests.unit.sources import sources
 
 _WIRE_NAMES = {"QueueUrl", "QueueUrls", "AmazonSQS", "X-Amz-Target", "x-amz-target", "x-amzn-query-error", "queue_url"}

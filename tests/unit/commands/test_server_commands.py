@@ -19,7 +19,7 @@ from cqs.store.interface import StoreHost, StoreReport
 from tests.datacenters import unserved
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import STANDARD, make_world
-from tests.unit.dead_letters import one_pair, running
+from tests.unit.service.dead_letters import one_pair, running
 
 NOBODY = "00000000-0000-4000-8000-000000000000"
 
