@@ -33,7 +33,7 @@ FENCE_MS = 10_000
 
 async def delete(engine: Engine, queue: Queue, handle: str) -> None:
     """Idempotent: deleting a message that is already gone succeeds. Raises ReceiptHandleIsInvalid for a handle that
-    this cluster did not issue for this queue, ReceiptHandleExpired (FIFO), QueueDoesNotExist, StoreUnavailable,
+    was not issued for this queue, ReceiptHandleExpired (FIFO), QueueDoesNotExist, StoreUnavailable,
     OutcomeUnknown."""
     error = (await delete_batch(engine, queue, [handle]))[0]
     if error is not None:
