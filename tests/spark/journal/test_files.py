@@ -52,7 +52,9 @@ def test_file_that_was_given_up_is_none_while_its_server_writes_another(tmp_path
     assert find_abandoned_files([str(tmp_path)], golden.clock.now_ms() + 1) == []
 
 
-@pytest.mark.parametrize("junk", [b"", b"hello", gzip.compress(b""), gzip.compress(b"x" * 10_000)[:20]])
+@pytest.mark.parametrize(
+    "junk", [b"", b"hello", gzip.compress(b"", mtime=0), gzip.compress(b"x" * 10_000, mtime=0)[:20]]
+)
 def test_finished_file_without_a_line_that_can_be_read_is_a_gap(tmp_path: Path, junk: bytes) -> None:
     (tmp_path / "sound.jsonl.gz").write_bytes(gzip.compress(b"{}\n"))
     (tmp_path / "junk.jsonl.gz").write_bytes(junk)
