@@ -1,13 +1,12 @@
-"""Detects clock differences between nodes, as far as their heartbeats prove them. A beat's stamp is the time on its
-node's clock; this node's clock bounds when that can have been.
+"""Detects clock skew between nodes, as far as their heartbeats prove it. A heartbeat carries its node's time; this
+node's reads bound when that can have been.
 
-    this node's reads    q: not yet the one before     p: the one before       t: this beat
-                         ├──────────────────────────────┼───────────────────────┤
-    the other node           beat before is written ─ then ─ stamps this beat ─ writes it
+    this node's reads    q: misses the previous one     p: finds the previous one     t: finds this one
+                         ├──────────────────────────────┼─────────────────────────────┤
+    the other node           writes the previous one ── takes the time ── writes this heartbeat
 
-A beat is stamped after the previous one was written (read q did not find that one) and before read t found it. So a
-stamp later than t proves that the clock is ahead, and one earlier than q that it is behind. Delays in writing or
-reading only widen the interval from q to t, and so prove less.
+The time was taken after read q and before read t. So a time later than t proves that the other clock is ahead, and one
+earlier than q that it is behind. Delays in writing or reading only widen the interval, and so prove less.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ one:
 
 The same name in a list may lead two nodes to different servers (`localhost`, or an address that failed over while one
 node kept its connection). So nodes also report which server they reach by each name. If two nodes differ for
-SPLIT_LOOKS heartbeats, the older one reconnects, and the newer one does not use the name until both reach the same
+SPLIT_HEARTBEATS, the older one reconnects, and the newer one does not use the name until both reach the same
 server.
 """
 
@@ -75,7 +75,7 @@ class ServerLists:
         self.own = own
         self.is_settled = True
         """This node may use its list: no other node uses a different one, and every difference in the servers reached
-        has been seen for SPLIT_LOOKS, and so is dealt with."""
+        has been seen for SPLIT_HEARTBEATS, and so is dealt with."""
         self._splits: dict[tuple[str, str, str, str], int] = {}
         """Heartbeats in a row at which a node reached, by a name, a server other than this node's."""
 

@@ -4,7 +4,7 @@
     cqs:type=Queue,name=orders,account=111122223333     any other
     cqs:type=Node
 
-Windows are ten minutes long, as in the first CQS (whose deletes counted receives; these count deletes).
+Windows are ten minutes long.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Attribute(msgspec.Struct, frozen=True):
-    """One attribute of a bean. `alias`: its name in the first CQS."""
+    """One attribute of a bean. `alias`: an older name, published as well."""
 
     name: str
     help: str

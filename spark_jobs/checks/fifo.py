@@ -7,7 +7,7 @@
 Unfinished: sent, and not yet deleted (as far as is known), moved or expired. With differing clocks, a finish counts
 from `skew_ms` before its logged time, so on the timeline it may precede the delivery that it really followed by up to
 twice that. A delete counts from when it began, because it is logged after the cache has answered: the next message may
-be taken before that. A receive that finds the first message dead or expired hands out the next one, and the move or
+be taken before that. A receive that finds the first message dead or expired delivers the next one, and the move or
 expiry is logged when it is done: it counts from LOGGED_LATE_MS before that, but not from before the message was
 visible. The state is the unfinished messages of one group, about 200 bytes per message.
 """

@@ -1,4 +1,4 @@
-"""`/jmx`: beans under the names of the CQS paper and of the first CQS, and as jmx_exporter would write them."""
+"""`/jmx`: beans under the names of the CQS paper and their aliases, and as jmx_exporter would write them."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ one wrote: each life has its own heartbeat row and marks, and a mark is removed 
 no clock that is behind matters.
 
 News is read by the minute: the current one and those since the last look. Rows have the server's own timestamps, so
-nodes remember which news they have heard, rather than a point in time.
+nodes remember which announcements they have read, rather than a point in time.
 """
 
 from __future__ import annotations

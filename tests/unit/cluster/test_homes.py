@@ -1,15 +1,5 @@
-"""Two data centres with one store and a cache each: how a queue's home moves, and calls outside its home.
-
-Two data centres act concurrently or without knowing of each other: purges, first homes, changes of a queue.
-
-Looking at a queue from the data centre that is not its home, as an open page of the console does.
-
-Which data centre may do what with a queue: FIFO, marks that expire, restarts, unreadable homes.
-
-At no moment do two data centres both consider themselves the home of a FIFO queue, whatever fails while it moves.
-
-Homes that can't be read, since their partition of the store has no quorum: the others are handled.
-"""
+"""Two data centres with one store and a cache each: how a queue's home moves, what may be done outside it, and what
+happens when both act at once or can't read the home."""
 
 from __future__ import annotations
 

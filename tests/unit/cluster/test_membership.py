@@ -1,9 +1,4 @@
-"""A node whose clock is wrong accepts no messages.
-
-Two nodes with the same name.
-
-Which nodes are alive, which one is the leader, and what a node finds when it joins others.
-"""
+"""Which nodes are alive and which leads; joining; nodes with a wrong clock or a duplicate name."""
 
 from __future__ import annotations
 

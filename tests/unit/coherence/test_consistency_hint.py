@@ -1,7 +1,4 @@
-"""The decisions of the consistency hint: the meaning of a tag, the value of K, and which messages it chooses.
-
-The consistency hint in use: several nodes receive from one store while the cache is unreachable.
-"""
+"""The consistency hint: its tag, the value of K, and several nodes that receive from one store."""
 
 from __future__ import annotations
 

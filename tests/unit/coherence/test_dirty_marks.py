@@ -1,7 +1,5 @@
-"""A cache server that one node or all nodes can't reach, without restarting: its content lags behind the store.
-
-Dirty marks that their node does not know of, because writing or removing them got no response.
-"""
+"""A cache server that one node or all nodes can't reach, so that its content lags behind the store; and marks whose
+write or removal got no response."""
 
 from __future__ import annotations
 

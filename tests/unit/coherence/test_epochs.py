@@ -1,9 +1,5 @@
-"""A node puts messages read from the store into the cache too late: the message was deleted or received meanwhile, or
-its queue changed.
-
-A node is paused (SIGSTOP, a paused machine) between the store and the cache for longer than a shard remembers its
-removals. Meanwhile another node's sweep finds the message, and it is received and deleted there.
-"""
+"""A node puts messages into the cache too late, also after a long pause: they were deleted or received meanwhile, or
+their queue changed."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Expired messages are deleted for good, so a clock that jumped, a node's or its cache's, must not decide expiry.
-
-A failed delete of expired messages is repeated without waiting for a fill.
-"""
+"""Expired messages are deleted for good, so no clock that jumped may decide it. A failed delete is repeated."""
 
 from __future__ import annotations
 

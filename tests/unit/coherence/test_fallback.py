@@ -1,8 +1,4 @@
-"""Serving from the store while the cache can't, and making the cache consistent again (fallback, dirty marks,
-repair).
-
-Receives from the store concurrent with other receives, deletes and fills.
-"""
+"""Serving from the store while the cache can't, concurrently with other receives, deletes and fills; and repair."""
 
 from __future__ import annotations
 

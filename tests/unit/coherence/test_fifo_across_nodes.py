@@ -1,7 +1,4 @@
-"""Order within a FIFO group while two nodes serve the queue and one of them fails.
-
-A FIFO receive is answered only if its lease is still the current one when the store has it.
-"""
+"""Order and leases within a FIFO group while two nodes serve the queue and one of them fails."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""A fill for which the store takes longer to return a page than a shard waits for its filler.
-
-Leases while a shard is not in the cache: the store decides, as it does if the cache is unreachable.
-"""
+"""Fills with slow pages, and leases while a shard is not in the cache."""
 
 from __future__ import annotations
 

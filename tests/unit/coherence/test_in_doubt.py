@@ -1,7 +1,4 @@
-"""FIFO messages of unknown outcome: what the store rules out is not handed out and not acknowledged.
-
-A lease that may or may not have been written: the receive fails, and must not hide its messages from others.
-"""
+"""Writes of unknown outcome: FIFO messages that the store rules out, and leases that may not have been written."""
 
 from __future__ import annotations
 

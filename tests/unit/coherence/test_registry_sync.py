@@ -1,9 +1,4 @@
-"""Changes of queues by one node take effect on all others.
-
-A queue is deleted, or may be: what nodes know about it, and what calls in progress on it do.
-
-A queue whose record in the store can't be read, being damaged or of another version, stops no node.
-"""
+"""Changes and deletions of queues by one node take effect on all others; an unreadable record stops no node."""
 
 from __future__ import annotations
 

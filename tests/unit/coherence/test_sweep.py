@@ -1,9 +1,4 @@
-"""The sweep: messages that only the store has become available again, and no others do.
-
-The sweep while a cache server is unreachable.
-
-Messages that a shard has but that are missing in its line.
-"""
+"""The sweep: messages that only the store has, or that a ready queue misses, become available again; no others do."""
 
 from __future__ import annotations
 

@@ -1,8 +1,5 @@
-"""Dead letters and move tasks while other nodes delete, purge, start and cancel.
-
-Moves whose target is purged or deleted after it was looked up: a node stops there for a while, or the store does not
-answer.
-"""
+"""Dead letters and move tasks while other nodes delete, purge, start and cancel, also after the target was looked
+up."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The sampler: its counts, its charts, and what it does if the cache is unreachable.
-
-Scrapes of nodes in two data centres: a queue's messages are told once, by the data centre that is home to it.
-"""
+"""The sampler and scrapes: counts and charts, with an unreachable cache and in two data centres."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Running move tasks: which messages arrive where, and in what form.
-
-Move tasks under adverse conditions: deleted queues, failing stores and caches, concurrent deletes, restarts.
-"""
+"""Running move tasks: which messages arrive where and in what form, also with failures, deletes and restarts."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Starting, cancelling and listing message move tasks.
-
-Move tasks end with their source queue.
-"""
+"""Starting, cancelling and listing message move tasks; they end with their source queue."""
 
 from __future__ import annotations
 
