@@ -137,7 +137,7 @@ async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk,
     assert page.path.startswith("/ADMIN/moves/task?handle=")
     assert "0 of 4 moved" in page.words
     assert "10 per second" in page.words
-    running = asyncio.ensure_future(move_runner.run(desk.bench.engine, _no_pause))
+    running = asyncio.ensure_future(move_runner.run(desk.bench.engine))
     await until(lambda: not desk.bench.engine.moves.active())
     running.cancel()
     assert len(await bodies(desk, "orders")) == 3
@@ -151,10 +151,6 @@ async def test_a_move_is_stopped(desk: Desk, dead: Queue) -> None:
     page = await desk.post("/moves/task/stop", {"handle": handle})
 
     assert "Stopping. 0 were moved so far." in page.words
-
-
-async def _no_pause(_: int) -> None:
-    await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize(

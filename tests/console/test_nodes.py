@@ -147,7 +147,7 @@ async def test_a_drained_node_answers_who_waits_and_lets_nobody_wait_long(desk: 
     assert "1 waiting receive was answered" in page.words
     assert "Draining." in page.words
     assert "This node is draining" in (await desk.get("/")).words
-    assert engine.waiters.wait_ms_of(20_000) == DRAINING_WAIT_MS
+    assert engine.waiters.limit_wait_ms(20_000) == DRAINING_WAIT_MS
     assert engine.cluster.membership.me.is_draining
 
 
@@ -160,7 +160,7 @@ async def test_a_drained_node_still_serves_and_comes_in_again(desk: Desk) -> Non
 
     page = await desk.post("/nodes/resume")
     assert "The node is no longer draining." in page.words
-    assert desk.bench.engine.waiters.wait_ms_of(20_000) == 20_000
+    assert desk.bench.engine.waiters.limit_wait_ms(20_000) == 20_000
 
 
 @pytest.mark.parametrize("role", [Role.OPERATOR, Role.ADMINISTRATOR])
