@@ -45,7 +45,21 @@ from cqs.sharding.shard import Shard
 from cqs.store.coordination import Announcement, Coordination, DirtyMark, Home
 from cqs.util.aio import run_independently
 
+HOLD_MS = 30_000
+GRACE_MS = 3_000
+"""By then the other data centre's nodes know of the change, unless their heartbeats are late."""
+CHECK_MS, BELIEVED_MS = 10_000, 15_000
+"""Homes in use are re-read every CHECK_MS; nothing older than BELIEVED_MS is used."""
+READS, READS_MS = 64, 1_000
+"""Homes read concurrently, and when no more are begun: a node whose heartbeat takes too long may be taken for dead."""
+AWAY_MS, RETURN_MS = 5_000, 20_000
+GRACE_FIFO_MS, GRACE_UNANNOUNCED_MS = AWAY_MS + 2_000, BELIEVED_MS + GRACE_MS
+"""By then the other data centre's nodes deliver no FIFO messages: nor if their heartbeats are late, nor if they were
+not told. Two seconds are for replication and for clocks."""
+COVER_MS = 600_000
+_REMOTE = "abroad "
 TAKEN = "home"
+"""A kind of announcement; nodes of other versions read it."""
 KEPT_MS = 60_000
 """How long it is remembered that a change was announced: longer than it matters."""
 
@@ -100,21 +114,6 @@ def _to_key(shard: Shard) -> tuple[int, int]:
 def _pick_newer(one: Shard, other: Shard) -> Shard:
     """Of two shards of a queue, the one since its last purge."""
     return max(one, other, key=lambda shard: shard.storage_id)
-
-
-HOLD_MS = 30_000
-GRACE_MS = 3_000
-"""By then the other data centre's nodes know of the change, unless their heartbeats are late."""
-CHECK_MS, BELIEVED_MS = 10_000, 15_000
-"""Homes in use are re-read every CHECK_MS; nothing older than BELIEVED_MS is used."""
-READS, READS_MS = 64, 1_000
-"""Homes read concurrently, and when no more are begun: a node whose heartbeat takes too long may be taken for dead."""
-AWAY_MS, RETURN_MS = 5_000, 20_000
-GRACE_FIFO_MS, GRACE_UNANNOUNCED_MS = AWAY_MS + 2_000, BELIEVED_MS + GRACE_MS
-"""By then the other data centre's nodes deliver no FIFO messages: nor if their heartbeats are late, nor if they were
-not told. Two seconds are for replication and for clocks."""
-COVER_MS = 600_000
-_REMOTE = "abroad "
 
 
 class Homes:

@@ -73,7 +73,7 @@ class Registry:
     def get_receives_max(self, queue: Queue) -> int:
         """After how many receives a message goes to the dead-letter queue; 0 = never, or that queue does not exist."""
         redrive = queue.settings.redrive
-        return 0 if redrive is None or self.of_arn(redrive.target_arn) is None else redrive.receive_count_max
+        return 0 if redrive is None or self.dead_letter_queue(queue) is None else redrive.receive_count_max
 
     def get_newest(self, queue: Queue) -> Queue:
         """The newest version of the queue that this node knows; the one given if it is gone."""

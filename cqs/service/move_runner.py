@@ -36,7 +36,6 @@ from cqs.util.retry import RETRY_MIN_MS, back_off, retry_forever
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
 NO_SOURCE = "CouldNotDetermineMessageSource"
 
-
 BATCH_MAX = 100
 LEASE_MS = 60_000
 """How long taken messages stay hidden if a step never finishes; far longer than a step takes."""
