@@ -17,6 +17,7 @@ here, once each, as SQS writes them.
     ├── CannotStart                  the machine prevents the start: a port in use, a folder that can't be written
     ├── IdentityError                a change to accounts, users or keys that is not possible
     │   └── NoSuchIdentity           there is no user or key of that name
+    ├── UnreadableText               a user's file is in an encoding that is not read
     └── ConfigError                  a setting is wrong: one line that names it and says what would be right
 """
 
@@ -42,6 +43,14 @@ def _again(kind: type[CqsError], args: tuple[object, ...], members: dict[str, ob
 
 class SqsError(CqsError):
     """An error that is sent to the client, with SQS's text."""
+
+
+class UnreadableText(CqsError):
+    """Text that a user brought is neither UTF-8 nor UTF-16. `line` is the first that can't be read, counted from 1."""
+
+    def __init__(self, name: str, line: int, reason: str) -> None:
+        super().__init__(f"{name}, line {line}: {reason}. Save it as UTF-8.")
+        self.line = line
 
 
 class CacheUnavailable(CqsError):
