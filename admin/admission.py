@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.console import Console
-from admin.context import RequestContext
-from admin.security.csrf import is_from_this_machine
-from admin.security.roles import Viewer, local_viewer, make_viewer
-from admin.security.session import COOKIE, FLASH_COOKIE, Session
 from cqs.errors import AccessDenied
 from cqs.identity import Role, User
+
+from .console import Console
+from .context import RequestContext
+from .security.csrf import is_from_this_machine
+from .security.roles import Viewer, local_viewer, make_viewer
+from .security.session import COOKIE, FLASH_COOKIE, Session
 
 NOT_HERE = (
     "The console is available only on this machine, as localhost or 127.0.0.1, until a user has a password. "

@@ -16,17 +16,6 @@ from collections.abc import AsyncIterator
 import structlog
 from aiohttp import web
 
-from admin import responses
-from admin.actions import log_in, undo
-from admin.admission import admit
-from admin.console import CONSOLE, Console
-from admin.context import ActionResult, LogItem, RequestContext
-from admin.forms.parse import BadInput, Form, Receive, TooLarge, read_form
-from admin.render.links import PREFIX
-from admin.routes import ROUTES, Action, Page
-from admin.security import headers
-from admin.security.csrf import FIELD, HEADER, check_origin
-from admin.security.forwarded import list_own_hosts
 from cqs.errors import (
     AccessDenied,
     CacheUnavailable,
@@ -38,6 +27,18 @@ from cqs.errors import (
     ServiceUnavailable,
     StoreUnavailable,
 )
+
+from . import responses
+from .actions import log_in, undo
+from .admission import admit
+from .console import CONSOLE, Console
+from .context import ActionResult, LogItem, RequestContext
+from .forms.parse import BadInput, Form, Receive, TooLarge, read_form
+from .render.links import PREFIX
+from .routes import ROUTES, Action, Page
+from .security import headers
+from .security.csrf import FIELD, HEADER, check_origin
+from .security.forwarded import list_own_hosts
 
 _log = structlog.get_logger("cqs.console")
 _UNAVAILABLE = (StoreUnavailable, CacheUnavailable, OutcomeUnknown, ServiceUnavailable)

@@ -8,23 +8,24 @@ from pathlib import Path
 
 from aiohttp import web
 
-from admin.render.assets import Assets
-from admin.render.templates import Templates
-from admin.security.session import Sessions
-from admin.security.throttle import Throttle
-from admin.state.change_log import ChangeLog
-from admin.state.jobs import Jobs
-from admin.state.journal_search import JournalSearches
-from admin.state.pending import PendingChanges
-from admin.state.probes import HealthProbe, RemoteNodesProbe
-from admin.state.recent_events import RecentEvents
-from admin.state.result_cache import ResultCache
 from cqs.auth.accounts import Accounts
 from cqs.cache.interface import ServerReport
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
 from cqs.util.net import Network
+
+from .render.assets import Assets
+from .render.templates import Templates
+from .security.session import Sessions
+from .security.throttle import Throttle
+from .state.change_log import ChangeLog
+from .state.jobs import Jobs
+from .state.journal_search import JournalSearches
+from .state.pending import PendingChanges
+from .state.probes import HealthProbe, RemoteNodesProbe
+from .state.recent_events import RecentEvents
+from .state.result_cache import ResultCache
 
 Servers = Callable[[], Awaitable[Mapping[str, ServerReport]]]
 Nodes = Callable[[], Awaitable[Sequence[Node]]]

@@ -9,15 +9,16 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from admin.console import Console
-from admin.render.links import PREFIX, Links, read_base_path
-from admin.security.forwarded import client_address, is_secure, read_forwarded
-from admin.security.roles import Viewer, make_viewer
-from admin.security.session import Flash, Session
-from admin.state.pending import PendingChange
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Circumstances
 from cqs.queue import Queue, QueueName
+
+from .console import Console
+from .render.links import PREFIX, Links, read_base_path
+from .security.forwarded import client_address, is_secure, read_forwarded
+from .security.roles import Viewer, make_viewer
+from .security.session import Flash, Session
+from .state.pending import PendingChange
 
 QUERY_LENGTH_MAX = 2_000
 

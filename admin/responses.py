@@ -6,13 +6,14 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
-from admin.admission import admit
-from admin.console import CONSOLE
-from admin.context import ActionResult, LogItem, RequestContext
-from admin.forms.parse import Form
-from admin.security.session import AGE_MS_MAX, COOKIE, FLASH_COOKIE, FLASH_MS_MAX, Flash
-from admin.state.change_log import ChangeRecord
 from cqs.errors import AccessDenied, CqsError
+
+from .admission import admit
+from .console import CONSOLE
+from .context import ActionResult, LogItem, RequestContext
+from .forms.parse import Form
+from .security.session import AGE_MS_MAX, COOKIE, FLASH_COOKIE, FLASH_MS_MAX, Flash
+from .state.change_log import ChangeRecord
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 _YEAR = "public, max-age=31536000, immutable"

@@ -7,7 +7,9 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from admin.actions import (
+from cqs.errors import CqsError
+
+from .actions import (
     change_policy,
     change_settings,
     create_queue,
@@ -24,11 +26,11 @@ from admin.actions import (
     stop_move,
     undo,
 )
-from admin.context import ActionResult, RequestContext
-from admin.forms.message import FORM_BYTES_MAX
-from admin.forms.parse import SMALL_BYTES_MAX, Form
-from admin.security.roles import MANAGE, VIEW
-from admin.views import (
+from .context import ActionResult, RequestContext
+from .forms.message import FORM_BYTES_MAX
+from .forms.parse import SMALL_BYTES_MAX, Form
+from .security.roles import MANAGE, VIEW
+from .views import (
     changes,
     chart,
     confirm,
@@ -49,7 +51,6 @@ from admin.views import (
     settings,
     users,
 )
-from cqs.errors import CqsError
 
 Show = Callable[[RequestContext], Awaitable[web.StreamResponse]]
 Act = Callable[[RequestContext, Form], Awaitable[ActionResult | web.StreamResponse]]

@@ -14,8 +14,9 @@ import shlex
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from admin.context import RequestContext
 from cqs.queue import Queue, name_of_arn
+
+from .context import RequestContext
 
 Params = Mapping[str, object]
 

@@ -29,10 +29,10 @@ from statistics import median, quantiles
 import uvloop
 from aiohttp import ClientSession, web
 
-from admin.render.links import PREFIX
 from benchmarks import proc
 from benchmarks.filling import ACCOUNT, fill
 from benchmarks.traffic import Traffic
+from cqs.admin.render.links import PREFIX
 from cqs.api.http.server import HttpServer
 from cqs.clock import SystemClock
 from cqs.config import Config

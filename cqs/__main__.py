@@ -16,4 +16,9 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    import os
+
+    # `python -m` puts the working directory first, where a project's queue.py would hide the standard library's.
+    if not sys.flags.safe_path and sys.path[0] != os.path.dirname(os.path.dirname(__file__)):
+        del sys.path[0]
     main()

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 
-from admin.actions.undo import offer
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import Form
-from admin.forms.queue import read_version
 from cqs.auth.policy import parser
 from cqs.service import permissions, queues
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import Form
+from ..forms.queue import read_version
+from .undo import offer
 
 
 async def save(context: RequestContext, form: Form) -> ActionResult:

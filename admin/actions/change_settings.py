@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from admin.actions.undo import offer
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import Form
-from admin.forms.queue import only_changes, read_settings, read_tags, read_version
-from admin.render.attributes import to_attributes
 from cqs.queue import Queue
 from cqs.service import queues, tags
 from cqs.service.queue_update import check_version
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import Form
+from ..forms.queue import only_changes, read_settings, read_tags, read_version
+from ..render.attributes import to_attributes
+from .undo import offer
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

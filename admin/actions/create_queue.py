@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import BadInput, Form
-from admin.forms.queue import may_own, only_changes, read_settings, read_tags
 from cqs.queue import QueueName, Settings
 from cqs.service import queues
 from cqs.service.queue_rules import FIFO_SUFFIX
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import BadInput, Form
+from ..forms.queue import may_own, only_changes, read_settings, read_tags
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

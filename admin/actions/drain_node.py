@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import Form
-from admin.render.formats import counted
 from cqs.node import drain as service
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import Form
+from ..render.formats import counted
 
 
 async def drain(context: RequestContext, form: Form) -> ActionResult:

@@ -9,14 +9,14 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.console import Console
-from admin.context import RequestContext
-from admin.forms.parse import Form
-from admin.render.formats import duration
-from admin.responses import redirect, set_cookie
-from admin.security.session import AGE_MS_MAX, COOKIE
-from admin.state.change_log import ChangeRecord
-from admin.views import login
+from ..console import Console
+from ..context import RequestContext
+from ..forms.parse import Form
+from ..render.formats import duration
+from ..responses import redirect, set_cookie
+from ..security.session import AGE_MS_MAX, COOKIE
+from ..state.change_log import ChangeRecord
+from ..views import login
 
 _WRONG = "The user name or password is wrong."
 _NAME_MAX = 100

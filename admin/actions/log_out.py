@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import LogItem, RequestContext
-from admin.forms.parse import Form
-from admin.responses import log, redirect, set_cookie
-from admin.security.session import AGE_MS_MAX, COOKIE
+from ..context import LogItem, RequestContext
+from ..forms.parse import Form
+from ..responses import log, redirect, set_cookie
+from ..security.session import AGE_MS_MAX, COOKIE
 
 
 async def here(context: RequestContext, form: Form) -> web.StreamResponse:

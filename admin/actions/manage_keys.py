@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import Form
-from admin.views.users import find_user
 from cqs.errors import IdentityError
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import Form
+from ..views.users import find_user
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:

@@ -3,11 +3,12 @@ sessions."""
 
 from __future__ import annotations
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import BadInput, Form
-from admin.forms.queue import may_own
-from admin.views.users import find_user
 from cqs.identity import Role
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import BadInput, Form
+from ..forms.queue import may_own
+from ..views.users import find_user
 
 _ROLES = tuple(role.value for role in Role)
 

@@ -13,12 +13,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import BadInput, Form
-from admin.forms.queue import to_arn
-from admin.queries.dead_letters import classify
-from admin.state.jobs import Job
-from admin.views.dead_letters import text_filter
 from cqs import limits
 from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
@@ -27,6 +21,13 @@ from cqs.service import move_tasks
 from cqs.service.by_id import Edits, resend
 from cqs.service.engine import Engine
 from cqs.service.peek import SCAN_MAX, Filter, Peeked, find, peek
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import BadInput, Form
+from ..forms.queue import to_arn
+from ..queries.dead_letters import classify
+from ..state.jobs import Job
+from ..views.dead_letters import text_filter
 
 IDS_MAX = 1_000
 AT_A_TIME = 8

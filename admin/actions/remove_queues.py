@@ -6,16 +6,17 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
-from admin.actions.undo import schedule
-from admin.context import ActionResult, LogItem, RequestContext
-from admin.forms.parse import BadInput, Form
-from admin.render.formats import counted
-from admin.views.confirm import QUEUES_MAX, phrase
 from cqs.errors import CqsError, QueueDoesNotExist
 from cqs.queue import Queue, QueueName
 from cqs.service import queues
 from cqs.service.engine import Engine
 from cqs.util.aio import run_concurrently
+
+from ..context import ActionResult, LogItem, RequestContext
+from ..forms.parse import BadInput, Form
+from ..render.formats import counted
+from ..views.confirm import QUEUES_MAX, phrase
+from .undo import schedule
 
 Do = Callable[[Engine, Queue], Awaitable[None]]
 FAILURES_SHOWN_MAX = 5

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.message import read_draft, restore_line_endings
-from admin.forms.parse import BadInput, Form
 from cqs import limits
 from cqs.queue import QueueName
 from cqs.service.by_id import Edits, resend
 from cqs.service.peek import find
+
+from ..context import ActionResult, RequestContext
+from ..forms.message import read_draft, restore_line_endings
+from ..forms.parse import BadInput, Form
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

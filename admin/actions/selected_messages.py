@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from admin.actions.undo import schedule
-from admin.context import ActionResult, LogItem, RequestContext
-from admin.forms.parse import BadInput, Form
-from admin.forms.queue import read_duration
-from admin.render.formats import counted
 from cqs import limits
 from cqs.queue import Queue
 from cqs.service.by_id import IDS_MAX, PERMISSION_OF, Change, change
+
+from ..context import ActionResult, LogItem, RequestContext
+from ..forms.parse import BadInput, Form
+from ..forms.queue import read_duration
+from ..render.formats import counted
+from .undo import schedule
 
 IDS_PER_LINE = 90
 _PAST = {

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.message import PartlySent, numbered_lines, read_draft, read_lines
-from admin.forms.parse import Form
-from admin.render.formats import counted
 from cqs import limits
 from cqs.errors import CqsError, SqsError
 from cqs.queue import Queue
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.send import send, send_batch
+
+from ..context import ActionResult, RequestContext
+from ..forms.message import PartlySent, numbered_lines, read_draft, read_lines
+from ..forms.parse import Form
+from ..render.formats import counted
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from admin.context import ActionResult, RequestContext
-from admin.forms.parse import Form
-from admin.render.formats import counted
-from admin.views.moves import get_job
 from cqs.errors import ResourceNotFound
 from cqs.service import move_tasks
+
+from ..context import ActionResult, RequestContext
+from ..forms.parse import Form
+from ..render.formats import counted
+from ..views.moves import get_job
 
 
 async def task(context: RequestContext, form: Form) -> ActionResult:

@@ -11,15 +11,16 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from admin.console import Console
-from admin.context import ActionResult, LogItem, RequestContext
-from admin.forms.parse import BadInput, Form
-from admin.render.formats import counted
-from admin.responses import log, read_back_path
-from admin.state.pending import PendingChange
 from cqs.errors import CqsError
 from cqs.queue import Queue, QueueName
 from cqs.service.queues import put_back
+
+from ..console import Console
+from ..context import ActionResult, LogItem, RequestContext
+from ..forms.parse import BadInput, Form
+from ..render.formats import counted
+from ..responses import log, read_back_path
+from ..state.pending import PendingChange
 
 _PENDING, _UNDO = "pending", "undo"
 """The questions that workers ask each other, with a number."""

@@ -8,10 +8,11 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from admin.context import RequestContext
 from cqs.cache.interface import Entry
 from cqs.message import Message
 from cqs.service.peek import Filter
+
+from ..context import RequestContext
 
 FIELDS = ("text", "id", "group", "attribute", "json", "since", "until")
 _STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")

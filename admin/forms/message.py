@@ -22,9 +22,6 @@ from collections.abc import Sequence
 
 import msgspec
 
-from admin.forms.parse import BadInput, Form
-from admin.forms.queue import read_duration
-from admin.render.bodies import attribute_text
 from cqs import limits
 from cqs.errors import CqsError, SqsError
 from cqs.message import Attribute, Message
@@ -32,6 +29,10 @@ from cqs.queue import Settings
 from cqs.service import message_rules
 from cqs.service.message_rules import MessageInput
 from cqs.util.plural import plural
+
+from ..render.bodies import attribute_text
+from .parse import BadInput, Form
+from .queue import read_duration
 
 KINDS = ("String", "Number", "Binary")
 LINES_MAX = 1_000

@@ -13,8 +13,6 @@ import re
 
 import msgspec
 
-from admin.forms.parse import BadInput, Form
-from admin.security.roles import Viewer
 from cqs import limits
 from cqs.auth.policy import parser
 from cqs.queue import (
@@ -27,6 +25,9 @@ from cqs.queue import (
     ThroughputLimit,
     name_of_arn,
 )
+
+from ..security.roles import Viewer
+from .parse import BadInput, Form
 
 PERMISSIONS = (
     ("", "Not set: any queue"),

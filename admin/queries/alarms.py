@@ -8,16 +8,17 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from admin.context import RequestContext
-from admin.queries.queue_list import get_ring
-from admin.render.formats import counted, duration, number, percent
-from admin.state.probes import LocatedNode
 from cqs.cache.interface import Counts
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue
 from cqs.store.interface import MoveStatus, StoreHost
+
+from ..context import RequestContext
+from ..render.formats import counted, duration, number, percent
+from ..state.probes import LocatedNode
+from .queue_list import get_ring
 
 SHOWN_MAX = 12
 ERROR_SHARE_MAX = 0.05

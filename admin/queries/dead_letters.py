@@ -8,12 +8,13 @@ from collections.abc import Iterable
 
 import msgspec
 
-from admin.render.bodies import attribute_text
-from admin.render.formats import excerpt, times
 from cqs import ids
 from cqs.coherence.registry import Registry
 from cqs.message import Message
 from cqs.queue import name_of_arn
+
+from ..render.bodies import attribute_text
+from ..render.formats import excerpt, times
 
 KEYS_SHOWN_MAX = 6
 _REASON_NAMES = ("error", "errormessage", "error_message", "exception", "reason", "failure", "cause")

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from admin.context import RequestContext
 from cqs.cluster import home_status
 from cqs.cluster.home_status import HomeStatus
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
+
+from ..context import RequestContext
 
 WAIT_S = 1.0
 

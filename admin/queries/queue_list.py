@@ -11,12 +11,13 @@ from operator import attrgetter
 
 import msgspec
 
-from admin.context import RequestContext
 from cqs.cache.interface import Counts
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
+
+from ..context import RequestContext
 
 PER_PAGE = 50
 ORDERS = ("backlog", "name", "ready", "in_flight", "delayed", "oldest", "in", "out")

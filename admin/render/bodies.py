@@ -9,8 +9,9 @@ from collections.abc import Iterable
 
 import msgspec
 
-from admin.render.formats import visible
 from cqs.message import Attribute
+
+from .formats import visible
 
 SHOWN_MAX = 100_000
 PREVIEW_MAX = 140

@@ -9,8 +9,9 @@ from urllib.parse import quote, unquote, urlencode
 
 from aiohttp import web
 
-from admin.render.assets import Assets
 from cqs.queue import Queue, QueueName, name_of_arn
+
+from .assets import Assets
 
 PREFIX = "/ADMIN"
 _FORWARDED_PREFIX = re.compile(r"(/[A-Za-z0-9._~-]{1,64}){1,8}")

@@ -16,8 +16,8 @@ import jinja2
 from jinja2 import Environment, FileSystemBytecodeCache, FileSystemLoader, StrictUndefined
 from jinja2.bccache import Bucket
 
-from admin.render.formats import FILTERS
-from admin.render.sparkline import sparkline
+from .formats import FILTERS
+from .sparkline import sparkline
 
 TEMPLATES = Path(__file__).parents[1] / "templates"
 LIVE = "live"

@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.exports import attachment, table
-from admin.render.formats import iso
-from admin.security.roles import MANAGE
-from admin.state.change_log import SCAN_MAX, ChangeQuery
+from ..context import RequestContext
+from ..exports import attachment, table
+from ..render.formats import iso
+from ..security.roles import MANAGE
+from ..state.change_log import SCAN_MAX, ChangeQuery
 
 SHOWN_MAX = 100
 EXPORTED_MAX = 50_000

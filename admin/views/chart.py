@@ -5,11 +5,12 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.queries.queue_list import get_ring
-from admin.render.charts import LINES, build_chart, parse_range
-from admin.security.roles import VIEW
 from cqs.metrics.timeseries import Ring
+
+from ..context import RequestContext
+from ..queries.queue_list import get_ring
+from ..render.charts import LINES, build_chart, parse_range
+from ..security.roles import VIEW
 
 
 async def show_queue(context: RequestContext) -> web.StreamResponse:

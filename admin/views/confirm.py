@@ -6,13 +6,14 @@ from collections.abc import Sequence
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.queries.queue_list import find, read_options
-from admin.snippets import queue_url, snippets
 from cqs.cache.interface import Counts, Residency
 from cqs.node.statistics import survey
 from cqs.queue import Queue, QueueName
 from cqs.util.plural import counted
+
+from ..context import RequestContext
+from ..queries.queue_list import find, read_options
+from ..snippets import queue_url, snippets
 
 QUEUES_MAX, SNIPPETS_MAX = 500, 20
 VERBS = {"purge": "PurgeQueue", "delete": "DeleteQueue"}

@@ -7,14 +7,6 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
-from admin.queries.home import read_home_status
-from admin.queries.queue_list import QueueListOptions, find
-from admin.render.bodies import preview
-from admin.snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
-from admin.views.new_queue import NAMES_MAX
-from admin.views.queues import build_rows
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
 from cqs.limits import MOVE_RATE_MAX
@@ -23,6 +15,15 @@ from cqs.service import move_tasks
 from cqs.service.by_id import Change
 from cqs.service.peek import Filter, Peeked, oldest
 from cqs.store.interface import MoveTask
+
+from ..context import RequestContext
+from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
+from ..queries.home import read_home_status
+from ..queries.queue_list import QueueListOptions, find
+from ..render.bodies import preview
+from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
+from .new_queue import NAMES_MAX
+from .queues import build_rows
 
 SCANNED_MAX = 2_000
 SHOWN_MAX = 100

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.responses import redirect
+from ..context import RequestContext
+from ..responses import redirect
 
 _AUTH_PATHS = ("/login", "/log-out", "/log-out-everywhere")
 

@@ -4,11 +4,6 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.exports import attachment
-from admin.queries.home import read_home_status
-from admin.render.bodies import KINDS, attribute_text, format_body
-from admin.snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 from cqs import digests, ids
 from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
@@ -16,6 +11,12 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, find
+
+from ..context import RequestContext
+from ..exports import attachment
+from ..queries.home import read_home_status
+from ..render.bodies import KINDS, attribute_text, format_body
+from ..snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 
 ID_LENGTH_MAX = 200
 

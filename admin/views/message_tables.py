@@ -7,15 +7,16 @@ import asyncio
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.exports import table
-from admin.forms.filter import is_filtering, read_filter
-from admin.render.formats import iso
-from admin.views.dead_letters import list_dead_letters
-from admin.views.messages import SCAN_LIMIT, read_state
 from cqs.cache.interface import State
 from cqs.queue import Queue
 from cqs.service.peek import COUNT_MAX, SCAN_MAX, Peeked, peek
+
+from ..context import RequestContext
+from ..exports import table
+from ..forms.filter import is_filtering, read_filter
+from ..render.formats import iso
+from .dead_letters import list_dead_letters
+from .messages import SCAN_LIMIT, read_state
 
 ROWS_MAX = 5_000
 BYTES_MAX = 20_000_000

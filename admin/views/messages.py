@@ -16,11 +16,6 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.forms.filter import FIELDS, is_filtering, read_filter
-from admin.queries.home import read_home_status
-from admin.render.bodies import preview
-from admin.snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 from cqs.cache.bodies import cost
 from cqs.cache.interface import Counts, State
 from cqs.errors import CacheUnavailable
@@ -28,6 +23,12 @@ from cqs.queue import Queue
 from cqs.service import counts
 from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, peek
+
+from ..context import RequestContext
+from ..forms.filter import FIELDS, is_filtering, read_filter
+from ..queries.home import read_home_status
+from ..render.bodies import preview
+from ..snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 
 ROWS_PER_STEP = 50
 SCAN_CHUNK = 250

@@ -7,14 +7,15 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.queries.queue_list import QueueListOptions, find
-from admin.snippets import named, snippets
-from admin.state.jobs import Job
-from admin.views.dead_letters import target_name
 from cqs.errors import ResourceNotFound
 from cqs.service.move_table import ACTIVE
 from cqs.store.interface import MoveStatus, MoveTask
+
+from ..context import RequestContext
+from ..queries.queue_list import QueueListOptions, find
+from ..snippets import named, snippets
+from ..state.jobs import Job
+from .dead_letters import target_name
 
 SHOWN_MAX = 100
 _ENDS = {MoveStatus.COMPLETED: "done", MoveStatus.CANCELLED: "stopped", MoveStatus.CANCELLING: "stopping"}

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.forms.parse import Form
-from admin.forms.queue import ENCRYPTIONS, LIMITS, PERMISSIONS, SCOPES, THROUGHPUTS, write_settings
-from admin.snippets import ELLIPSIS, snippets
 from cqs.errors import CqsError
 from cqs.queue import Settings
+
+from ..context import RequestContext
+from ..forms.parse import Form
+from ..forms.queue import ENCRYPTIONS, LIMITS, PERMISSIONS, SCOPES, THROUGHPUTS, write_settings
+from ..snippets import ELLIPSIS, snippets
 
 NAMES_MAX = 500
 """Number of queues suggested as dead-letter queues; any other can be entered."""

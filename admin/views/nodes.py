@@ -13,9 +13,6 @@ from typing import NamedTuple
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.snippets import labelled_snippets
-from admin.state.probes import locate_nodes
 from cqs.cache.interface import ServerReport
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
@@ -23,6 +20,10 @@ from cqs.metrics.histogram import Histogram
 from cqs.metrics.timed import LayerTimes
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
+
+from ..context import RequestContext
+from ..snippets import labelled_snippets
+from ..state.probes import locate_nodes
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _MAX_RSS_UNIT = 1 if sys.platform == "darwin" else 1_024

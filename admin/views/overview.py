@@ -5,16 +5,17 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms
-from admin.queries.queue_list import fullest
-from admin.render.charts import RANGE_NAMES, parse_range
-from admin.snippets import Snippets, snippets
-from admin.state.probes import locate_nodes
-from admin.views.nodes import list_nodes
-from admin.views.queues import build_rows, list_accounts
 from cqs.cache.interface import Counts
 from cqs.metrics.timeseries import Ring
+
+from ..context import RequestContext
+from ..queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms
+from ..queries.queue_list import fullest
+from ..render.charts import RANGE_NAMES, parse_range
+from ..snippets import Snippets, snippets
+from ..state.probes import locate_nodes
+from .nodes import list_nodes
+from .queues import build_rows, list_accounts
 
 TOP_MAX = 8
 

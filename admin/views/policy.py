@@ -7,9 +7,6 @@ import json
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.forms.parse import Form
-from admin.snippets import ELLIPSIS, labelled_snippets, queue_url
 from cqs.auth.authorize import authorize_queue
 from cqs.auth.policy import parser
 from cqs.auth.policy.actions import ALL
@@ -17,6 +14,10 @@ from cqs.errors import AccessDenied, CqsError, InvalidAttributeValue, QueueDoesN
 from cqs.identity import ACCOUNT_ID, USER_NAME, Caller, Circumstances, Role
 from cqs.queue import Queue
 from cqs.service.permissions import GRANTABLE
+
+from ..context import RequestContext
+from ..forms.parse import Form
+from ..snippets import ELLIPSIS, labelled_snippets, queue_url
 
 USED_MOST = ("SendMessage", "ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "GetQueueAttributes", "*")
 

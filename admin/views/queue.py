@@ -7,16 +7,17 @@ from collections import Counter
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.queries.home import read_home_status
-from admin.render.attributes import to_attributes
-from admin.render.charts import RANGE_NAMES, parse_range
-from admin.snippets import queue_url, snippets
-from admin.views.queues import build_rows
 from cqs.cache.interface import BROWSED_MAX, ShardState, State
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
+
+from ..context import RequestContext
+from ..queries.home import read_home_status
+from ..render.attributes import to_attributes
+from ..render.charts import RANGE_NAMES, parse_range
+from ..snippets import queue_url, snippets
+from .queues import build_rows
 
 GROUPS_SCANNED_MAX = 2_000
 GROUPS_SHOWN_MAX = 10

@@ -7,9 +7,14 @@ from collections.abc import Sequence
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.exports import as_toml, attachment, table
-from admin.queries.queue_list import (
+from cqs.cache.interface import Counts, Residency, Sight
+from cqs.node import statistics
+from cqs.queue import Queue, name_of_arn
+from cqs.sharding.shard import shard_of
+
+from ..context import RequestContext
+from ..exports import as_toml, attachment, table
+from ..queries.queue_list import (
     COLUMNS,
     KINDS,
     PER_PAGE,
@@ -22,12 +27,8 @@ from admin.queries.queue_list import (
     read_columns,
     read_options,
 )
-from admin.render.paging import paged
-from admin.snippets import snippets
-from cqs.cache.interface import Counts, Residency, Sight
-from cqs.node import statistics
-from cqs.queue import Queue, name_of_arn
-from cqs.sharding.shard import shard_of
+from ..render.paging import paged
+from ..snippets import snippets
 
 FOUND_MAX = 8
 PAGE_NUMBER_MAX = 1_000_000

@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.exports import attachment
-from admin.queries import reports
-from admin.queries.reports import (
+from ..context import RequestContext
+from ..exports import attachment
+from ..queries import reports
+from ..queries.reports import (
     DRILLS,
     FIGURES,
     Audit,
@@ -23,7 +23,7 @@ from admin.queries.reports import (
     parse_findings,
     read_audits,
 )
-from admin.security.headers import REPORT_POLICY
+from ..security.headers import REPORT_POLICY
 
 SHOWN_AS_TEXT_MAX = 400_000
 

@@ -7,15 +7,16 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.forms.message import KINDS, LINES_MAX, PartlySent, has_mixed_line_endings, typed_attributes, write_attributes
-from admin.forms.parse import Form
-from admin.snippets import ELLIPSIS, Params, Snippets, named, queue_url, snippets
-from admin.views.new_queue import NAMES_MAX
 from cqs import limits
 from cqs.errors import CqsError, ResourceNotFound
 from cqs.queue import Queue, QueueName
 from cqs.service.peek import find
+
+from ..context import RequestContext
+from ..forms.message import KINDS, LINES_MAX, PartlySent, has_mixed_line_endings, typed_attributes, write_attributes
+from ..forms.parse import Form
+from ..snippets import ELLIPSIS, Params, Snippets, named, queue_url, snippets
+from .new_queue import NAMES_MAX
 
 
 class Fields(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.forms.parse import Form
-from admin.forms.queue import write_settings, write_tags
-from admin.render.attributes import to_attributes
-from admin.snippets import queue_url, snippets
-from admin.views.new_queue import form_parts
 from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service.queue_rules import WIRE_NAMES
+
+from ..context import RequestContext
+from ..forms.parse import Form
+from ..forms.queue import write_settings, write_tags
+from ..render.attributes import to_attributes
+from ..snippets import queue_url, snippets
+from .new_queue import form_parts
 
 
 async def show(context: RequestContext) -> web.StreamResponse:

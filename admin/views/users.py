@@ -7,13 +7,14 @@ import shlex
 import msgspec
 from aiohttp import web
 
-from admin.context import RequestContext
-from admin.forms.parse import Form
-from admin.security.roles import MANAGE
-from admin.snippets import ELLIPSIS, Snippets
 from cqs.auth.passwords import PASSWORD_LENGTH_MAX, PASSWORD_LENGTH_MIN
 from cqs.errors import CqsError, NoSuchIdentity
 from cqs.identity import AccessKey, Role, User
+
+from ..context import RequestContext
+from ..forms.parse import Form
+from ..security.roles import MANAGE
+from ..snippets import ELLIPSIS, Snippets
 
 ROLES = (
     (Role.READ_ONLY.value, "Read only: views everything, changes nothing"),

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import site
 import socket
 import subprocess
 import sys
@@ -26,6 +27,15 @@ from cqs.util.frames import framed, take_frames
 
 _READ_BYTES = 1 << 18
 _SEND_BUFFER_BYTES = 4 << 20
+
+
+def _build_environment() -> dict[str, str]:
+    """The environment in which a child imports this very `cqs`. site-packages stays behind the standard library, which
+    an old backport installed there would otherwise hide."""
+    root = str(Path(cqs.__file__).parents[1])
+    if root in (*site.getsitepackages(), site.getusersitepackages()):
+        return dict(os.environ)
+    return os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [root, os.environ.get("PYTHONPATH")]))}
 
 
 class Child:
@@ -51,7 +61,6 @@ class Child:
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
-        paths = [str(Path(cqs.__file__).parents[1]), *filter(None, [os.environ.get("PYTHONPATH")])]
         held = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
         try:
             self._process = subprocess.Popen(
@@ -59,7 +68,7 @@ class Child:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=(theirs.fileno(), *pass_fds),
-                env=os.environ | {"PYTHONPATH": os.pathsep.join(paths)},
+                env=_build_environment(),
             )
         except OSError:
             ours.close()

@@ -21,9 +21,9 @@ from aiohttp import ClientResponse, CookieJar, web
 from aiohttp.test_utils import TestClient, TestServer
 from argon2 import PasswordHasher
 
-from admin.app import make_application
-from admin.console import About, Console, Resources, make_console
-from admin.state.pending import PendingChanges
+from cqs.admin.app import make_application
+from cqs.admin.console import About, Console, Resources, make_console
+from cqs.admin.state.pending import PendingChanges
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher

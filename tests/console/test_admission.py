@@ -8,9 +8,9 @@ from urllib.parse import urljoin
 import pytest
 from multidict import CIMultiDict
 
-from admin.console import About
-from admin.security.headers import POLICY
-from admin.state.change_log import ChangeQuery
+from cqs.admin.console import About
+from cqs.admin.security.headers import POLICY
+from cqs.admin.state.change_log import ChangeQuery
 from cqs.identity import Role
 from cqs.util.net import Network
 from tests.console.desk import PASSWORD, Desk, make_desk

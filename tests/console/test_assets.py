@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.render.assets import STATIC, Assets
-from admin.render.templates import TEMPLATES
+from cqs.admin.render.assets import STATIC, Assets
+from cqs.admin.render.templates import TEMPLATES
 from tests.console.desk import Desk
 
 pytestmark = pytest.mark.slow

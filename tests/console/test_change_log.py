@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from admin.state import change_log
-from admin.state.change_log import ChangeLog, ChangeQuery, ChangeRecord
-from admin.state.pending import PendingChanges
+from cqs.admin.state import change_log
+from cqs.admin.state.change_log import ChangeLog, ChangeQuery, ChangeRecord
+from cqs.admin.state.pending import PendingChanges
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import Role
 from cqs.queue import QueueName

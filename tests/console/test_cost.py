@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from admin.queries.queue_list import PER_PAGE
+from cqs.admin.queries.queue_list import PER_PAGE
 from cqs.queue import Queue, Redrive
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT

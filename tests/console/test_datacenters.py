@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 
-from admin.console import About
-from admin.state.probes import PROBE_INTERVAL_MS, RemoteNodesProbe
+from cqs.admin.console import About
+from cqs.admin.state.probes import PROBE_INTERVAL_MS, RemoteNodesProbe
 from cqs.cache.interface import State
 from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import StoreUnavailable

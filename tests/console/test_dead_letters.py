@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from admin.actions import redrive
-from admin.queries.dead_letters import Kind, classify, describe_shape, explain
-from admin.state.jobs import Job, JobStatus
-from admin.views import dead_letters
+from cqs.admin.actions import redrive
+from cqs.admin.queries.dead_letters import Kind, classify, describe_shape, explain
+from cqs.admin.state.jobs import Job, JobStatus
+from cqs.admin.views import dead_letters
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from cqs.message import Attribute, Message
@@ -203,7 +203,7 @@ async def test_what_a_letter_tells_is_found_out_once(desk: Desk, dead: Queue, mo
         return classify(message)
 
     monkeypatch.setattr(dead_letters, "classify", counted)
-    monkeypatch.setattr("admin.state.result_cache.TTL_FACTOR", 1e9)
+    monkeypatch.setattr("cqs.admin.state.result_cache.TTL_FACTOR", 1e9)
 
     await desk.get(f"{DEAD}/dead-letters?shape=text")
     await desk.get(f"{DEAD}/dead-letters?shape=text", HX_Request="true")

@@ -8,7 +8,7 @@ from ipaddress import ip_network
 
 import pytest
 
-from admin.console import About
+from cqs.admin.console import About
 from cqs.cache.interface import State
 from cqs.identity import Role
 from cqs.queue import Redrive

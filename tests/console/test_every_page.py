@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.console import About
-from admin.routes import ROUTES, Page
+from cqs.admin.console import About
+from cqs.admin.routes import ROUTES, Page
 from cqs.identity import Role
 from cqs.message import Attribute
 from cqs.queue import Queue, Redrive

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from admin.routes import ROUTES, Action
+from cqs.admin.routes import ROUTES, Action
 from cqs.queue import Redrive
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import TEXTS, let_through

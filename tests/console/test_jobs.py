@@ -7,7 +7,7 @@ import asyncio
 
 import pytest
 
-from admin.state.jobs import Job, Jobs, JobStatus, TooManyJobs
+from cqs.admin.state.jobs import Job, Jobs, JobStatus, TooManyJobs
 from cqs.testing.clock import ManualClock
 from tests.engine import ACCOUNT, until
 

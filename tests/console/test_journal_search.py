@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from admin.console import About
-from admin.state import journal_search
-from admin.state.journal_search import WAITING_MAX, JournalSearches, SearchResult, search
+from cqs.admin.console import About
+from cqs.admin.state import journal_search
+from cqs.admin.state.journal_search import WAITING_MAX, JournalSearches, SearchResult, search
 from cqs.errors import ServiceUnavailable
 from cqs.events import VERSION, EventName, Line
 from cqs.journal.files import build_name

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 
 import pytest
 
-from admin import exports
-from admin.views import message_tables
+from cqs.admin import exports
+from cqs.admin.views import message_tables
 from cqs.identity import Role
 from cqs.queue import Redrive
 from tests.console.desk import Desk

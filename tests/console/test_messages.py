@@ -111,8 +111,8 @@ async def test_a_message_is_found_by_its_id(desk: Desk, orders: Queue) -> None:
 async def test_a_search_goes_on_from_step_to_step_until_all_was_looked_at(
     desk: Desk, orders: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("admin.views.messages.SCAN_CHUNK", 4)
-    monkeypatch.setattr("admin.views.messages.STEP_S_MAX", 0.0)
+    monkeypatch.setattr("cqs.admin.views.messages.SCAN_CHUNK", 4)
+    monkeypatch.setattr("cqs.admin.views.messages.STEP_S_MAX", 0.0)
     await desk.bench.send(orders, *["hay"] * 10, "needle")
 
     page = await desk.get(f"{ORDERS}/messages?text=needle")
@@ -129,8 +129,8 @@ async def test_a_search_goes_on_from_step_to_step_until_all_was_looked_at(
 
 
 async def test_a_search_stops_at_its_stated_limit(desk: Desk, orders: Queue, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("admin.views.messages.SCAN_CHUNK", 2)
-    monkeypatch.setattr("admin.views.messages.SCAN_LIMIT", 4)
+    monkeypatch.setattr("cqs.admin.views.messages.SCAN_CHUNK", 2)
+    monkeypatch.setattr("cqs.admin.views.messages.SCAN_LIMIT", 4)
     await desk.bench.send(orders, *["hay"] * 10)
 
     page = await desk.get(f"{ORDERS}/messages?text=needle")

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from admin.console import About
+from cqs.admin.console import About
 from cqs.cache.interface import ServerReport
 from cqs.cache.long_poll import DRAINING_WAIT_MS
 from cqs.errors import StoreUnavailable

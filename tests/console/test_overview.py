@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from admin.console import About
+from cqs.admin.console import About
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.node.statistics import Sampler

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from admin.console import About
-from admin.state.probes import PROBE_INTERVAL_MS, HealthProbe
+from cqs.admin.console import About
+from cqs.admin.state.probes import PROBE_INTERVAL_MS, HealthProbe
 from cqs.errors import StoreUnavailable
 from tests.console.desk import Desk, make_desk
 from tests.engine import Bench, make_bench, until

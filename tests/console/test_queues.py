@@ -10,7 +10,7 @@ import tomllib
 
 import pytest
 
-from admin.queries.queue_list import ORDERS, QueueListOptions, compute_rates, find, get_counts, get_ring
+from cqs.admin.queries.queue_list import ORDERS, QueueListOptions, compute_rates, find, get_counts, get_ring
 from cqs.config.queues import read_queues
 from cqs.node.statistics import Sampler
 from cqs.queue import Queue, Redrive

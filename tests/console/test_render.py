@@ -9,14 +9,14 @@ import unicodedata
 
 import pytest
 
-from admin import snippets
-from admin.exports import attachment
-from admin.forms.filter import at_path
-from admin.forms.queue import read_duration
-from admin.render import formats
-from admin.render.bodies import SHOWN_MAX, format_body, hex_dump, pretty_json, preview
-from admin.render.paging import paged
-from admin.render.sparkline import sparkline
+from cqs.admin import snippets
+from cqs.admin.exports import attachment
+from cqs.admin.forms.filter import at_path
+from cqs.admin.forms.queue import read_duration
+from cqs.admin.render import formats
+from cqs.admin.render.bodies import SHOWN_MAX, format_body, hex_dump, pretty_json, preview
+from cqs.admin.render.paging import paged
+from cqs.admin.render.sparkline import sparkline
 from tests.console.desk import Desk
 from tests.console.hostile import TEXTS, let_through
 from tests.engine import ACCOUNT

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from admin.console import About
-from admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, parse_drills
+from cqs.admin.console import About
+from cqs.admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, parse_drills
 from cqs.identity import Role
 from spark_jobs.report.page import write_report
 from tests.console.desk import Desk, make_desk

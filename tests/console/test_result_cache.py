@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from admin.state.result_cache import BYTES_MAX, RESULTS_MAX, TTL_FACTOR, ResultCache
+from cqs.admin.state.result_cache import BYTES_MAX, RESULTS_MAX, TTL_FACTOR, ResultCache
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from admin.routes import ROUTES, Action, Page
-from admin.security.roles import MANAGE, VIEW
+from cqs.admin.routes import ROUTES, Action, Page
+from cqs.admin.security.roles import MANAGE, VIEW
 from cqs.auth.policy.actions import is_in_role
 from cqs.identity import Role
 from cqs.queue import QueueName, Redrive

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.state.jobs import Job
+from cqs.admin.state.jobs import Job
 from tests.console.desk import Desk
 from tests.engine import ACCOUNT
 

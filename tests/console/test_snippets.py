@@ -12,8 +12,8 @@ import click
 import pytest
 from botocore import xform_name
 
-from admin import snippets
-from admin.console import About
+from cqs.admin import snippets
+from cqs.admin.console import About
 from cqs.api.operations import EXTENSIONS
 from cqs.cli import cli
 from cqs.identity import Role

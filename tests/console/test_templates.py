@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from jinja2 import Environment, FileSystemLoader
 
-from admin.render import templates
-from admin.render.formats import FILTERS
-from admin.render.templates import TEMPLATES, Templates, open_bytecode_cache
+from cqs.admin.render import templates
+from cqs.admin.render.formats import FILTERS
+from cqs.admin.render.templates import TEMPLATES, Templates, open_bytecode_cache
 
 pytestmark = pytest.mark.slow
 

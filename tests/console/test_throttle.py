@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from admin.security.throttle import ENTRIES_MAX, LOCK_MS_MAX, Throttle
+from cqs.admin.security.throttle import ENTRIES_MAX, LOCK_MS_MAX, Throttle
 from cqs.testing.clock import ManualClock
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.state.pending import FAILED_SHOWN_MS, RESTORE_WINDOW_MS, UNDO_DELAY_MS, PendingChanges
+from cqs.admin.state.pending import FAILED_SHOWN_MS, RESTORE_WINDOW_MS, UNDO_DELAY_MS, PendingChanges
 from cqs.identity import Role
 from cqs.queue import QueueName
 from cqs.service import queues

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from admin.state.pending import OFFERS_MAX, RESTORE_WINDOW_MS, PendingChanges
+from cqs.admin.state.pending import OFFERS_MAX, RESTORE_WINDOW_MS, PendingChanges
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from cqs.queue import Queue, QueueName

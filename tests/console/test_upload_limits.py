@@ -7,8 +7,8 @@ import asyncio
 
 import pytest
 
-from admin.app import make_application
-from admin.forms.message import FORM_BYTES_MAX
+from cqs.admin.app import make_application
+from cqs.admin.forms.message import FORM_BYTES_MAX
 from cqs.api.http.limits import HttpLimits
 from cqs.identity import Role
 from cqs.runtime.mounts import FormUpload

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from admin.security.session import FLASH_MS_MAX
+from cqs.admin.security.session import FLASH_MS_MAX
 from cqs.identity import Role, User
 from tests.console.desk import PASSWORD, Desk
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from admin.state.pending import PendingChanges
+from cqs.admin.state.pending import PendingChanges
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.identity import Role
 from tests.console.desk import Desk, make_desk

@@ -103,14 +103,21 @@ def refused(*arguments: str, **env: str) -> tuple[int, str]:
 @contextmanager
 def serving(*arguments: str, port: int = 0, **env: str) -> Iterator[Served]:
     """Starts a server and waits until it logs that it serves. Kills it at the end if it still runs."""
+    with serving_by(command("--port", str(port), *arguments), ROOT, os.environ | env) as served:
+        yield served
+
+
+@contextmanager
+def serving_by(words: list[str], folder: Path, env: dict[str, str]) -> Iterator[Served]:
+    """Like `serving`, with the whole command line, working directory and environment."""
     process = subprocess.Popen(
-        command("--port", str(port), *arguments),
+        words,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         stdin=subprocess.DEVNULL,
         text=True,
-        cwd=ROOT,
-        env=os.environ | env,
+        cwd=folder,
+        env=env,
     )
     try:
         yield Served(process, lines_until_serving(process))

@@ -7,6 +7,7 @@ import gc
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache, cached_property
+from importlib.util import resolve_name
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
@@ -48,8 +49,10 @@ class Source:
             if isinstance(node, ast.Import):
                 found += [(alias.name, node.lineno) for alias in node.names]
             elif isinstance(node, ast.ImportFrom):
-                assert node.level == 0, f"{self.path}:{node.lineno}: import absolutely"
-                found += [(f"{node.module}.{alias.name}", node.lineno) for alias in node.names]
+                package = ".".join(Path(self.path).parent.parts)
+                assert not node.level or package.startswith("admin"), f"{self.path}:{node.lineno}: import absolutely"
+                module = resolve_name("." * node.level + (node.module or ""), package)
+                found += [(f"{module}.{alias.name}", node.lineno) for alias in node.names]
         return found
 
     def calls(self, *names: str) -> Iterator[tuple[str, int]]:

@@ -36,6 +36,18 @@ def test_no_modules_import_each_other() -> None:
     TopologicalSorter(imports).prepare()
 
 
+def test_the_console_does_not_use_the_name_admin() -> None:
+    """It is installed as `cqs.admin`, so its modules import each other relatively: `from ..render import links`."""
+    wrong = [
+        f"{source.path}:{node.lineno}: import it relatively"
+        for source in sources("admin")
+        for node in source.nodes
+        if isinstance(node, ast.ImportFrom) and not node.level and re.match(r"(cqs\.)?admin\b", node.module)
+    ]
+
+    assert not wrong, "\n".join(wrong)
+
+
 def test_wire_names_stay_in_the_front_ends() -> None:
     wrong = [
         f"{source.path}:{getattr(node, 'lineno', 0)}: {word}"

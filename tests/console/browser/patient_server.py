@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from admin import console
-from admin.state.pending import PendingChanges
+from cqs.admin import console
+from cqs.admin.state.pending import PendingChanges
 from cqs.cli import main
 
 WAIT_MS = 600_000

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import expect
 
-from admin.routes import ROUTES, Page
+from cqs.admin.routes import ROUTES, Page
 from tests.console.browser.eye import DESK, NARROW, PHONE, Eye
 from tests.console.browser.world import ACCOUNT
 from tests.needs import needs

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from admin.render.formats import counted as counted_with_commas
-from admin.render.formats import times
+from cqs.admin.render.formats import counted as counted_with_commas
+from cqs.admin.render.formats import times
 from cqs.doctor.finding import Finding, Level, as_text
 from cqs.util.plural import counted, plural
 from tests.unit.sources import ROOT, sources

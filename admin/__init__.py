@@ -1,1 +1,0 @@
-"""The web console at /ADMIN, built on the same service layer as the API."""
