@@ -15,7 +15,7 @@ import contextlib
 import random
 import signal
 import socket
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
@@ -24,7 +24,7 @@ import structlog
 import uvloop
 
 from cqs.api.http.server import HttpServer
-from cqs.clock import SystemClock
+from cqs.clock import Clock, SystemClock
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
@@ -40,7 +40,7 @@ from cqs.metrics.declarations import (
 )
 from cqs.node import bootstrap, drain, heartbeat, statistics
 from cqs.runtime import backends, declared_queues, gc_tuning, logs, mounts, open_files, wiring
-from cqs.runtime.banner import announce
+from cqs.runtime.banner import Banner, announce
 from cqs.runtime.identities import AuthServices, load_identities
 from cqs.runtime.readiness import Readiness
 from cqs.runtime.signals import Shutdown
@@ -85,8 +85,20 @@ def _run_one(
     if worker is not None:
         loaded = worker.settings(loaded)
         logs.set_up(loaded.config.logging.log_level, loaded.config.logging.log_format, worker=worker.number)
+
+    def on_serving(_: Engine, banner: Banner) -> None:
+        gc_tuning.freeze_survivors()
+        if worker is None:
+            announce(banner, loaded.config.logging.log_format)
+        else:
+            worker.report_ready(banner)
+
+    async def serve_until_signal() -> int:
+        stop = Shutdown(None if certificate is None else partial(_reload, certificate))
+        return await serve(loaded, sockets, certificate, SystemClock(), stop, on_serving, worker)
+
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(_serve(loaded, sockets, certificate, worker))
+        return runner.run(serve_until_signal())
 
 
 def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certificate: Certificate | None) -> int:
@@ -139,6 +151,7 @@ class _Server:
     tracing: Tracing | None
     worker: Worker | None
     readiness: Readiness
+    on_serving: Callable[[Engine, Banner], None]
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
@@ -146,12 +159,18 @@ class _Server:
         return [*build_loops(self.engine), *refresh, self.readiness.run()]
 
 
-async def _serve(
-    loaded: Loaded[Config], sockets: Sequence[socket.socket], certificate: Certificate | None, worker: Worker | None
+async def serve(
+    loaded: Loaded[Config],
+    sockets: Sequence[socket.socket],
+    certificate: Certificate | None,
+    clock: Clock,
+    stop: Shutdown,
+    on_serving: Callable[[Engine, Banner], None],
+    worker: Worker | None = None,
 ) -> int:
-    stop = Shutdown(None if certificate is None else partial(_reload, certificate))
-    clock, rng = SystemClock(), random.Random()
-    config = loaded.config
+    """Serves in the running event loop until `stop` is requested; returns the exit code. Queues go by `clock`, keys and
+    signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
+    config, rng = loaded.config, random.Random()
     store = backends.build_store(config, clock)
     journal = wiring.build_journal(config, clock)
     tracing = wiring.build_tracing(config)
@@ -161,7 +180,7 @@ async def _serve(
         await store.open()
         await cache.start()
         await wiring.open_journal(journal, config, clock, rng)
-        auth = await load_identities(config, store, clock)
+        auth = await load_identities(config, store, SystemClock())
         lately = mounts.build_console_listeners(config, clock)
         engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, rpc)
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
@@ -176,7 +195,7 @@ async def _serve(
             await rpc.start()
             await drain.join(engine)
         await readiness.check()
-        server = _Server(loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness)
+        server = _Server(loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness, on_serving)
         code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
     finally:
@@ -224,16 +243,11 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
     engine.metrics.watch(CROWDED_OUT, lambda: http.budget.shed_count)
     engine.metrics.watch(UNREAD_BYTES, lambda: http.connections.unread.held)
     engine.metrics.watch(CUT_OFF, lambda: http.connections.unread.aborted_count)
-    gc_tuning.freeze_survivors()
     tls = None if server.certificate is None else server.certificate.context
     stop_s_max = config.bounds.stop_timeout_ms / 1_000
     await http.start(server.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=server.worker is not None)
     try:
-        banner = mounts.build_banner(engine, config, server.sockets[0].getsockname()[1])
-        if server.worker is None:
-            announce(banner, config.logging.log_format)
-        else:
-            server.worker.report_ready(banner)
+        server.on_serving(engine, mounts.build_banner(engine, config, server.sockets[0].getsockname()[1]))
         await stop.requested.wait()
     finally:
         _log.info("stopping", polls=len(engine.waiters), connections=len(http.connections))

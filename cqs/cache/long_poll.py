@@ -40,6 +40,11 @@ class Waiter:
         self.is_woken = False
         """It has a wake-up that it has not looked for yet."""
 
+    @property
+    def is_idle(self) -> bool:
+        """It is in `wait`, and nothing has interrupted it."""
+        return self._future is not None and not self._future.done()
+
     async def wait(self, timeout_s: float) -> bool:
         """Waits until woken or ended; False if it timed out instead. Safe to cancel."""
         if not self.is_woken and not self.is_over:
@@ -139,6 +144,10 @@ class Waiters:
     def queues(self) -> set[int]:
         """The uids of queues with waiting receives."""
         return set(self._queues)
+
+    def is_idle(self) -> bool:
+        """Whether no waiter looks for messages or is about to."""
+        return all(waiter.is_idle for queue in self._queues.values() for waiter in queue.waiters)
 
     def count(self, queue_uid: int) -> int:
         queue = self._queues.get(queue_uid)

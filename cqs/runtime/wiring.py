@@ -24,7 +24,7 @@ from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import Credentials
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
-from cqs.clock import Clock
+from cqs.clock import Clock, SystemClock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.home_cache import HomeCache
@@ -233,12 +233,12 @@ def build_origins(config: Config) -> Origins:
 def build_dispatcher(
     engine: Engine, credentials: Credentials, config: Config, tracing: Tracing | None = None
 ) -> Dispatcher:
-    """The API, in the configured mode."""
+    """The API, in the configured mode. Clients sign by the machine's clock, whichever the engine has."""
     listening, security, bounds = config.listening, config.security, config.bounds
     access = build_access(
         Mode(security.auth),
         credentials,
-        engine.clock,
+        SystemClock(),
         default_account=config.behaviour.account,
         proxies=security.trusted_proxies,
         is_verbose=config.logging.log_level == "debug",

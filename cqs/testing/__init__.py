@@ -1,1 +1,8 @@
-"""Fakes for tests: a manual clock, an in-process Redis and journal, and a recording event listener."""
+"""For tests: `Server`, its pytest fixture (`plugin`), and fakes such as a manual clock.
+
+pytest imports this package in every run once CQS is installed, so it loads only the standard library and the errors.
+"""
+
+from cqs.testing.server import Server
+
+__all__ = ["Server"]

@@ -1,0 +1,36 @@
+"""The pytest plug-in, which pytest finds by its entry point. A run starts a server only when a test asks for one."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping
+
+import pytest
+
+from cqs.testing.server import ENDPOINT_VARIABLE, Server
+
+
+@pytest.fixture(scope="session")
+def cqs_settings() -> Mapping[str, object]:
+    """The settings of `cqs_server`, by name. To change them, override this fixture in the top conftest.py."""
+    return {}
+
+
+@pytest.fixture(scope="session")
+def _cqs_session_server(cqs_settings: Mapping[str, object]) -> Iterator[Server]:
+    with Server(**cqs_settings) as server:
+        yield server
+
+
+@pytest.fixture
+def cqs_server(_cqs_session_server: Server) -> Iterator[Server]:
+    """An empty SQS server: `.url`, `.advance(seconds)`, `.reset()`. During the test, the environment points AWS SDKs to
+    it, and has a region and keys unless it had its own."""
+    server = _cqs_session_server
+    server.reset()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "false")
+        for name, value in server.environ.items():
+            if name == ENDPOINT_VARIABLE or not os.environ.get(name):
+                patch.setenv(name, value)
+        yield server

@@ -1,0 +1,159 @@
+"""A server for tests. It is a child process (`cqs.testing.serving`), so that it shares no logging, signals, event loop
+or patched clock with the code under test, and a blocking call from any thread or loop can't hold it up.
+
+    test  ── [number, "start" | "reset" | "advance", argument] ──►  child       one line of JSON each, on a socket pair
+          ◄─ [number, name of an error or "", result] ────────────
+
+The child lives as long as the socket is open, so it also ends when the tests are killed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+from datetime import timedelta
+from pathlib import Path
+from typing import IO, Any, Self
+
+from cqs.errors import CannotStart, ConfigError, CqsError
+
+ENDPOINT_VARIABLE = "AWS_ENDPOINT_URL_SQS"
+ANSWER_S_MAX = 120.0
+STOP_S_MAX = 10.0
+ADVANCE_S_MAX = 10 * 365 * 86_400
+"""In total. Far beyond any retention, and well within the time that a message's address can hold."""
+
+
+class Server:
+    """The real server, in memory, on a free loopback port:
+
+        with Server(region="eu-west-2") as server:
+            sqs = boto3.client("sqs", endpoint_url=server.url, ...)
+
+    Keywords are the settings of `cqs serve`, and `config` is its file; `CQS_*` variables are not read. Entering raises
+    ConfigError or CannotStart. Safe to use from several threads.
+    """
+
+    def __init__(self, **settings: object) -> None:
+        self._settings = settings
+        self._lock = threading.Lock()
+        self._numbers = itertools.count()
+        self._child: _Child | None = None
+        self._environ: dict[str, str] = {}
+        self._advanced_s = 0.0
+
+    def __enter__(self) -> Self:
+        if self._child is not None:
+            raise RuntimeError("the server is running already")
+        self._child, self._advanced_s = _Child(), 0.0
+        try:
+            self._environ = self._call("start", self._settings)
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        child, self._child = self._child, None
+        if child is not None:
+            child.close()
+
+    @property
+    def url(self) -> str:
+        """The endpoint for clients; a reset keeps it."""
+        return self.environ[ENDPOINT_VARIABLE]
+
+    @property
+    def environ(self) -> dict[str, str]:
+        """The variables that point AWS SDKs and tools here: endpoint, region and, with `auth="open"`, keys."""
+        self._get_child()
+        return dict(self._environ)
+
+    @property
+    def log(self) -> str:
+        """What the server has logged since it was entered."""
+        return self._get_child().read_log()
+
+    def advance(self, seconds: float | timedelta) -> None:
+        """Moves the server's clock forward; it keeps running from there. On return, messages whose time has come are
+        visible or expired, and waiting receives have taken them, or ended if their own wait is over."""
+        by_s = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
+        if not 0 <= by_s <= ADVANCE_S_MAX - self._advanced_s:
+            raise ValueError(f"can't advance by {seconds!r}: the clock moves only forward, ten years at most")
+        self._call("advance", by_s)
+        self._advanced_s += by_s
+
+    def reset(self) -> None:
+        """Makes the server as it was at the start: only declared queues, no messages, the real time. Waiting receives
+        return nothing, and connections are closed, as by a restart."""
+        self._call("reset")
+        self._advanced_s = 0.0
+
+    def _get_child(self) -> _Child:
+        if self._child is None:
+            raise RuntimeError("the server is not running: use it in a `with` block")
+        return self._child
+
+    def _call(self, command: str, argument: object = None) -> Any:
+        """Skips the answers to calls that were interrupted, as by a test's timeout."""
+        child = self._get_child()
+        with self._lock:
+            number, answered = next(self._numbers), None
+            request = json.dumps([number, command, argument], default=os.fspath)
+            try:
+                child.link.sendall(request.encode() + b"\n")
+                while answered != number:
+                    answered, error, result = json.loads(child.answers.readline())
+            except (OSError, ValueError) as failure:
+                kind = CannotStart if command == "start" else CqsError
+                raise kind(f"the server did not answer; its log:\n{child.read_log()}") from failure
+        if error:
+            raise (ConfigError if error == ConfigError.__name__ else CannotStart)(result)
+        return result
+
+
+class _Child:
+    """The process, the socket to it, and its output, in a file without a name. It has a session of its own, so that
+    Ctrl-C in a debugger does not end it."""
+
+    def __init__(self) -> None:
+        paths = [str(Path(__file__).parents[2]), *filter(None, [os.environ.get("PYTHONPATH")])]
+        with contextlib.ExitStack() as opened:
+            self._output: IO[bytes] = opened.enter_context(tempfile.TemporaryFile())
+            ours, theirs = socket.socketpair()
+            self.link = opened.enter_context(ours)
+            self.answers = opened.enter_context(ours.makefile("rb"))
+            with theirs:
+                self._process = subprocess.Popen(
+                    [sys.executable, "-P", "-m", "cqs.testing.serving", str(theirs.fileno())],
+                    stdin=subprocess.DEVNULL,
+                    stdout=self._output,
+                    stderr=self._output,
+                    pass_fds=(theirs.fileno(),),
+                    env=os.environ | {"PYTHONPATH": os.pathsep.join(paths)},
+                    start_new_session=True,
+                )
+            ours.settimeout(ANSWER_S_MAX)
+            self._opened = opened.pop_all()
+
+    def read_log(self) -> str:
+        number = self._output.fileno()
+        return os.pread(number, os.fstat(number).st_size, 0).decode(errors="replace")
+
+    def close(self) -> None:
+        """`shutdown` reaches the child even if a fork of this process still has the socket."""
+        with self._opened:
+            try:
+                with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+                    self.link.shutdown(socket.SHUT_WR)
+                    self._process.wait(STOP_S_MAX)
+            finally:
+                self._process.kill()
+                self._process.wait()

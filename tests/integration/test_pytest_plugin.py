@@ -1,0 +1,79 @@
+"""The fixture `cqs_server` in a user's project: pytest finds it by the entry point that pyproject.toml declares."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import tomllib
+
+import pytest
+
+from tests.integration.process import ROOT
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def run_pytest(tmp_path):
+    """Runs the tests with metadata like that of an installed CQS, and returns the last line of the output."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    metadata = tmp_path / "site" / "cqs_server-0.dist-info"
+    metadata.mkdir(parents=True)
+    (metadata / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {project['name']}\nVersion: 0\n")
+    entries = [f"{name} = {module}" for name, module in project["entry-points"]["pytest11"].items()]
+    (metadata / "entry_points.txt").write_text("\n".join(["[pytest11]", *entries]))
+
+    def run(tests, *arguments, **env):
+        (tmp_path / "test_user.py").write_text(tests)
+        env = os.environ | {"PYTHONPATH": f"{metadata.parent}{os.pathsep}{ROOT}", "AWS_ENDPOINT_URL_SQS": "mine", **env}
+        command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "-p", "no:asyncio", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=150)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout.splitlines()[-1]
+
+    return run
+
+
+def test_examples_of_the_manual_pass_under_xdist(run_pytest):
+    pages = (ROOT / "README.md").read_text() + (ROOT / "docs/testing.md").read_text()
+    examples = [code for code in re.findall(r"```python\n(.*?)```", pages, re.DOTALL) if "(cqs_server)" in code]
+
+    assert len(examples[0].splitlines()) == 5
+    assert run_pytest("\n".join(examples), "-n", "2").startswith("2 passed")
+
+
+def test_each_test_gets_an_empty_server_with_the_settings(run_pytest):
+    tests = """
+import os, boto3, pytest
+
+@pytest.fixture(scope="session")
+def cqs_settings():
+    return {"region": "eu-west-2"}
+
+@pytest.mark.parametrize("turn", [1, 2])
+def test_empty(cqs_server, turn):
+    assert (os.environ["AWS_ENDPOINT_URL_SQS"], os.environ["AWS_ACCESS_KEY_ID"]) == (cqs_server.url, "mine")
+    sqs = boto3.resource("sqs")
+    assert list(sqs.queues.all()) == []
+    assert ":eu-west-2:" in sqs.create_queue(QueueName="orders").attributes["QueueArn"]
+
+def test_environment_is_restored():
+    assert (os.environ["AWS_ENDPOINT_URL_SQS"], os.environ.get("AWS_REGION")) == ("mine", None)
+"""
+
+    assert run_pytest(tests, "-p", "cqs.testing.plugin", AWS_ACCESS_KEY_ID="mine").startswith("3 passed")
+
+
+def test_run_without_the_fixture_loads_no_server(run_pytest):
+    tests = """
+import sys
+
+def test_modules():
+    ours = {name for name in sys.modules if name.partition(".")[0] == "cqs"}
+    assert ours == {"cqs", "cqs.errors", "cqs.testing", "cqs.testing.plugin", "cqs.testing.server"}
+    assert not {"aiohttp", "msgspec", "structlog", "uvloop"} & sys.modules.keys()
+"""
+
+    assert run_pytest(tests).startswith("1 passed")
