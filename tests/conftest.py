@@ -64,7 +64,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _find_shared(item: pytest.Item) -> str | None:
-    return next((name for name in _SHARED if name in getattr(item, "fixturenames", ())), None)
+    """A test names the fixture as an argument, or as the parameter of another fixture."""
+    parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
+    used = [*getattr(item, "fixturenames", ()), *(one for one in parameters if isinstance(one, str))]
+    return next((name for name in _SHARED if name in used), None)
 
 
 def pytest_collection_finish() -> None:

@@ -4,7 +4,9 @@ CQS_QUERY_PYTHON names the interpreter of an environment with botocore 1.31.80 (
 
 from __future__ import annotations
 
+import asyncio
 import itertools
+import secrets
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
@@ -13,6 +15,9 @@ import boto3
 import pytest
 from botocore.config import Config
 
+from cqs.store.cassandra import schema
+from tests.cassandra_server import options_of, to_flags
+from tests.needs import needs
 from tests.sdk.interpreters import query_python
 from tests.sdk.query_client import QueryBridge, QueryClient
 from tests.sdk.server_process import ServerProcess
@@ -21,9 +26,27 @@ ACCOUNT = "000000000000"
 _serial = itertools.count(1)
 
 
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """A test of `sqs` runs in both protocols. In `make test-all`, the behaviour suite also runs on Redis and Cassandra:
+    in one protocol, since backends know none."""
+    if "protocol" not in metafunc.fixturenames:
+        return
+    cases = [pytest.param(None, protocol, id=protocol) for protocol in ("json", "query")]
+    if metafunc.definition.path.parent.name == "behaviour":
+        marks = pytest.mark.extended, needs("java", "mvn", "redis-server")
+        cases.append(pytest.param("cassandra_ring", "json", id="cluster", marks=marks))
+    metafunc.parametrize(("server", "protocol"), cases, indirect=True, scope="session")
+
+
 @pytest.fixture(scope="session")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerProcess]:
-    server = ServerProcess(tmp_path_factory.mktemp("sdk") / "data")
+def server(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[ServerProcess]:
+    """On SQLite; or on Redis and Cassandra, if its parameter names the fixture of a ring."""
+    flags = []
+    if ring := getattr(request, "param", None):
+        keyspace = options_of(request.getfixturevalue(ring), f"sdk_{secrets.token_hex(4)}")
+        asyncio.run(schema.apply(keyspace, {}))
+        flags = ["--redis", "spawn", *to_flags(keyspace)]
+    server = ServerProcess(tmp_path_factory.mktemp("sdk") / "data", *flags)
     server.start()
     yield server
     status = server.stop()
@@ -55,7 +78,7 @@ def json_client(server: ServerProcess) -> Callable[..., Any]:
     return connect
 
 
-@pytest.fixture(scope="session", params=["json", "query"])
+@pytest.fixture(scope="session")
 def protocol(request: pytest.FixtureRequest) -> str:
     return str(request.param)
 
