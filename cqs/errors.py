@@ -157,9 +157,12 @@ class InvalidParameterValue(SqsError):
 
 
 class ReceiptHandleExpired(InvalidParameterValue):
-    """When deleting a message from a FIFO queue."""
+    """A genuine handle whose lease is over. A batch entry reports it as ReceiptHandleIsInvalid, with only the
+    `reason`."""
 
-    REASON = "The receipt handle has expired"
+    def __init__(self, handle: str, reason: str = "The receipt handle has expired") -> None:
+        super().__init__(f"Value {handle} for parameter ReceiptHandle is invalid. Reason: {reason}.")
+        self.reason = reason
 
 
 class MissingParameter(SqsError):

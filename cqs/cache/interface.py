@@ -13,7 +13,8 @@ Order. A standard shard is almost first-in first-out: `put` appends; a message t
 released) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages
 join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
 each group in sequence number order and delivers only a group's ready messages that precede its first one in flight: as
-many of one group as it can, then of the next; a group that has had its turn goes to the end.
+many of one group as it can, then of the next; a group that has had its turn goes to the end, and groups whose
+messages return in one step do so in the order of these.
 """
 
 from __future__ import annotations

@@ -273,6 +273,16 @@ class WritePath:
                 raise QueuePurged(current)
         return outcome
 
+    async def find_lease(self, queue: Queue, address: int) -> Ticket | None:
+        """The message's newest lease, by the cache or, where that does not know the message, by the store. None: it has
+        none, or is gone."""
+        try:
+            (entry,) = await self.cache.lookup(shard_of(queue), [address])
+        except CacheUnavailable:
+            entry = None
+        found = entry or (await self.store.leases(queue, [address]))[0]
+        return Ticket(address, found.receive_number) if found and found.receive_number else None
+
     async def store_leases(self, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> None:
         """Stores the new ends (ms) of leases that `hide` changed in the cache. A message that has been received again
         since is skipped: its new receiver stores the lease."""

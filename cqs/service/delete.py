@@ -72,5 +72,4 @@ async def _fence(
     outcomes = await engine.coherence.write_path.fence(queue, tickets, FENCE_MS)
     for index, outcome in zip(indexes, outcomes, strict=True):
         if outcome is Outcome.STALE:
-            reason = f"{ReceiptHandleExpired.REASON}."
-            errors[index] = ReceiptHandleExpired.of(handles[index], "ReceiptHandle", reason)
+            errors[index] = ReceiptHandleExpired(handles[index])

@@ -1,27 +1,40 @@
-"""ChangeMessageVisibility. The receive number in the handle decides whether the lease is the caller's. An acknowledged
-change is durable, so that a consumer's heartbeat survives a crash."""
+"""ChangeMessageVisibility. An acknowledged change is durable, so that a consumer's heartbeat survives a crash.
+
+On a standard queue any receipt handle of the message changes its present lease, even an old one (as on SQS). On a FIFO
+queue only the current lease may.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
 
+import msgspec
+
 from cqs import limits
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.write_path import QueuePurged
-from cqs.errors import InvalidParameterValue, OutcomeUnknown, ReceiptHandleIsInvalid, SqsError, StoreUnavailable
+from cqs.errors import (
+    InvalidParameterValue,
+    OutcomeUnknown,
+    ReceiptHandleExpired,
+    ReceiptHandleIsInvalid,
+    SqsError,
+    StoreUnavailable,
+)
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service.engine import Engine
 
-_GONE = "Message does not exist or is not available for visibility timeout change."
-_EXPIRED = "The receipt handle has expired."
+_GONE = "Message does not exist or is not available for visibility timeout change"
+_LOOKUPS_MAX = 3
+"""For the present lease, which can be replaced between the lookup and the change."""
 
 
 async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int) -> None:
     """Makes the message visible `timeout_ms` from now; 0 = at once. Raises ReceiptHandleIsInvalid,
-    InvalidParameterValue (gone, stale handle, or over 12 h after the receive), QueueDoesNotExist, StoreUnavailable,
-    OutcomeUnknown."""
+    ReceiptHandleExpired (gone; FIFO: the lease is over), InvalidParameterValue (over 12 h after the receive),
+    QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
     error = (await change_batch(engine, queue, [(handle, timeout_ms)]))[0]
     if error is not None:
         raise error
@@ -55,7 +68,7 @@ async def change_batch(engine: Engine, queue: Queue, changes: Sequence[tuple[str
 
 
 async def _hide(engine: Engine, queue: Queue, handle: str, now_ms: int, timeout_ms: int) -> Receipt:
-    """Changes one lease, not durably yet, and returns the parsed handle."""
+    """Changes one lease, not durably yet, and returns its receipt."""
     receipt = engine.receipts.read(handle, queue.uid)
     if receipt is None:
         raise ReceiptHandleIsInvalid(handle)
@@ -65,11 +78,17 @@ async def _hide(engine: Engine, queue: Queue, handle: str, now_ms: int, timeout_
             "VisibilityTimeout",
             f"Total VisibilityTimeout for the message is beyond the limit [{limits.VISIBILITY_S_MAX} seconds]",
         )
-    ticket = Ticket(receipt.address, receipt.receive_number)
-    outcome = await engine.coherence.write_path.hide(queue, ticket, now_ms + timeout_ms)
+    write_path, address = engine.coherence.write_path, receipt.address
+    outcome = await write_path.hide(queue, Ticket(address, receipt.receive_number), now_ms + timeout_ms)
+    if outcome is Outcome.STALE and queue.settings.is_fifo:
+        raise ReceiptHandleExpired(handle)
+    for _ in range(_LOOKUPS_MAX):
+        if outcome is not Outcome.STALE or (ticket := await write_path.find_lease(queue, address)) is None:
+            break
+        receipt = msgspec.structs.replace(receipt, receive_number=ticket.receive_number)
+        outcome = await write_path.hide(queue, ticket, now_ms + timeout_ms)
     if outcome is not Outcome.DONE:
-        is_expired = outcome is Outcome.STALE and queue.settings.is_fifo
-        raise InvalidParameterValue.of(handle, "ReceiptHandle", _EXPIRED if is_expired else _GONE)
+        raise ReceiptHandleExpired(handle, _GONE)
     if not timeout_ms:
         engine.waiters.wake(queue.uid, 1)
     return receipt

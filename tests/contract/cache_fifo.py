@@ -17,6 +17,22 @@ class FifoRules:
 
         assert of(await fifo.take()) == [1, 2, 3, 4, 5]
 
+    @pytest.mark.parametrize("visibility_ms", [0, VISIBILITY_MS])
+    @pytest.mark.parametrize("earlier_receives", [0, 3])
+    async def test_groups_that_return_together_keep_their_order(
+        self, fifo: CacheBench, visibility_ms: int, earlier_receives: int
+    ) -> None:
+        await fifo.put(1, group="a")
+        for _ in range(earlier_receives):
+            await fifo.take(visibility_ms=0)
+        await fifo.put(2, 3, group="b")
+        await fifo.put(4, group="c")
+
+        assert of(await fifo.take(2, visibility_ms=visibility_ms)) == [1, 2]
+        await fifo.run_out()
+
+        assert of(await fifo.take()) == [4, 1, 2, 3]
+
     async def test_nothing_of_a_group_after_its_first_in_flight(self, fifo: CacheBench) -> None:
         await fifo.put(1, 2, 3, group="a")
         assert of(await fifo.take(1)) == [1]

@@ -135,7 +135,7 @@ class ModelQueue:
         return lease.is_newest and lease.message.is_in_flight(now_ms)
 
     def may_change(self, lease: Lease, timeout_ms: int, now_ms: int) -> bool:
-        if not self.holds(lease.message) or not lease.is_newest:
+        if not self.holds(lease.message) or (self.is_fifo and not lease.is_newest):
             return False
         if timeout_ms and now_ms + timeout_ms > lease.received_ms + LEASE_MS_MAX:
             return False

@@ -87,7 +87,7 @@ def failed_entry(entry_id: str, error: SqsError) -> BatchResultErrorEntry:
     """As on AWS, an expired receipt handle has its own code and text here."""
     if isinstance(error, ReceiptHandleExpired):
         return BatchResultErrorEntry(
-            id=entry_id, sender_fault=True, code=ReceiptHandleIsInvalid.__name__, message=error.REASON
+            id=entry_id, sender_fault=True, code=ReceiptHandleIsInvalid.__name__, message=error.reason
         )
     entry = to_wire_error(error)
     return BatchResultErrorEntry(id=entry_id, sender_fault=entry.is_sender, code=entry.query_code, message=str(error))

@@ -155,7 +155,7 @@ class FifoReadyQueue:
             self._add(entry)
 
     def undo(self, entry: Entry, now_ms: int) -> None:
-        self._unlock(entry)
+        self.unlock(entry, now_ms)
         self._ages.appendleft(entry)
         self._add(entry, is_first=True)
 
@@ -194,7 +194,13 @@ class FifoReadyQueue:
         group.start(entry)
 
     def finish(self, entry: Entry, now_ms: int) -> None:
-        self._offer(self._unlock(entry))
+        self.unlock(entry, now_ms)
+        self._offer(self._groups[entry.group])
+
+    def unlock(self, entry: Entry, now_ms: int) -> None:
+        group = self._groups[entry.group]
+        group.finish(entry)
+        self.groups_in_flight -= not group.is_locked
 
     def fill(self, entry: Entry, now_ms: int) -> None:
         self.join(entry, now_ms)
@@ -235,12 +241,6 @@ class FifoReadyQueue:
             return
         group.add(entry)
         self._offer(group, is_first=is_first)
-
-    def _unlock(self, entry: Entry) -> Group:
-        group = self._groups[entry.group]
-        group.finish(entry)
-        self.groups_in_flight -= not group.is_locked
-        return group
 
     def _offer(self, group: Group, *, is_first: bool = False) -> None:
         """Adds the group to the rotation if it has messages to deliver; forgets an empty one."""

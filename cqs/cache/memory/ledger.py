@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
 from heapq import heappop, heappush
+from math import inf
 
 from cqs.cache.bodies import BodyBudget, cost
 from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, Received, State, Ticket
@@ -189,17 +190,18 @@ class Ledger:
         """Makes a delayed or in-flight message ready; `enqueue` must follow."""
         if entry.state is _IN_FLIGHT:
             self.in_flight -= 1
-            self.order.finish(entry, now_ms)
+            self.order.unlock(entry, now_ms)
         else:
             self.delayed -= 1
         self._make_ready(entry)
 
     def enqueue(self, entries: Sequence[Entry], now_ms: int) -> None:
         """Places messages that have become ready in the ready queue: those with few receives in front, all others at
-        the back, each in the given order."""
-        self.order.rejoin([entry for entry in entries if 0 < entry.receive_count < RECEIVES_BEFORE_BACK])
+        the back, each in the given order. On a FIFO shard no number of receives is too many."""
+        too_many = inf if self.shard.is_fifo else RECEIVES_BEFORE_BACK
+        self.order.rejoin([entry for entry in entries if 0 < entry.receive_count < too_many])
         for entry in entries:
-            if not 0 < entry.receive_count < RECEIVES_BEFORE_BACK:
+            if not 0 < entry.receive_count < too_many:
                 self.order.join(entry, now_ms)
 
     def undo(self, entry: Entry, now_ms: int) -> None:

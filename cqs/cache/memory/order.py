@@ -4,7 +4,7 @@ The shard owns entries, states and counts; a ready queue owns the order. The sha
 message:
 
         join ──► │                  │ ──► next, start ──► in flight ──► finish
-      rejoin ──► │   ready queue    │ ◄────────────────── undo ◄──┘
+      rejoin ──► │   ready queue    │ ◄─────────── undo, unlock ◄──┘
                  │                  │ ──► leave
 """
 
@@ -32,7 +32,7 @@ class ReadyQueue(Protocol):
         """Puts messages that returned at the front, in this order (FIFO: at their positions)."""
 
     def undo(self, entry: Entry, now_ms: int) -> None:
-        """`finish`, then back to its old place, as if it had never been delivered."""
+        """`unlock`, then back to its old place, as if it had never been delivered."""
 
     def leave(self, entry: Entry, now_ms: int) -> None:
         """The message is no longer ready, or was removed, without having been returned by `next`. Its state already
@@ -51,7 +51,10 @@ class ReadyQueue(Protocol):
         """The message is now in flight."""
 
     def finish(self, entry: Entry, now_ms: int) -> None:
-        """The message is no longer in flight."""
+        """The message was removed while in flight."""
+
+    def unlock(self, entry: Entry, now_ms: int) -> None:
+        """The message is no longer in flight, and `rejoin` or `join` follows."""
 
     def fill(self, entry: Entry, now_ms: int) -> None:
         """`join` for a message read from the store: it precedes those put during the fill."""

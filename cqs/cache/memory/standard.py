@@ -88,6 +88,8 @@ class StandardReadyQueue:
         if self._tenants is not None:
             self._tenants.finished(entry, now_ms)
 
+    unlock = finish
+
     def fill(self, entry: Entry, now_ms: int) -> None:
         self._arrived(entry, now_ms)
         self._filled.append(entry)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.sdk.behaviour.talk import bodies, counts, receive, receive_all, refused, send
+from tests.sdk.behaviour.talk import bodies, counts, delete, receive, receive_all, refused, send, send_to_group
 
 pytestmark = pytest.mark.slow
 
@@ -151,6 +151,28 @@ def test_visibility_changes_succeed_and_fail_one_by_one(sqs: Any, new_queue: New
     codes = {failure["Id"]: failure["Code"] for failure in answer["Failed"]}
     assert codes == {"long": "InvalidParameterValue", "bad": "ReceiptHandleIsInvalid"}
     assert bodies(receive(sqs, url)) == [first["Body"]]
+
+
+def test_visibility_change_of_a_deleted_message_has_an_invalid_handle(sqs: Any, new_queue: NewQueue) -> None:
+    url = new_queue()
+    send(sqs, url)
+    (message,) = receive_all(sqs, url, 1)
+    delete(sqs, url, message)
+    entry = {"Id": "gone", "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": 0}
+    (failure,) = sqs.change_message_visibility_batch(QueueUrl=url, Entries=[entry])["Failed"]
+    assert (failure["Code"], failure["SenderFault"]) == ("ReceiptHandleIsInvalid", True)
+    assert failure["Message"] == "Message does not exist or is not available for visibility timeout change"
+
+
+@pytest.mark.parametrize("operation", ["delete_message_batch", "change_message_visibility_batch"])
+def test_expired_fifo_handle_is_an_invalid_handle(sqs: Any, new_fifo: NewQueue, operation: str) -> None:
+    url = new_fifo()
+    send_to_group(sqs, url, "g", "1")
+    (message,) = receive_all(sqs, url, 1, VisibilityTimeout=0)
+    visibility = {"VisibilityTimeout": 1} if operation.startswith("change") else {}
+    entry = {"Id": "late", "ReceiptHandle": message["ReceiptHandle"], **visibility}
+    (failure,) = getattr(sqs, operation)(QueueUrl=url, Entries=[entry])["Failed"]
+    assert (failure["Code"], failure["Message"]) == ("ReceiptHandleIsInvalid", "The receipt handle has expired")
 
 
 @pytest.mark.parametrize("operation", ["delete_message_batch", "change_message_visibility_batch"])

@@ -34,6 +34,13 @@ def test_group_is_received_in_order(sqs: Any, url: str) -> None:
     assert bodies(receive(sqs, url)) == ["1", "2", "3"]
 
 
+def test_groups_taken_with_visibility_zero_go_to_the_end_in_their_order(sqs: Any, url: str) -> None:
+    for group in "abc":
+        send_to_group(sqs, url, group, f"{group}1", f"{group}2")
+    assert bodies(receive(sqs, url, 3, VisibilityTimeout=0)) == ["a1", "a2", "b1"]
+    assert bodies(receive(sqs, url)) == ["c1", "c2", "a1", "a2", "b1", "b2"]
+
+
 def test_message_in_flight_locks_its_group_and_no_other(sqs: Any, url: str) -> None:
     send_to_group(sqs, url, "a", "a1", "a2")
     send_to_group(sqs, url, "b", "b1")

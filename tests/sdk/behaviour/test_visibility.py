@@ -104,13 +104,14 @@ def test_change_of_a_deleted_message_is_refused(sqs: Any, new_queue: NewQueue) -
         hide(sqs, url, message, 10)
 
 
-def test_older_handle_does_not_touch_the_newer_lease(sqs: Any, new_queue: NewQueue) -> None:
+def test_older_handle_changes_the_present_lease(sqs: Any, new_queue: NewQueue) -> None:
     url = new_queue()
     send(sqs, url)
     older = receive_one(sqs, url, VisibilityTimeout=0)
     receive_one(sqs, url)
-    with refused("InvalidParameterValue"):
-        hide(sqs, url, older, 0)
+    hide(sqs, url, older, 0)
+    assert len(receive(sqs, url, VisibilityTimeout=0)) == 1
+    hide(sqs, url, older, 600)
     assert receive(sqs, url) == []
 
 

@@ -170,19 +170,6 @@ async def test_visibility_changes_hold_while_the_cache_is_cut_off() -> None:
     assert await bench.bodies(queue) == ["one"]
 
 
-async def test_a_stale_handle_changes_nothing_while_the_cache_is_cut_off() -> None:
-    bench = await make_bench()
-    queue = await bench.create("orders", visibility_ms=5_000)
-    bench.cache.cut()
-    await bench.send(queue, "one")
-    old = (await bench.receive(queue))[0]
-    bench.clock.advance_ms(5_000)
-    await bench.receive(queue)
-
-    with pytest.raises(InvalidParameterValue):
-        await visibility.change(bench.engine, queue, old.handle, 0)
-
-
 async def test_a_living_fifo_lease_deletes_and_an_expired_one_does_not_while_the_cache_is_cut_off() -> None:
     bench = await make_bench()
     queue = await bench.create("orders.fifo", visibility_ms=5_000)

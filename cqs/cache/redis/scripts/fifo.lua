@@ -85,7 +85,7 @@ local function fifo_line(s)
     end
   end
 
-  line.rejoin, line.fill = line.join, line.join
+  line.rejoin, line.fill, line.unlock = line.join, line.join, unlock
 
   function line.undo(m)
     unlock(m)

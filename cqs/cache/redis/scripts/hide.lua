@@ -38,7 +38,7 @@ if ends > now then
   hide(s, m, ends)
 elseif m.ends > 0 then
   unhide(s, line, { m })
-  line_up(line, { m })
+  line_up(s, line, { m })
   s.freed = 1
 end
 line.save()

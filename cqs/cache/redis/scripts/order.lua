@@ -1,10 +1,11 @@
 -- Makes `line`, the line of the shard `s`: its ready messages and their order. All three kinds have one interface:
 --
 --        join ──► │                  │ ──► next, start ──► in flight ──► finish
---      rejoin ──► │       line       │ ◄────────────────── undo ◄──┘
+--      rejoin ──► │       line       │ ◄─────────── undo, unlock ◄──┘
 --        fill ──► │                  │ ──► leave
 --
 -- join, rejoin and fill take lists of records in order; rejoin puts them at the front (FIFO: at their positions).
+-- finish: removed while in flight. unlock: no longer in flight, and rejoin or join follows.
 -- next(n) takes out up to n records; the caller starts or forgets each before the next call. nil = none is left or,
 -- with is_unfinished, too many stale items were in front. save writes what the line had kept in memory.
 -- head is roughly the message that has waited longest, and whether that is not known because too many stale items were
@@ -22,4 +23,5 @@ else
     -- include: fair
     line = fair_line(line)
   end
+  line.unlock = line.finish
 end

@@ -40,7 +40,7 @@ table.sort(due, function(a, b)
   return is_before(a.address, b.address)
 end)
 unhide(s, line, due)
-line_up(line, due)
+line_up(s, line, due)
 line.save()
 s.freed = #due
 close(s)

@@ -29,7 +29,7 @@ for i, m in ipairs(load(addresses)) do
   end
 end
 unhide(s, line, run)
-line_up(line, due)
+line_up(s, line, due)
 while #due + #expired < limit do
   local head = line.head()
   if not head or sent_of(head) + retention > now then

@@ -166,10 +166,10 @@ forget(expired)
 local answer = { s.residency, is_over, is_unfinished, now, told(received), told(dead), expired }
 if ends == 0 then
   for _, m in ipairs(received) do
-    line.finish(m)
+    line.unlock(m)
     expect_expiry(s, m)
   end
-  line_up(line, received)
+  line_up(s, line, received)
   s.freed = #received
 elseif request ~= '' and #received > 0 then
   keep_answer(received)

@@ -20,7 +20,7 @@ local function unhide(s, line, messages)
   for i, m in ipairs(messages) do
     addresses[i] = m.address
     if m.ends > 0 then
-      line.finish(m)
+      line.unlock(m)
     else
       s.delayed, s.is_changed = s.delayed - 1, true
     end
@@ -35,11 +35,12 @@ local function unhide(s, line, messages)
   call_many('HSET', HIDDEN, leases)
 end
 
--- Places messages with few receives at the front and all others at the back, each in the given order.
-local function line_up(line, messages)
+-- Places messages with few receives at the front and all others at the back, each in the given order. On a FIFO
+-- shard no number of receives is too many.
+local function line_up(s, line, messages)
   local front, back = {}, {}
   for _, m in ipairs(messages) do
-    local side = m.count > 0 and m.count < RECEIVES_BEFORE_BACK and front or back
+    local side = m.count > 0 and (s.is_fifo or m.count < RECEIVES_BEFORE_BACK) and front or back
     side[#side + 1] = m
   end
   line.rejoin(front)
