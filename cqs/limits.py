@@ -44,7 +44,8 @@ BATCH_ENTRY_ID = re.compile(r"[A-Za-z0-9_-]{1,80}")
 PERMISSION_LABEL = re.compile(r"[A-Za-z0-9_-]{1,80}")
 GROUP_OR_DEDUP_ID = re.compile(r"[!-~]{1,128}")
 """MessageGroupId, MessageDeduplicationId, ReceiveRequestAttemptId: printable ASCII without space."""
-ATTRIBUTE_NAME = re.compile(r"(?!(?i:aws\.|amazon\.))(?!\.)(?!.*\.\.)[A-Za-z0-9_.-]{1,256}(?<!\.)")
-ATTRIBUTE_TYPE = re.compile("(String|Number|Binary)(\\.[\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]+)?")
+ATTRIBUTE_NAME = re.compile(r"(?!(?i:aws\.|amazon\.))(?!\.)(?!.*\.\.)[\w.-]{1,256}(?<!\.)")
+"""Letters and digits of any script: SQS documents only ASCII, but accepts more."""
+ATTRIBUTE_TYPE = re.compile("(String|Number|Binary)(\\.[\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]+)?")
 BAD_CHARACTER = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 """Characters not allowed in bodies and attribute text (XML 1.0)."""

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import msgspec
 
-from cqs import limits
 from cqs.api import urls
 from cqs.api.auth.access import Access
 from cqs.api.request import Client, Head
 from cqs.api.urls import BaseUrls
-from cqs.errors import QueueDoesNotExist
+from cqs.errors import AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists
 from cqs.identity import Caller
 from cqs.queue import Queue, QueueName
+from cqs.service import queues
 from cqs.service.engine import Engine
+from cqs.service.queue_rules import FIFO_SUFFIX
+
+_CREATING = frozenset(
+    {"GetQueueUrl", "GetQueueAttributes", "SetQueueAttributes", "SendMessage", "SendMessageBatch", "ReceiveMessage"}
+)
+_ACCOUNT = re.compile(r"[0-9]{12}")
 
 
 class Context(msgspec.Struct, gc=False):
@@ -36,19 +44,40 @@ class Context(msgspec.Struct, gc=False):
         return await self.queue_named(self.resolve_name(url))
 
     def resolve_name(self, url: str) -> QueueName:
-        """Which queue a QueueUrl names: that of the URL, whatever its host, or, for a bare name, which SQS accepts too,
-        the caller's own queue of that name. Raises QueueDoesNotExist."""
+        """Which queue a QueueUrl names: that of the URL, whatever its host, or the caller's own if it names no
+        account. Raises QueueDoesNotExist."""
         name = urls.parse_queue_url(url)
         if name is not None:
             return name
-        if limits.QUEUE_NAME.fullmatch(url):
-            return QueueName(self.caller.account, url)
-        raise QueueDoesNotExist
+        own = urls.parse_own_name(url)
+        if own is None:
+            raise QueueDoesNotExist
+        return QueueName(self.caller.account, own)
 
     async def queue_named(self, name: QueueName) -> Queue:
-        queue = await self.engine.coherence.registry_sync.find(name)
+        """As `queue`. With `auto_create`, an action that uses a missing queue creates it."""
+        try:
+            queue = await self.engine.coherence.registry_sync.find(name)
+        except QueueDoesNotExist:
+            if not self.engine.tuning.is_auto_create_on or self.action not in _CREATING:
+                raise
+            queue = await self._create(name)
         self.access.authorize(self.caller, self.action, queue)
         return queue
+
+    async def _create(self, name: QueueName) -> Queue:
+        """Raises QueueDoesNotExist if the caller may not create it, or nobody can. A FIFO queue deduplicates by
+        content, so that it accepts sends with and without a deduplication id."""
+        region = self.engine.tuning.region
+        changes: dict[str, object] = {}
+        if name.name.endswith(FIFO_SUFFIX):
+            changes = {"is_fifo": True, "is_content_dedup": True}
+        if _ACCOUNT.fullmatch(name.account):
+            with suppress(AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueNameExists):
+                planned = Queue(account=name.account, name=name.name, region=region, uid=0, created_ms=0, modified_ms=0)
+                self.access.authorize(self.caller, "CreateQueue", planned)
+                return await queues.create(self.engine, name, changes, {})
+        return await self.engine.coherence.registry_sync.find(name)
 
     def confirm(self, queue: Queue) -> None:
         """Returns when a call that has waited may continue. Raises what a new call by the same caller would raise

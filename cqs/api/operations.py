@@ -31,7 +31,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 def define(act: Act, *, is_on_queue: bool = True) -> Operation:
-    """Derives name, input and output from the function's signature."""
+    """Derives name, input and output from the function's signature. The decoder reads `5.0` and `"5"` as 5."""
     hints = get_type_hints(act)
     output = hints["return"]
     return Operation(
@@ -39,7 +39,7 @@ def define(act: Act, *, is_on_queue: bool = True) -> Operation:
         input=hints["request"],
         output=None if output is type(None) else output,
         act=act,
-        decoder=msgspec.json.Decoder(hints["request"]),
+        decoder=msgspec.json.Decoder(hints["request"], strict=False),
         is_on_queue=is_on_queue,
     )
 

@@ -2,7 +2,7 @@
 
 http://anything:1/a/123456789012/orders    accepted: the last two segments of the path count; host, port, query and the
                                            path of a public URL, which a proxy may strip from requests, are ignored
-orders                                     accepted by `cqs.api.context`: the caller's own queue of that name
+orders   …/orders   …/queue/orders         accepted: the caller's own queue of that name
 <scheme>://<host>[:<port>]/<account>/<name>      generated: a configured public URL, else X-Forwarded-*, else Host
 """
 
@@ -12,6 +12,7 @@ import re
 from functools import lru_cache
 from urllib.parse import unquote
 
+from cqs import limits
 from cqs.api.request import Head
 from cqs.queue import Queue, QueueName
 
@@ -19,6 +20,7 @@ NAMES_CACHED_MAX = 4_096
 URL_LENGTH_MAX = 2_048
 """A longer URL names no queue and is not cached: a request may contain megabytes."""
 _QUEUE_PATH = re.compile(r"(?:/[^?#]*)?/([0-9]{12})/([^/?#]{1,240})/?(?:[?#].*)?", re.DOTALL)
+_OWN_PATH = re.compile(r"(?:/queue)?/(?![0-9]{12}(?:[/?#]|\Z))([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
 _URL = re.compile(r"(?:[A-Za-z][A-Za-z0-9+.-]*:)?//[^/?#]*(?=/)")
 _HOST = re.compile(r"[A-Za-z0-9._-]{1,253}(?::[0-9]{1,5})?|\[[0-9A-Fa-f:.]{2,45}\](?::[0-9]{1,5})?")
 _PORT = re.compile(r"[0-9]{1,5}")
@@ -33,11 +35,22 @@ def parse_queue_url(url: str) -> QueueName | None:
 
 @lru_cache(maxsize=NAMES_CACHED_MAX)
 def _parse_queue_url(url: str) -> QueueName | None:
-    path = url if url.startswith("/") and not url.startswith("//") else url[_url_end(url) :]
-    match = _QUEUE_PATH.fullmatch(path)
+    match = _QUEUE_PATH.fullmatch(url[_url_end(url) :])
     if match is None:
         return None
     return QueueName(match[1], unquote(match[2]) if "%" in match[2] else match[2])
+
+
+def parse_own_name(url: str) -> str | None:
+    """The queue name in a URL or path without an account, as other servers write them, or a bare name; else None."""
+    match = _OWN_PATH.fullmatch(url, _url_end(url)) if len(url) <= URL_LENGTH_MAX else None
+    name = url if match is None else match[1]
+    return name if limits.QUEUE_NAME.fullmatch(name) else None
+
+
+def names_queue(path: str) -> bool:
+    """Whether a request to this path may omit its QueueUrl."""
+    return path != "/" and (parse_queue_url(path) is not None or parse_own_name(path) is not None)
 
 
 def parse_path(target: bytes) -> str:

@@ -228,6 +228,12 @@ class Behaviour:
     is_recreate_wait: bool = setting(
         False, values.switch(), "Refuse to create a queue within 60 s of deleting one with the same name, as AWS does."
     )
+    is_auto_create: bool = setting(
+        False,
+        values.switch(),
+        "Create a missing queue when a caller who may create it sends, receives, asks for its URL, or reads or sets "
+        "its attributes. A name that ends in .fifo makes a FIFO queue with content-based deduplication.",
+    )
     is_strict: bool = setting(
         False, values.switch(), "Offer only AWS's actions; PeekMessages and the other extensions are disabled."
     )

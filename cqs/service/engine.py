@@ -33,6 +33,8 @@ class Tuning:
     is_recreate_wait_on: bool = False
     """Creating a queue within 60 s of deleting one of the same name is refused, as on AWS. Off, because tests do
     that."""
+    is_auto_create_on: bool = False
+    """The API creates a missing queue at its first use."""
     in_flight_max: int = limits.IN_FLIGHT_MAX
     is_leases_on: bool = True
     """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""

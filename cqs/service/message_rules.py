@@ -67,7 +67,7 @@ def check(given: MessageInput, settings: Settings) -> None:
         check_id("MessageGroupId", given.group)
     if settings.is_fifo:
         _check_fifo(given, settings)
-    elif given.dedup_id is not None:
+    elif given.dedup_id:
         raise InvalidParameterValue.of(
             given.dedup_id,
             "MessageDeduplicationId",
@@ -162,8 +162,8 @@ def _name_fault(name: str) -> str:
     if len(name) > limits.ATTRIBUTE_NAME_MAX:
         return f"Length of message attribute name must be less than {limits.ATTRIBUTE_NAME_MAX} bytes."
     return (
-        f"Message (user) attribute name '{name}' is invalid: use A-Z, a-z, 0-9, underscore, hyphen and period, without "
-        "a period at the start or the end, or two in a row."
+        f"Message (user) attribute name '{name}' is invalid: use letters, digits, underscore, hyphen and period, "
+        "without a period at the start or the end, or two in a row."
     )
 
 
@@ -175,7 +175,7 @@ def _check_number(name: str, text: str) -> None:
         number = Decimal(text)
     except InvalidOperation as error:
         raise fault from error
-    digits = len(number.as_tuple().digits)
+    digits = len(bytes(number.as_tuple().digits).rstrip(b"\0"))
     is_in_range = number == 0 or limits.NUMBER_EXPONENT_MIN <= number.adjusted() <= limits.NUMBER_EXPONENT_MAX
     if digits > limits.NUMBER_DIGITS_MAX or not is_in_range:
         raise fault

@@ -129,16 +129,18 @@ CASES = [
             "Attribute.1.Name=DelaySeconds",
             "Attribute.1.Value=1",
             "Attribute.2.Name=DelaySeconds",
-            "Attribute.2.Value=1",
+            "Attribute.2.Value=2",
         ),
         400,
         MALFORMED,
     ),
+    Case("the same tag twice, without a value", form("Action=TagQueue", _URL, "Tag.1.Key=a", "Tag.2.Key=a"), 200),
+    Case("count with a sign", receive("MaxNumberOfMessages=%2B5"), 200),
     *(
         Case(
             f"count is {value!r}", receive("MaxNumberOfMessages=" + quoted(value)), 400, INVALID, "MaxNumberOfMessages"
         )
-        for value in ("", "x", "1e1", " 5", "5 ", "5.0", "+5", "\u0665", "true", str(2**31), str(2**63), "9" * 10_000)
+        for value in ("", "x", "1e1", " 5", "5 ", "5.0", "\u0665", "true", str(2**31), str(2**63), "9" * 10_000)
     ),
     Case(
         "binary value with bad padding",
@@ -153,8 +155,22 @@ CASES = [
         400,
         INVALID,
     ),
+    Case(
+        "binary value in lines",
+        form(
+            "Action=SendMessage",
+            _URL,
+            "MessageBody=x",
+            "MessageAttribute.1.Name=a",
+            "MessageAttribute.1.Value.DataType=Binary",
+            "MessageAttribute.1.Value.BinaryValue=YWJj%0D%0AYQ==%0A",
+        ),
+        200,
+    ),
     Case("names as deep as they go", form("Action=ListQueues", ".".join("a" * 1_000) + "=x"), 200),
     Case("name of dots only", form("Action=ListQueues", "...=x"), 200),
-    Case("value and structure", form("Action=ListQueues", "A=x", "A.B=y"), 400, MALFORMED),
-    Case("structure and value", form("Action=ListQueues", "A.B=y", "A=x"), 400, MALFORMED),
+    Case("value and structure", form("Action=ListQueues", "NextToken=x", "NextToken.B=y"), 400, MALFORMED),
+    Case("structure and value", form("Action=ListQueues", "NextToken.B=y", "NextToken=x"), 400, MALFORMED),
+    Case("unknown parameter as both", form("Action=ListQueues", "A=x", "A.B=y"), 200),
+    Case("ListQueues at an endpoint with a path", form("Action=ListQueues", target=b"/sqs"), 200),
 ]

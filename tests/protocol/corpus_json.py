@@ -48,10 +48,9 @@ _IS_NOT_JSON = {
 }
 _IS_NOT_AN_OBJECT = {"null": b"null", "array": b"[]", "text": b'"x"', "number": b"1", "deep array": b"[" * 100_000}
 _WRONG_INTEGERS = {
-    "text": '"5"',
+    "text": '"five"',
     "true": "true",
-    "float": "5.0",
-    "exponent": "1e1",
+    "fraction": "5.5",
     "1e400": "1e400",
     "object": "{}",
     "2^31": str(2**31),
@@ -70,6 +69,7 @@ CASES = [
         Case(f"count is {name}", receive_with("MaxNumberOfMessages", value), 400, SERIALIZATION)
         for name, value in _WRONG_INTEGERS.items()
     ),
+    *(Case(f"count is {value}", receive_with("MaxNumberOfMessages", value), 200) for value in ('"5"', "5.0", "1e1")),
     Case("body is a number", send(b'{"QueueUrl":"u","MessageBody":5}'), 400, SERIALIZATION, "$.MessageBody"),
     Case("body is null", send(b'{"QueueUrl":"u","MessageBody":null}'), 400, MISSING, "MessageBody"),
     Case("body is missing", send(b'{"QueueUrl":"' + _URL + b'"}'), 400, MISSING, "MessageBody"),

@@ -59,13 +59,15 @@ MESSAGES = [
     ),
     attribute("a", {"DataType": "Binary", "BinaryValue": "YQ=="}),
     attribute("a.b-c_d", TEXT),
+    attribute("größe.1", TEXT),
     attribute("n" * 256, TEXT),
     attribute("n" * 257, TEXT, INVALID),
     *(
         attribute(name, TEXT, INVALID, label=f"name {name!r}")
-        for name in ("AWS.x", "amazon.x", "a..b", ".a", "a.", "a b")
+        for name in ("AWS.x", "amazon.x", "a..b", ".a", "a.", "a b", "a§", "a!", "a(")
     ),
     attribute("a", {"DataType": "Number.x", "StringValue": "1" * 38}),
+    attribute("a", {"DataType": "Number", "StringValue": "001" + "0" * 50 + ".00"}),
     attribute("a", {"DataType": "Number", "StringValue": "1" * 39}, INVALID, "to a number"),
     *(
         attribute("a", {"DataType": "Number", "StringValue": value}, INVALID, "to a number")
@@ -81,10 +83,10 @@ MESSAGES = [
     attribute("a", {"DataType": "String", "BinaryValue": "YQ=="}, INVALID, "must use field 'String'."),
     attribute("a", {"DataType": "Binary", "StringValue": "x"}, INVALID, "must use field 'Binary'."),
     attribute("a", {"DataType": "Nope", "StringValue": "x"}, INVALID),
-    attribute("a", {"DataType": "String.colour é", "StringValue": "x"}),
+    attribute("a", {"DataType": "String.colour\té", "StringValue": "x"}),
     *(
         attribute("a", {"DataType": f"String.a{character}b", "StringValue": "x"}, INVALID, "type")
-        for character in "\0\x1b\n\ufffe"
+        for character in "\0\x1b\ufffe"
     ),
     attribute("a", {"StringValue": "x"}, MISSING, "DataType"),
     send("ten attributes", MessageAttributes={f"a{i}": TEXT for i in range(10)}),
@@ -122,6 +124,7 @@ MESSAGES = [
     send("group of 129", INVALID, "1 to 128 in length", MessageGroupId="g" * 129),
     send("empty group", INVALID, "MessageGroupId", MessageGroupId=""),
     send("deduplication on a standard queue", INVALID, MessageDeduplicationId="d"),
+    send("empty deduplication on a standard queue", MessageDeduplicationId=""),
     send("delay on a FIFO queue", INVALID, url=FIFO, MessageGroupId="g", MessageDeduplicationId="d", DelaySeconds=1),
 ]
 
@@ -153,18 +156,8 @@ NUMBERS = [
         for value in (-1, 0, 1_001)
     ),
     Meaning("garbage token", "ListQueues", {"NextToken": "garbage", "MaxResults": 1}, INVALID),
-    Meaning(
-        "unknown system attribute",
-        "ReceiveMessage",
-        {"QueueUrl": STANDARD, "AttributeNames": ["Nope"]},
-        "InvalidAttributeName",
-    ),
-    Meaning(
-        "attempt id on a standard queue",
-        "ReceiveMessage",
-        {"QueueUrl": STANDARD, "ReceiveRequestAttemptId": "a"},
-        INVALID,
-    ),
+    Meaning("unknown system attribute", "ReceiveMessage", {"QueueUrl": STANDARD, "AttributeNames": ["Nope"]}),
+    Meaning("attempt id on a standard queue", "ReceiveMessage", {"QueueUrl": STANDARD, "ReceiveRequestAttemptId": "a"}),
 ]
 
 BATCHES = [

@@ -91,6 +91,9 @@ CASES = [
             "/000000000000/orders",
             "http://[::1]:9/000000000000/orders",
             "//h/000000000000/orders",
+            "http://h/orders",
+            "http://h/queue/orders.fifo",
+            "http://h/queue/eu-west-2/000000000000/orders",
             "http://h/000000000000/orders/",
         )
     ),

@@ -125,10 +125,7 @@ async def test_empty_receive_has_no_messages_at_all() -> None:
     world = await make_world()
 
     assert (await world.json("ReceiveMessage", QueueUrl=STANDARD)).body == b"{}"
-    assert (
-        b"<ReceiveMessageResult></ReceiveMessageResult>"
-        in (await world.query("ReceiveMessage", QueueUrl=STANDARD)).body
-    )
+    assert b"<ReceiveMessageResult/>" in (await world.query("ReceiveMessage", QueueUrl=STANDARD)).body
 
 
 @pytest.mark.parametrize(("body", "told"), [("x", "Successful"), ("\x01", "Failed")])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from urllib.parse import urljoin
 
 import pytest
 from aiohttp import web
@@ -16,7 +17,7 @@ from tests.protocol.world import make_world
 GET = b"GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
 
 
-@pytest.mark.parametrize("path", [b"/health", b"/healthz", b"/ready", b"/readyz"])
+@pytest.mark.parametrize("path", [b"/health", b"/healthz", b"/ready", b"/readyz", b"/health?full=1"])
 async def test_operators_are_told_that_all_is_well(path: bytes) -> None:
     world = await make_world()
     async with world.listening() as door:
@@ -36,6 +37,20 @@ async def test_server_that_is_not_ready_lives_and_says_why() -> None:
     assert health.status == 200
 
 
+@pytest.mark.parametrize("path", [b"/_localstack/health", b"/_localstack/health?reload", b"/_localstack/init/ready"])
+async def test_what_waits_for_localstack_waits_until_the_server_is_ready(path: bytes) -> None:
+    world = await make_world()
+    problems = ["", "filling"]
+    async with world.listening(why_not_ready=problems.pop) as door:
+        early, ready = await door.exchange(GET % path), await door.exchange(GET % path)
+
+    assert (early.status, ready.status) == (503, 200)
+    assert json.loads(ready.body)["services"] == {"sqs": "running"}
+    for searched in (b'"sqs": "running"', b'"sqs": "available"', b'"completed": true,'):
+        assert searched in ready.body
+        assert searched not in early.body
+
+
 async def test_mounted_application_serves_everything_below_its_prefix() -> None:
     world = await make_world()
 
@@ -52,16 +67,19 @@ async def test_mounted_application_serves_everything_below_its_prefix() -> None:
     assert (beside.status, beside.body) == (404, b"<UnknownOperationException/>\n")
 
 
-async def test_browser_at_the_root_is_sent_to_the_front_and_a_client_is_not() -> None:
+@pytest.mark.parametrize("path", ["/", "/admin", "/admin/"])
+async def test_browser_is_sent_to_the_console_and_a_client_is_not(path: str) -> None:
     world = await make_world()
-    browser = b"GET / HTTP/1.1\r\nHost: a\r\nAccept: text/html,*/*\r\n\r\n"
-    async with world.listening(front="/ADMIN") as door:
+    browser = b"GET %s HTTP/1.1\r\nHost: a\r\nAccept: text/html,*/*\r\n\r\n" % path.encode()
+    async with world.listening(front="ADMIN") as door:
         sent = await door.exchange(browser)
-        client = await door.exchange(GET % b"/")
+        client = await door.exchange(GET % path.encode())
+        call = await door.exchange(browser.replace(b" HTTP", b"?Action=ListQueues HTTP"))
     async with world.listening() as door:
         without_console = await door.exchange(browser)
 
-    assert (sent.status, sent.headers["location"]) == (302, "/ADMIN")
+    assert (sent.status, urljoin(f"http://a/proxy{path}", sent.headers["location"])) == (302, "http://a/proxy/ADMIN")
+    assert call.status == 200
     assert client.status == without_console.status == 404
 
 

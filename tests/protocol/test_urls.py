@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cqs.api import urls
-from cqs.api.urls import URL_LENGTH_MAX, BaseUrls, parse_path, parse_queue_url
+from cqs.api.urls import URL_LENGTH_MAX, BaseUrls, parse_own_name, parse_path, parse_queue_url
 from cqs.queue import QueueName
 from tests.engine import make_bench
 
@@ -59,6 +59,16 @@ def test_queue_is_found_whatever_host_its_url_names(url: str) -> None:
 )
 def test_anything_else_names_no_queue(url: str) -> None:
     assert parse_queue_url(url) is None
+
+
+@pytest.mark.parametrize("url", ["orders", "/orders", "/queue/orders", "http://h:1/orders/", "//h/queue/orders?a=/b"])
+def test_url_without_an_account_names_a_queue_of_the_caller(url: str) -> None:
+    assert parse_own_name(url) == "orders"
+
+
+@pytest.mark.parametrize("url", ["", "/", "http://orders", "/a/orders", "/000000000000/", "/favicon.ico", "queue/a"])
+def test_anything_else_names_no_queue_of_the_caller(url: str) -> None:
+    assert parse_own_name(url) is None
 
 
 @pytest.mark.parametrize("public_url", ["https://h", "https://h:1/sqs", "https://h/a/b/"])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cqs.api.actions import parameters
+from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.actions.messages import parse_message, sequence_text
 from cqs.api.context import Context
 from cqs.api.shapes.batches import (
@@ -17,6 +18,7 @@ from cqs.api.shapes.batches import (
     DeleteMessageBatchResult,
     DeleteMessageBatchResultEntry,
     SendMessageBatchRequest,
+    SendMessageBatchRequestEntry,
     SendMessageBatchResult,
     SendMessageBatchResultEntry,
 )
@@ -31,31 +33,32 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     queue = await context.queue(request.queue_url)
     parameters.check_entries(request)
     failed: list[BatchResultErrorEntry] = []
-    ids: list[str] = []
+    parsed: list[SendMessageBatchRequestEntry] = []
     drafts: list[MessageInput] = []
+    trace_header = find_trace_header(context.head)
     for entry in request.entries:
         if queue.settings.is_fifo:
             send.check_ids(queue, entry.message_group_id, entry.message_deduplication_id)
         try:
-            drafts.append(parse_message(entry))
-            ids.append(entry.id)
+            drafts.append(parse_message(entry, trace_header))
+            parsed.append(entry)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))
     answers = await send.send_batch(context.engine, queue, drafts, context.caller.sender_id)
     successful = [
         SendMessageBatchResultEntry(
-            id=ids[place],
+            id=entry.id,
             message_id=sent.message_id,
             md5_of_message_body=sent.md5_of_body,
             md5_of_message_attributes=sent.md5_of_attributes,
-            md5_of_message_system_attributes=sent.md5_of_system_attributes,
+            md5_of_message_system_attributes=sent.md5_of_system_attributes if entry.message_system_attributes else "",
             sequence_number=sequence_text(sent.sequence),
         )
-        for place, sent in enumerate(answers)
+        for entry, sent in zip(parsed, answers, strict=True)
         if isinstance(sent, Sent)
     ]
     if len(successful) < len(answers):
-        failed += _failed(ids, answers)
+        failed += _failed([entry.id for entry in parsed], answers)
     return SendMessageBatchResult(successful=successful, failed=failed)
 
 

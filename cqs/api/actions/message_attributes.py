@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from cqs import limits
+from cqs.api.request import Head
 from cqs.api.shapes.messages import MessageAttributeValue
 from cqs.errors import InvalidParameterValue
 from cqs.message import Attribute
@@ -33,6 +35,15 @@ def parse_trace_header(values: Mapping[str, MessageAttributeValue]) -> str:
             f"Message (system) attribute '{TRACE_HEADER}' must contain a non-empty value of type 'String'."
         )
     return value.string_value
+
+
+def find_trace_header(head: Head) -> str | None:
+    """The request's X-Amzn-Trace-Id. Proxies and agents add it unasked, so a bad one is ignored and fails no send."""
+    value = head.get(b"x-amzn-trace-id")
+    if not value or len(value) > limits.TRACE_HEADER_MAX or not value.isascii():
+        return None
+    text = value.decode().strip()
+    return text if text and text.isprintable() else None
 
 
 class AttributeFilter:

@@ -5,9 +5,14 @@ from __future__ import annotations
 from functools import partial
 
 from cqs import digests, ids
-from cqs.api import attributes
 from cqs.api.actions import parameters
-from cqs.api.actions.message_attributes import AttributeFilter, parse_attributes, parse_trace_header, to_wire
+from cqs.api.actions.message_attributes import (
+    AttributeFilter,
+    find_trace_header,
+    parse_attributes,
+    parse_trace_header,
+    to_wire,
+)
 from cqs.api.context import Context
 from cqs.api.shapes.batches import SendMessageBatchRequestEntry
 from cqs.api.shapes.messages import (
@@ -19,7 +24,6 @@ from cqs.api.shapes.messages import (
     SendMessageResult,
 )
 from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
-from cqs.errors import InvalidAttributeName
 from cqs.message import Message as StoredMessage
 from cqs.service import delete, receive, send, visibility
 from cqs.service.message_rules import MessageInput
@@ -38,20 +42,19 @@ SYSTEM_ATTRIBUTES = frozenset(
         "DeadLetterQueueSourceArn",
     }
 )
-_KNOWN_NAMES = SYSTEM_ATTRIBUTES | attributes.NAMES
-"""AttributeNames also accepts names of queue attributes, which messages do not have."""
 _SEQUENCE_DIGITS = 20
 
 
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
     """Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
-    sent = await send.send(context.engine, queue, parse_message(request), context.caller.sender_id)
+    message = parse_message(request, find_trace_header(context.head))
+    sent = await send.send(context.engine, queue, message, context.caller.sender_id)
     return SendMessageResult(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
         md5_of_message_attributes=sent.md5_of_attributes,
-        md5_of_message_system_attributes=sent.md5_of_system_attributes,
+        md5_of_message_system_attributes=sent.md5_of_system_attributes if request.message_system_attributes else "",
         sequence_number=sequence_text(sent.sequence),
     )
 
@@ -71,7 +74,7 @@ async def receive_message(context: Context, request: ReceiveMessageRequest) -> R
         count_max=parameters.receive_count(request.max_number_of_messages),
         visibility_ms=parameters.optional_visibility_ms(request.visibility_timeout),
         wait_ms=parameters.wait_ms(request.wait_time_seconds),
-        attempt_id=request.receive_request_attempt_id or "",
+        attempt_id=(request.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
         receiver_id=context.caller.sender_id,
         account=context.caller.account,
     )
@@ -86,15 +89,16 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
     await delete.delete(context.engine, queue, request.receipt_handle)
 
 
-def parse_message(request: SendMessageRequest | SendMessageBatchRequestEntry) -> MessageInput:
-    """Raises InvalidParameterValue for errors in the wire format; the service checks the rest."""
+def parse_message(request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None) -> MessageInput:
+    """`trace_header` is for a message without one of its own. Raises InvalidParameterValue for errors in the wire
+    format; the service checks the rest."""
     return MessageInput(
         body=request.message_body,
         attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
         delay_ms=None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),
         trace_header=parse_trace_header(request.message_system_attributes)
         if request.message_system_attributes
-        else None,
+        else trace_header,
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,
     )
@@ -106,13 +110,11 @@ def sequence_text(sequence: int) -> str:
 
 
 def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
-    """The names in the old parameter and in the new one, combined."""
+    """The names in the old parameter and in the new one, combined. Unknown names select nothing."""
     if not request.attribute_names and not request.message_system_attribute_names:
         return frozenset()
     names = frozenset((*(request.attribute_names or ()), *(request.message_system_attribute_names or ())))
-    for name in names - _KNOWN_NAMES:
-        raise InvalidAttributeName.unknown(name)
-    return SYSTEM_ATTRIBUTES if "All" in names else names
+    return SYSTEM_ATTRIBUTES if "All" in names or "ALL" in names else names
 
 
 def _messages(

@@ -128,7 +128,7 @@ class Verifier:
             raise IncompleteSignature("The request is signed twice, by a header and by the query.")
         claim_text, _, signature = authorization.rpartition(b"Signature=")
         if len(signature) != SIGNATURE_LENGTH or len(claim_text) > CLAIM_BYTES_MAX:
-            raise sigv4_parser.malformed(authorization)
+            claim_text, signature = sigv4_parser.split_reordered(authorization)
         dated = sigv4_parser.parse_dated_claim(claim_text, values)
         now_ms = self._clock.now_ms()
         if not -SKEW_MS_MAX <= now_ms - dated.time.at_ms <= SKEW_MS_MAX:
@@ -150,7 +150,7 @@ class Verifier:
         members = sigv4_parser.parse_presigned(pairs)
         if members[b"X-Amz-Algorithm"] != ALGORITHM:
             raise IncompleteSignature("X-Amz-Algorithm must be AWS4-HMAC-SHA256.")
-        signature, expires = members[b"X-Amz-Signature"], members[b"X-Amz-Expires"]
+        signature, expires = members[b"X-Amz-Signature"], members.get(b"X-Amz-Expires", b"%d" % SKEW_S_MAX)
         if len(signature) != SIGNATURE_LENGTH:
             raise IncompleteSignature("X-Amz-Signature must be 64 lower-case hexadecimal digits.")
         if not _EXPIRES.fullmatch(expires) or not 1 <= int(expires) <= EXPIRES_S_MAX:

@@ -131,12 +131,13 @@ NO_V2 = "Signature Version 2 is not supported. Sign with Signature Version 4 (AW
 _ISO_TIME = re.compile(rb"[0-9]{8}T[0-9]{6}Z")
 _SIGNED_NAMES = re.compile(rb"[!#$%&'*+.^_`|~0-9a-z-]+(;[!#$%&'*+.^_`|~0-9a-z-]+)*")
 _VISIBLE = re.compile(rb"[!-~]+")
+_SEPARATOR = re.compile(rb" *, *| +")
+_INNER_SIGNATURE = re.compile(rb"(?<=[ ,])Signature=([0-9a-f]{64})[ ,]+")
 _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 _MEMBERS = (
     "X-Amz-Algorithm",
     "X-Amz-Credential",
     "X-Amz-Date",
-    "X-Amz-Expires",
     "X-Amz-SignedHeaders",
     "X-Amz-Signature",
 )
@@ -193,13 +194,22 @@ def parse_claim(credential: bytes, signed_text: bytes) -> Claim:
     return Claim(key_id.decode(), scope, day, region, service, terminator, SignedHeaders(signed))
 
 
+def split_reordered(authorization: bytes) -> tuple[bytes, bytes]:
+    """The claim and the signature of an Authorization header whose signature is not its last member. Raises
+    IncompleteSignature."""
+    found = _INNER_SIGNATURE.search(authorization)
+    if found is None or len(authorization) > CLAIM_BYTES_MAX:
+        raise malformed(authorization)
+    return authorization[: found.start()] + authorization[found.end() :] + b",", found[1]
+
+
 @lru_cache(maxsize=1_024)
 def parse_authorization(head: bytes) -> Claim:
     """The claim in an Authorization header up to its signature."""
     algorithm, _, text = head.partition(b" ")
     members = {}
-    for member in text.split(b","):
-        name, _, value = member.strip(b" ").partition(b"=")
+    for member in _SEPARATOR.split(text.lstrip(b" ")):
+        name, _, value = member.partition(b"=")
         if name in members:
             raise malformed(head + b"Signature=")
         members[name] = value

@@ -15,7 +15,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
-from aiohttp import web
+from aiohttp import hdrs, web
 from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
 from aiohttp.streams import EMPTY_PAYLOAD
 from aiohttp.web_protocol import _ErrInfo
@@ -195,6 +195,11 @@ class Connection(web.RequestHandler):
     async def finish_response(
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
+        """A request that offers an upgrade is the last of its connection: aiohttp's parser drops the bytes that arrive
+        with it, so it is unknown where the next request begins. Clients repeat what they pipelined (RFC 9112,
+        9.3.2)."""
+        if hdrs.UPGRADE in request.headers:
+            resp.force_close()
         undelivered = resp.undelivered if isinstance(resp, ApiResponse) else None
         is_lost = True
         try:

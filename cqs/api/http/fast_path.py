@@ -7,7 +7,8 @@
 A connection is handed over to aiohttp at most once, for good, and only when no response is outstanding. Requests that
 are slow (incomplete after SLOW_S), too large or invalid in any way are handed over too: the aiohttp path is the
 reference implementation, and the only one that rejects requests. So this file produces no errors of its own, and both
-paths give the same responses (`tests/protocol/test_fast_path.py`).
+paths give the same responses (`tests/protocol/test_fast_path.py`), though only this one keeps a connection open after
+an offer to upgrade.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 Simple means: POST, HTTP/1.1, to "/" or a queue's own path, no header field twice, one Host, one Content-Length of
 digits within the limit, and no transfer options that need special handling. httptools parses the head; anything that it
-accepts but a simple request may not contain makes the request one for aiohttp.
+accepts but a simple request may not contain makes the request one for aiohttp. An offer to upgrade, which the JDK's
+client makes with every request, is ignored (RFC 9110, 7.8).
 """
 
 from __future__ import annotations
@@ -14,10 +15,9 @@ import msgspec
 
 from cqs.api.http.limits import HttpLimits
 
-_TARGET = re.compile(rb"/|/[0-9]{12}/[A-Za-z0-9_.-]{1,80}")
-_SPECIAL_FIELDS = frozenset(
-    {b"transfer-encoding", b"content-encoding", b"upgrade", b"te", b"trailer", b"proxy-connection"}
-)
+_TARGET = re.compile(rb"/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}")
+_SPECIAL_FIELDS = frozenset({b"transfer-encoding", b"content-encoding", b"te", b"trailer", b"proxy-connection"})
+_PERSISTENT = frozenset({b"keep-alive", b"upgrade", b"upgrade, http2-settings"})
 _EXPECTED = frozenset({b"", b"100-continue"})
 _LENGTH_DIGITS_MAX = 9
 
@@ -37,9 +37,11 @@ def parse_simple_head(head: bytes, limits: HttpLimits) -> SimpleHead | None:
     parser = httptools.HttpRequestParser(found)
     try:
         parser.feed_data(head)
-        if parser.get_method() != b"POST" or parser.get_http_version() != "1.1":
-            return None
-    except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+    except httptools.HttpParserUpgrade:
+        pass
+    except httptools.HttpParserError:
+        return None
+    if parser.get_method() != b"POST" or parser.get_http_version() != "1.1":
         return None
     fields = found.fields
     length = fields.get(b"content-length", b"")
@@ -51,7 +53,7 @@ def parse_simple_head(head: bytes, limits: HttpLimits) -> SimpleHead | None:
         or b"host" not in fields
         or (found.target != b"/" and not _TARGET.fullmatch(found.target))
         or not fields.keys().isdisjoint(_SPECIAL_FIELDS)
-        or fields.get(b"connection", b"keep-alive").lower() != b"keep-alive"
+        or fields.get(b"connection", b"keep-alive").lower() not in _PERSISTENT
         or expected not in _EXPECTED
         or not length.isdigit()
         or len(length) > _LENGTH_DIGITS_MAX

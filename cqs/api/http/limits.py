@@ -6,6 +6,7 @@ before any byte of the body is read.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from cqs.api.errors import (
@@ -59,6 +60,8 @@ METHODS = frozenset({b"GET", b"POST", b"OPTIONS"})
 _ONCE = frozenset(
     {b"host", b"content-length", b"transfer-encoding", b"content-type", b"x-amz-target", b"authorization"}
 )
+_ENCODED = re.compile(rb"gzip|deflate|compress|br|zstd|aws-chunked", re.IGNORECASE)
+"""Content codings that change the body. Others are ignored: some clients name their character set there."""
 _LENGTH_DIGITS_MAX = 18
 
 
@@ -88,12 +91,10 @@ def find_violation(
 def _find_header_violation(head: dict[bytes, bytes], is_http_11: bool, limits: HttpLimits) -> HttpError | None:
     if is_http_11 and b"host" not in head:
         return BadRequest("The header field host is missing.")
-    if b"upgrade" in head:
-        return BadRequest("Only HTTP/1.1 is spoken here; there is nothing to upgrade to.")
     coding = head.get(b"transfer-encoding")
     if coding is not None and (not is_http_11 or coding.strip().lower() != b"chunked" or b"content-length" in head):
         return BadRequest("The length of the body is not clear.")
-    if head.get(b"content-encoding", b"identity").strip().lower() != b"identity":
+    if _ENCODED.search(head.get(b"content-encoding", b"")):
         return UnsupportedContentEncoding()
     length = head.get(b"content-length")
     if length is not None and not (length.isdigit() and len(length) <= _LENGTH_DIGITS_MAX):

@@ -30,7 +30,10 @@ from cqs.api.request import Reply, Request
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
-_PROBE_PATHS = HEALTH_PATHS | READY_PATHS
+_LOCALSTACK_PATHS = frozenset({"/_localstack/health", "/_localstack/init/ready"})
+_PROBE_PATHS = HEALTH_PATHS | READY_PATHS | _LOCALSTACK_PATHS
+_TO_ROOT = {"/": "", "/admin": "", "/admin/": "../"}
+"""Where people look for the console, and the way from there to the root. Relative, as a proxy may add a prefix."""
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 _HTTP_10 = (1, 0)
 _HTTP_11 = (1, 1)
@@ -94,7 +97,8 @@ class Router:
         if isinstance(request.protocol, Connection) and request.protocol.is_shed:
             return self._reject(RequestShed(), _to_request(request))
         mount = self._find_mount(request.raw_path) if self._mounts else None
-        methods = METHODS if mount is None and request.raw_path not in _PROBE_PATHS else None
+        path = request.raw_path.partition("?")[0]
+        methods = METHODS if mount is None and path not in _PROBE_PATHS else None
         raw = _to_request(request)
         problem = find_violation(
             raw.method, raw.target, request.version >= _HTTP_11, raw.headers, self._limits, methods
@@ -107,13 +111,18 @@ class Router:
             except web.HTTPException as error:
                 error.headers.setdefault(hdrs.SERVER, SERVER)
                 raise
-        if request.raw_path in HEALTH_PATHS:
-            return _health_response("", self._facts)
-        if request.raw_path in READY_PATHS:
-            return _health_response(self._why_not_ready(), self._facts, self._troubles())
-        if self._front and request.method == "GET" and request.raw_path == "/" and _is_from_browser(request):
-            return web.Response(status=302, headers={hdrs.LOCATION: self._front, hdrs.SERVER: SERVER})
+        if path in _PROBE_PATHS and "Action" not in request.query:
+            return self._answer_probe(path)
+        if self._front and request.method == "GET" and request.raw_path in _TO_ROOT and _is_from_browser(request):
+            return web.Response(status=302, headers={hdrs.LOCATION: _TO_ROOT[path] + self._front, hdrs.SERVER: SERVER})
         return await self._serve(request, raw)
+
+    def _answer_probe(self, path: str) -> web.Response:
+        if path in HEALTH_PATHS:
+            return _health_response("", self._facts)
+        if path in READY_PATHS:
+            return _health_response(self._why_not_ready(), self._facts, self._troubles())
+        return _localstack_response(is_ready=not self._why_not_ready())
 
     async def _serve(self, request: web.BaseRequest, raw: Request) -> ApiResponse:
         if request.headers.get(hdrs.EXPECT, "").lower() == "100-continue" and request.transport is not None:
@@ -177,3 +186,14 @@ def _health_response(problem: str, facts: dict[str, str], troubles: Sequence[str
     if troubles and not problem:
         state = {"status": "degraded", "troubles": list(troubles)}
     return web.json_response(state | facts, status=503 if problem else 200, headers={hdrs.SERVER: SERVER})
+
+
+def _localstack_response(*, is_ready: bool) -> web.Response:
+    """Readiness, as scripts that wait for LocalStack read it. Some search the text for `"sqs": "running"` and some for
+    `"sqs": "available"`, so it has both."""
+    state = {
+        "completed": is_ready,
+        "services": {"sqs": "running" if is_ready else "starting"},
+        "features": {"sqs": "available", "initScripts": "initialized"} if is_ready else {},
+    }
+    return web.json_response(state, status=200 if is_ready else 503, headers={hdrs.SERVER: SERVER})

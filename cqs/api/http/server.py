@@ -46,7 +46,7 @@ class HttpServer:
     ) -> None:
         """`why_not_ready` returns what is missing, "" when calls will be served; `troubles` what they are served
         without. `mounts`: applications by path prefix; they serve everything below it. `facts` appear in /health.
-        `front`: where a browser at / is redirected, relative to it. `is_fast`: simple requests use the fast path."""
+        `front`: where a browser at / or /admin is sent, relative to /. `is_fast`: simple requests use the fast path."""
         if HttpRequestParser is HttpRequestParserPy:
             raise CannotStart("aiohttp runs without its C parser, which is not safe: install one of its wheels")
         self._dispatcher = dispatcher

@@ -37,7 +37,7 @@ _Reader = Callable[[_Node, str], object]
 """Reads one member from its node; the second argument is its full name, for error texts."""
 
 _PLACE = re.compile(r"[1-9][0-9]{0,8}")
-_INTEGER = re.compile(r"-?[0-9]{1,10}")
+_INTEGER = re.compile(r"[+-]?[0-9]{1,10}")
 _BATCH = "BatchRequestEntry"
 """Lists with this suffix may be empty, which a form expresses by omitting them; their actions have an error for
 that."""
@@ -63,7 +63,7 @@ def parse_form(query: bytes, body: bytes) -> Form:
 def expand(shape: type[Shape], form: Form) -> Shape:
     """The input that the form describes; unknown parameters are ignored, as on AWS. Raises MissingParameter,
     InvalidParameterValue (not a valid number), MalformedInput (an inconsistent list)."""
-    return _read_struct(shape, _tree_of(form), "")
+    return _read_struct(shape, _tree_of(form, _member_names(shape)), "")
 
 
 def unknown_version(form: Form) -> str | None:
@@ -72,10 +72,17 @@ def unknown_version(form: Form) -> str | None:
     return version if version is not None and version not in VERSIONS else None
 
 
-def _tree_of(form: Form) -> dict[str, _Node]:
+@lru_cache(maxsize=256)
+def _member_names(shape: type[Shape]) -> frozenset[str]:
+    return frozenset(name for _, name, _, _ in _members(shape))
+
+
+def _tree_of(form: Form, known: frozenset[str]) -> dict[str, _Node]:
     root: dict[str, _Node] = {}
     for name, value in form.items():
         *path, last = name.split(".", DEPTH_MAX)
+        if (path[0] if path else last) not in known:
+            continue
         node = root
         for part in path:
             child = node.setdefault(part, {})
@@ -152,7 +159,7 @@ def _read_integer(node: _Node, at: str) -> int:
 def _read_bytes(node: _Node, at: str) -> bytes:
     text = _read_text(node, at)
     try:
-        return binascii.a2b_base64(text, strict_mode=True)
+        return binascii.a2b_base64(text.replace("\r", "").replace("\n", ""), strict_mode=True)
     except ValueError as error:
         raise InvalidParameterValue.of(text[:100], at, "Must be valid base64.") from error
 
@@ -165,13 +172,15 @@ def _read_map(node: _Node, at: str, key_name: str, read_value: _Reader) -> dict[
     for place, item in _elements(node, at):
         if isinstance(item, str):
             raise MalformedInput(f"{place} is a structure, not a value.")
+        if key_name == "Key":
+            item.setdefault("Value", "")  # a tag's value is optional
         for part in (key_name, "Value"):
             if part not in item:
                 raise MissingParameter.named(f"{place}.{part}")
         key = _read_text(item[key_name], f"{place}.{key_name}")
-        if key in pairs:
-            raise MalformedInput(f"{at} names {key} more than once.")
-        pairs[key] = read_value(item["Value"], f"{place}.Value")
+        value = read_value(item["Value"], f"{place}.Value")
+        if pairs.setdefault(key, value) != value:
+            raise MalformedInput(f"{at} names {key} more than once, with different values.")
     return pairs
 
 

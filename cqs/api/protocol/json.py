@@ -74,7 +74,7 @@ def _read_input(operation: Operation, request: Request) -> Shape:
         return _decode(operation.decoder, body)
     except MissingParameter as error:
         path = urls.parse_path(request.target)
-        if str(error) != _NO_QUEUE_URL or urls.parse_queue_url(path) is None:
+        if str(error) != _NO_QUEUE_URL or not urls.names_queue(path):
             raise
     return _decode(operation.decoder, _with_queue_url(body, path))
 

@@ -40,14 +40,13 @@ class QueryCodec:
         if not action:
             raise UnknownOperation
         path = urls.parse_path(request.target)
-        is_queue_path = urls.parse_queue_url(path) is not None
         operation = BY_NAME.get(action)
-        if operation is None or (is_queue_path and not operation.is_on_queue):
+        if operation is None or (not operation.is_on_queue and urls.parse_queue_url(path) is not None):
             raise InvalidAction(action)
         version = form.unknown_version(parameters)
         if version is not None:
             raise NoSuchVersion(version)
-        if is_queue_path:
+        if urls.names_queue(path):
             parameters.setdefault("QueueUrl", path)
         return operation, form.expand(operation.input, parameters)
 

@@ -6,7 +6,8 @@
     </SendMessageResponse>
 
 Lists and maps are flattened: their elements are direct children of the parent. As on AWS, `"` is written as `&quot;`
-and CR as `&#xD;`: a parser that normalized CR would break the body's MD5. XML is never parsed here.
+and CR as `&#xD;`: a parser that normalized CR would break the body's MD5. An empty result is one tag, which some
+clients look for. XML is never parsed here.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ def encode(action: str, output: Shape | None, request_id: str) -> bytes:
     """A success; `output` None = the action has no output."""
     parts = [_HEAD, f'<{action}Response xmlns="{NAMESPACE}">']
     if output is not None:
-        parts.append(f"<{action}Result>")
-        _write_struct(parts, output)
-        parts.append(f"</{action}Result>")
+        members: list[str] = []
+        _write_struct(members, output)
+        parts += [f"<{action}Result>", *members, f"</{action}Result>"] if members else [f"<{action}Result/>"]
     parts.append(f"<ResponseMetadata><RequestId>{request_id}</RequestId></ResponseMetadata></{action}Response>")
     return "".join(parts).encode()
 

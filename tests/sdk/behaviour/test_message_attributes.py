@@ -18,6 +18,8 @@ SAMPLE: dict[str, dict[str, Any]] = {
     "text": {"DataType": "String", "StringValue": 'a "quoted" <value>\r\n'},
     "count": {"DataType": "Number", "StringValue": "-12.5e3"},
     "raw": {"DataType": "Binary", "BinaryValue": bytes(range(256))},
+    "größe.1": {"DataType": "Number", "StringValue": "1"},
+    "grund": {"DataType": "String", "StringValue": "sorted before größe"},
     "labelled": {"DataType": "String.json", "StringValue": "{}"},
     "picture": {"DataType": "Binary.png", "BinaryValue": b"\x89PNG"},
 }
@@ -87,14 +89,16 @@ def test_ten_attributes_fit_and_eleven_do_not(sqs: Any, new_queue: NewQueue) -> 
         send(sqs, url, MessageAttributes=ten | {"n10": string("x")})
 
 
-@pytest.mark.parametrize("name", ["a", "A-b_c.9", "x" * 256, "AWSome", "amazonian"])
+@pytest.mark.parametrize("name", ["a", "A-b_c.9", "x" * 256, "AWSome", "amazonian", "größe.1", "大きさ"])
 def test_good_name_is_taken(sqs: Any, new_queue: NewQueue, name: str) -> None:
     url = new_queue()
     send(sqs, url, MessageAttributes={name: string("x")})
     assert set(receive_one(sqs, url)["MessageAttributes"]) == {name}
 
 
-@pytest.mark.parametrize("name", ["x" * 257, "AWS.x", "aws.x", "Amazon.x", ".a", "a.", "a..b", "a b", "a/b", "é"])
+@pytest.mark.parametrize(
+    "name", ["x" * 257, "AWS.x", "aws.x", "Amazon.x", ".a", "a.", "a..b", "a b", "a/b", "§", "!", "("]
+)
 def test_bad_name_is_refused(sqs: Any, new_queue: NewQueue, name: str) -> None:
     url = new_queue()
     with refused("InvalidParameterValue"):

@@ -74,16 +74,19 @@ def test_queue_is_found_whatever_host_its_url_names(sqs: Any, new_queue: NewQueu
     assert bodies(receive(sqs, foreign)) == ["found"]
 
 
-def test_bare_name_is_the_callers_own_queue(connect: Callable[..., Any], unique: Callable[[str], str]) -> None:
+@pytest.mark.parametrize("start", ["", "http://localhost:4566/", "http://localhost:9324/queue/"])
+def test_name_without_an_account_is_the_callers_own_queue(
+    connect: Callable[..., Any], unique: Callable[[str], str], start: str
+) -> None:
     name = unique("named")
     for account in ("111122223333", "444455556666"):
         sqs = connect(access_key=account)
         url = sqs.create_queue(QueueName=name)["QueueUrl"]
-        send(sqs, name, account)
+        send(sqs, start + name, account)
         assert bodies(receive(sqs, url)) == [account]
-        sqs.delete_queue(QueueUrl=name)
+        sqs.delete_queue(QueueUrl=start + name)
         with refused("AWS.SimpleQueueService.NonExistentQueue"):
-            send(sqs, name)
+            send(sqs, start + name)
 
 
 @pytest.mark.parametrize("url", ["http://localhost:9324/", "http://localhost:9324/000000000000/", "queue", "", "%%"])
@@ -104,6 +107,17 @@ def test_queue_is_reached_by_path_with_the_json_protocol(sqs: Any, new_queue: Ne
     url = new_queue()
     post_json(server, urlsplit(url).path, "SendMessage", {"QueueUrl": url, "MessageBody": "by path"})
     assert bodies(receive(sqs, url)) == ["by path"]
+
+
+@pytest.mark.parametrize("start", ["/", "/queue/", f"/queue/eu-west-2/{ACCOUNT}/"])
+def test_paths_of_other_servers_reach_the_queue(
+    sqs: Any, new_queue: NewQueue, server: ServerProcess, start: str
+) -> None:
+    url = new_queue()
+    path = start + url.rpartition("/")[2]
+    post_json(server, path, "SendMessage", {"MessageBody": "json"})
+    get(server, f"{path}?Action=SendMessage&MessageBody=query")
+    assert bodies(receive(sqs, url)) == ["json", "query"]
 
 
 def test_url_in_the_body_wins_over_the_path(sqs: Any, new_queue: NewQueue, server: ServerProcess) -> None:

@@ -14,6 +14,7 @@ from cqs.api.dispatch import Dispatcher
 from cqs.api.request import Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.identity import Role
+from cqs.service.engine import Tuning
 from tests.engine import Bench, make_bench
 from tests.unit.api.auth.sigv4_requests import Raw, sign
 from tests.unit.auth.auth_node import OURS, THEIRS, AuthNode, make_auth_node
@@ -51,8 +52,8 @@ class SignedWorld:
         return await self.dispatcher.dispatch(Request(raw.method, raw.target, raw.headers, raw.body, peer))
 
 
-async def make_signed_world(mode: Mode = Mode.ENFORCED, **parts: Any) -> SignedWorld:
-    bench = await make_bench()
+async def make_signed_world(mode: Mode = Mode.ENFORCED, tuning: Tuning | None = None, **parts: Any) -> SignedWorld:
+    bench = await make_bench(tuning=tuning)
     auth = make_auth_node(clock=bench.clock)
     for name, (account, role) in USERS.items():
         await auth.accounts.add_user(name, account, role)

@@ -74,6 +74,30 @@ def test_presigned_url_lives_exactly_as_long_as_it_says(expires_s: int) -> None:
         verifier(NOON_S - 901).verify(*raw)
 
 
+def test_presigned_url_that_names_no_lifetime_lives_15_minutes() -> None:
+    time, scope = "20261127T120000Z", "20261127/us-east-1/sqs/aws4_request"
+    query = (
+        f"X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={quote(f'{KEY_ID}/{scope}', safe='')}"
+        f"&X-Amz-Date={time}&X-Amz-SignedHeaders=host"
+    )
+    canonical = f"GET\n/\n{query}\nhost:h\n\nhost\n{hashlib.sha256().hexdigest()}"
+    to_sign = f"AWS4-HMAC-SHA256\n{time}\n{scope}\n{hashlib.sha256(canonical.encode()).hexdigest()}"
+    signature = SigningKey(SECRET.encode(), b"20261127", b"us-east-1", b"sqs").sign(to_sign.encode())
+    raw = Raw(b"GET", f"/?{query}&X-Amz-Signature={signature}".encode(), [(b"Host", b"h")], b"")
+
+    assert verifier(NOON_S + 900).verify(*raw) == ALICE
+    with pytest.raises(RequestExpired):
+        verifier(NOON_S + 901).verify(*raw)
+
+
+@pytest.mark.parametrize("layout", ["{0} {1} {2}", "{0},{1},{2}", "{2}, {0}, {1}", "{1}, {2}, {0}"])
+def test_members_of_authorization_may_have_any_order_and_spaces_for_commas(layout: str) -> None:
+    raw = sign()
+    members = authorization(raw).partition(b" ")[2]
+
+    assert verifier().verify(*edited(raw, members, layout.format(*members.decode().split(", ")).encode())) == ALICE
+
+
 @pytest.mark.parametrize("expires", [b"0", b"604801", b"-1", b"", b"1e3", b" 60", b"9999999999", "٣".encode()])
 def test_presigned_lifetime_out_of_bounds_is_refused(expires: bytes) -> None:
     raw = sign("GET", expires_s=60, body=b"{}")
@@ -83,7 +107,7 @@ def test_presigned_lifetime_out_of_bounds_is_refused(expires: bytes) -> None:
         verifier().verify(*raw._replace(target=target))
 
 
-@pytest.mark.parametrize("member", ["Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature"])
+@pytest.mark.parametrize("member", ["Algorithm", "Credential", "Date", "SignedHeaders", "Signature"])
 def test_presigned_url_without_or_with_two_of_a_member_is_refused(member: str) -> None:
     raw = sign("GET", expires_s=60, body=b"{}")
     path, _, query = raw.target.partition(b"?")
@@ -360,7 +384,10 @@ def test_version_2_is_refused_with_a_clear_text(raw: Raw) -> None:
         (b"AWS4-HMAC-SHA256 Credential=a/b/c/d/e, SignedHeaders=host", "requires 'Signature' parameter"),
         (b"AWS4-HMAC-SHA256 Credential=a/b/c/d/e, SignedHeaders=host, Signature=12", "64 hexadecimal digits"),
         (b"AWS4-HMAC-SHA256 Credential=a/b/c/d, SignedHeaders=host, Signature=" + b"0" * 64, "5 slash-delimited"),
-        (b"AWS4-HMAC-SHA256 Credential=a/b/c/d/e, SignedHeaders=host Signature=" + b"0" * 64, "must be Credential"),
+        (
+            b"AWS4-HMAC-SHA256 Credential=a/b/c/d/e, SignedHeaders=host, X=1, Signature=" + b"0" * 64,
+            "must be Credential",
+        ),
         (b"AWS4-HMAC-SHA256 Credential=a/b/c//e, SignedHeaders=host, Signature=" + b"0" * 64, "5 slash-delimited"),
         (b"AWS4-HMAC-SHA256 Credential=a\nb/b/c/d/e, SignedHeaders=host, Signature=" + b"0" * 64, "5 slash-delimited"),
         (b"AWS4-ECDSA-P256-SHA256 Credential=a/b/c/d/e, SignedHeaders=host, Signature=" + b"0" * 64, "must start with"),
