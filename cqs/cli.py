@@ -11,12 +11,14 @@ import errno
 import os
 import sys
 from importlib import import_module
+from keyword import iskeyword
 
 import click
 
 from cqs import __version__
 from cqs.errors import ConfigError, CqsError
 from cqs.util.interrupt import INTERRUPTED, loading
+from cqs.util.terminal import escape_text
 
 _COMMANDS = {
     "serve": "Run the server.",
@@ -37,6 +39,8 @@ _COMMANDS = {
     "delete": "Delete received messages, or a queue.",
     "redrive": "Move messages out of a dead-letter queue.",
     "purge": "Delete all messages of a queue.",
+    "export": "Write queues and their messages to a file.",
+    "import": "Create queues and their messages from such a file.",
     "drain": "Drain a node before it is stopped.",
     "stats": "Show statistics of a server or a queue.",
     "metrics": "List all metrics.",
@@ -54,7 +58,7 @@ class _Lazy(click.Group):
         if cmd_name not in _COMMANDS:
             return None
         with loading():
-            command = import_module(f"cqs.commands.{cmd_name}").command
+            command = import_module(f"cqs.commands.{cmd_name}{'_' if iskeyword(cmd_name) else ''}").command
         assert isinstance(command, click.Command)
         return command
 
@@ -105,5 +109,5 @@ def _fail(text: str, code: int) -> None:
         sys.stdout.flush()
     except OSError:  # otherwise Python 3.14 tries it again at its end, prints a traceback and returns 120
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-    click.echo(f"cqs: {text}", err=True)
+    click.echo(f"cqs: {escape_text(text)}", err=True)
     sys.exit(code)

@@ -8,6 +8,8 @@ MESSAGE_SIZE_MAX = 1_048_576
 MESSAGE_SIZE_SETTING_MIN = 1_024
 BATCH_SIZE_MAX = 1_048_576
 BATCH_ENTRIES_MAX = 10
+IMPORT_ENTRIES_MAX = 100
+"""Of the extension ImportMessages."""
 RECEIVE_COUNT_MAX = 10
 WAIT_S_MAX = 20
 VISIBILITY_S_MAX = 43_200
@@ -40,6 +42,7 @@ RECREATE_WAIT_MS = 60_000
 PURGE_WAIT_MS = 60_000
 
 QUEUE_NAME = re.compile(r"[A-Za-z0-9_-]{1,80}|(?=.{6,80}\Z)[A-Za-z0-9_-]+\.fifo")
+QUEUE_ARN = re.compile(r"arn:[a-z-]{1,20}:sqs:[A-Za-z0-9_-]{1,64}:[0-9]{12}:[A-Za-z0-9_.-]{1,80}")
 BATCH_ENTRY_ID = re.compile(r"[A-Za-z0-9_-]{1,80}")
 PERMISSION_LABEL = re.compile(r"[A-Za-z0-9_-]{1,80}")
 GROUP_OR_DEDUP_ID = re.compile(r"[!-~]{1,128}")

@@ -11,7 +11,7 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from cqs.api.actions import batches, extensions, messages, move_tasks, permissions, queues, tags
+from cqs.api.actions import batches, extensions, imports, messages, move_tasks, permissions, queues, tags
 from cqs.api.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
@@ -78,6 +78,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(extensions.get_message),
     define(extensions.resend_message),
     define(extensions.change_messages),
+    define(imports.import_messages),
     define(extensions.health_check, is_on_queue=False),
     define(extensions.get_node_statistics, is_on_queue=False),
     define(extensions.drain_node, is_on_queue=False),

@@ -16,6 +16,8 @@ from urllib.parse import urlsplit
 
 from cqs.client.signer import Keys, sign_headers
 from cqs.errors import ConfigError, CqsError
+from cqs.limits import LIST_RESULTS_MAX
+from cqs.queue import name_of_arn
 
 TIMEOUT_S = 30.0
 """For a response, in addition to the time that the call itself waits."""
@@ -38,6 +40,10 @@ class CallFailed(CqsError):
     @property
     def is_not_found(self) -> bool:
         return self.code.endswith(_NOT_FOUND)
+
+    @property
+    def is_unknown_action(self) -> bool:
+        return self.code == "UnknownOperationException"
 
     def hinted(self, hint: str) -> CallFailed:
         """The same failure, with what to do."""
@@ -91,16 +97,42 @@ class Client:
         self.close()
 
     def queue_url(self, name: str) -> str:
-        """The URL of the queue with this name; a URL is returned unchanged. Raises CallFailed, which names the queue
-        and what to do if there is none."""
+        """The URL of the queue with this name or ARN; a URL is returned unchanged. Raises CallFailed, which names the
+        queue and what to do if there is none."""
         if "/" in name:
             return name
+        key = name_of_arn(name)
+        owner, queue = (None, name) if key is None else (key.account, key.name)
         try:
-            return str(self.call("GetQueueUrl", QueueName=name)["QueueUrl"])
+            return str(self.call("GetQueueUrl", QueueName=queue, QueueOwnerAWSAccountId=owner)["QueueUrl"])
         except CallFailed as error:
             if not error.is_not_found:
                 raise
             raise error.hinted(f"{name!r}; `cqs ls` lists the queues, `cqs create` creates one") from error
+
+    def find_queue(self, name: str) -> str | None:
+        """As `queue_url`; None if there is no such queue."""
+        try:
+            return self.queue_url(name)
+        except CallFailed as error:
+            if not error.is_not_found:
+                raise
+            return None
+
+    def queue_arn(self, name: str) -> str:
+        """The ARN of the queue with this name, URL or ARN. Raises CallFailed."""
+        answer = self.call("GetQueueAttributes", QueueUrl=self.queue_url(name), AttributeNames=["QueueArn"])
+        return str(answer["Attributes"]["QueueArn"])
+
+    def list_queues(self, **filters: object) -> list[str]:
+        """The URLs from all pages of ListQueues. Raises CallFailed."""
+        urls: list[str] = []
+        token = None
+        while True:
+            page = self.call("ListQueues", wait_s=0, MaxResults=LIST_RESULTS_MAX, NextToken=token, **filters)
+            urls += page.get("QueueUrls", [])
+            if not (token := page.get("NextToken")):
+                return urls
 
     def close(self) -> None:
         self._connection.close()

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import click
 
 from cqs.client.http import CallFailed
+from cqs.commands.parameters import Seconds, read_words
 from cqs.commands.server_command import Session, server_command
 
 
@@ -14,11 +15,9 @@ from cqs.commands.server_command import Session, server_command
 @click.argument("queue")
 @click.argument("what", type=click.Choice(["delete", "reveal", "hide", "hasten"]))
 @click.argument("message_ids", metavar="ID...", nargs=-1, required=True)
-@click.option(
-    "--for", "hide_s", type=int, metavar="SECONDS", help="How long to hide, counted from now; only with hide."
-)
+@click.option("--for", "hide_s", type=Seconds(), help="How long to hide, counted from now; only with hide.")
 def command(session: Session, queue: str, what: str, message_ids: Sequence[str], hide_s: int | None) -> None:
-    """Change messages by id. `cqs peek` shows the ids.
+    """Change messages by id. `cqs peek` shows the ids; - reads them from standard input.
 
     delete: in any state. reveal: make messages in flight visible now. hide: extend the time that messages in flight
     stay hidden. hasten: send delayed messages now, under new ids (standard queues only).
@@ -29,7 +28,7 @@ def command(session: Session, queue: str, what: str, message_ids: Sequence[str],
         raise click.UsageError("hide needs --for, and nothing else takes it")
     url = session.client.queue_url(queue)
     answer = session.client.call(
-        "ChangeMessages", QueueUrl=url, MessageIds=list(message_ids), Change=what, VisibilityTimeout=hide_s
+        "ChangeMessages", QueueUrl=url, MessageIds=read_words(message_ids), Change=what, VisibilityTimeout=hide_s
     )
     session.report(answer, answer["Changed"])
     if missed := answer.get("Missed"):

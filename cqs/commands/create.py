@@ -2,23 +2,60 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 
 import click
 
-from cqs.commands.server_command import Session, pairs, server_command
+from cqs.client.http import Client
+from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
+from cqs.commands.server_command import Session, server_command
+from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
 
 
 @server_command
 @click.argument("name")
-@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="For example VisibilityTimeout=60.")
+@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help=ATTRIBUTE_HELP)
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
-def command(session: Session, name: str, attribute: Sequence[str], tag: Sequence[str]) -> None:
+@click.option("--dead-letter", metavar="QUEUE", help="Its dead-letter queue, which is created if there is none.")
+@click.option(
+    "--max-receives",
+    type=click.IntRange(REDRIVE_COUNT_MIN, REDRIVE_COUNT_MAX),
+    metavar="N",
+    help=f"Receives after which a message moves to the dead-letter queue. [default: {REDRIVE_COUNT_DEFAULT}]",
+)
+def command(
+    session: Session,
+    name: str,
+    attribute: Sequence[str],
+    tag: Sequence[str],
+    dead_letter: str | None,
+    max_receives: int | None,
+) -> None:
     """Create a queue and print its URL; succeeds if it exists already with the same attributes."""
-    attributes = pairs("--attribute", attribute)
-    if name.endswith(".fifo"):
-        attributes.setdefault("FifoQueue", "true")
-    answer = session.client.call(
-        "CreateQueue", QueueName=name, Attributes=attributes or None, tags=pairs("--tag", tag) or None
-    )
+    client = session.client
+    attributes, tags = _of_type(name) | read_queue_attributes(attribute), pairs("--tag", tag)
+    if dead_letter is not None:
+        if "RedrivePolicy" in attributes:
+            raise click.UsageError("--dead-letter sets the RedrivePolicy; give only one of them")
+        if dead_letter == name or _of_type(dead_letter) != _of_type(name):
+            raise click.UsageError("--dead-letter must name another queue of the same type: both .fifo, or neither")
+        arn = client.queue_arn(_find_or_create(client, dead_letter))
+        policy = {"deadLetterTargetArn": arn, "maxReceiveCount": max_receives or REDRIVE_COUNT_DEFAULT}
+        attributes["RedrivePolicy"] = json.dumps(policy)
+    elif max_receives is not None:
+        raise click.UsageError("--max-receives needs --dead-letter")
+    answer = client.call("CreateQueue", QueueName=name, Attributes=attributes or None, tags=tags or None)
     session.report(answer, answer["QueueUrl"])
+
+
+def _of_type(name: str) -> dict[str, str]:
+    """The attribute that the name implies."""
+    return {"FifoQueue": "true"} if name.endswith(".fifo") else {}
+
+
+def _find_or_create(client: Client, queue: str) -> str:
+    """The queue's URL. One that is given by URL or ARN must exist."""
+    if not QUEUE_NAME.fullmatch(queue):
+        return client.queue_url(queue)
+    return str(client.call("CreateQueue", QueueName=queue, Attributes=_of_type(queue) or None)["QueueUrl"])

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import click
 
+from cqs.commands.parameters import read_words
 from cqs.commands.server_command import Session, confirmed, server_command
 
 
@@ -14,12 +15,15 @@ from cqs.commands.server_command import Session, confirmed, server_command
 @click.argument("handles", nargs=-1)
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion of a queue.")
 def command(session: Session, queue: str, handles: Sequence[str], is_sure: bool) -> None:
-    """Delete the messages with these receipt HANDLES (shown by `cqs receive -o json`); without any, the queue."""
+    """Delete the messages with these receipt HANDLES (shown by `cqs receive -o json`); without any, the queue.
+
+    A HANDLE of - reads them from standard input, and never deletes the queue.
+    """
     client = session.client
     if not handles:
         confirmed(is_sure, f"deleting the queue {queue} and all it holds")
         client.call("DeleteQueue", QueueUrl=client.queue_url(queue))
         return
     url = client.queue_url(queue)
-    for handle in handles:
+    for handle in read_words(handles):
         client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=handle)

@@ -2,12 +2,24 @@
 
 from __future__ import annotations
 
+import os
 import shlex
+from collections.abc import Mapping
+from contextlib import closing
 
 import click
 
+from cqs.client.http import CallFailed
+from cqs.commands.endpoint import client_of
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
+from cqs.identity import DEFAULT_ACCOUNT
 from cqs.runtime.sockets import local_url
+from cqs.util.terminal import escape_cell
+
+_KEY_NEEDED = (
+    "the server checks signatures: export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY of a key from `cqs key add` or "
+    "the console"
+)
 
 
 @click.command(cls=SettingsCommand)
@@ -15,18 +27,53 @@ from cqs.runtime.sockets import local_url
 def command(**given: object) -> None:
     """Print the environment variables that point AWS clients here: `eval $(cqs env)`.
 
-    Reads the same settings as `cqs serve`. AWS CLI 2 and all current SDKs read AWS_ENDPOINT_URL_SQS; AWS CLI 1 does
-    not and needs `aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...`. Credentials are printed only with auth = open,
-    where any will do.
+    Reads the same settings as `cqs serve`, so give it the same --port or --config. It then tries the server, unless
+    that has a public_url, and says on standard error what is missing. A key is printed only for a server that accepts
+    any; otherwise yours stays.
+
+    AWS CLI 2 and all current SDKs read AWS_ENDPOINT_URL_SQS; AWS CLI 1 does not and needs
+    `aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...`.
     """
     config = load_settings(given).config
-    listening = config.listening
-    any_key = {"AWS_ACCESS_KEY_ID": config.behaviour.account, "AWS_SECRET_ACCESS_KEY": "any"}
-    exports = {
-        "AWS_ENDPOINT_URL_SQS": listening.public_url or local_url(listening),
-        **(any_key if config.security.auth == "open" else {}),
-        "AWS_REGION": config.behaviour.region,
-        "AWS_DEFAULT_REGION": config.behaviour.region,
-    }
+    listening, account, region = config.listening, config.behaviour.account, config.behaviour.region
+    endpoint = listening.public_url or local_url(listening)
+    exports = {"AWS_ENDPOINT_URL_SQS": endpoint, "AWS_REGION": region, "AWS_DEFAULT_REGION": region}
+    is_open = config.security.auth == "open"
+    if listening.public_url:
+        missing = "" if is_open or os.environ.get("AWS_ACCESS_KEY_ID") else _KEY_NEEDED
+    else:
+        is_open, missing = _examine(endpoint, {**os.environ, **exports}, is_open)
+    if is_open:
+        # A key that is no account id selects the server's own account, whichever that is.
+        exports |= {
+            "AWS_ACCESS_KEY_ID": "any" if account == DEFAULT_ACCOUNT else account,
+            "AWS_SECRET_ACCESS_KEY": "any",
+        }
     for name, value in exports.items():
         click.echo(f"export {name}={shlex.quote(value)}")
+    if missing:
+        click.echo(f"cqs: {escape_cell(missing)}", err=True)
+
+
+def _examine(endpoint: str, environ: Mapping[str, str], is_open: bool) -> tuple[bool, str]:
+    """Whether the server accepts any key (`is_open` if it does not say), and what a client lacks; "" = nothing."""
+    failure = _try(endpoint, {"AWS_CA_BUNDLE": environ.get("AWS_CA_BUNDLE", "")})
+    if failure is None:
+        return True, ""
+    if isinstance(failure.__cause__, ConnectionRefusedError):
+        return is_open, f"no server at {endpoint} yet; if one runs, give `cqs env` the --port or --config that it got"
+    if failure.code != "MissingAuthenticationToken":
+        return is_open, str(failure)
+    if not environ.get("AWS_ACCESS_KEY_ID"):
+        return False, _KEY_NEEDED
+    failure = _try(endpoint, environ)
+    return False, "" if failure is None else f"{_KEY_NEEDED} ({failure})"
+
+
+def _try(endpoint: str, environ: Mapping[str, str]) -> CallFailed | None:
+    with closing(client_of(endpoint, environ)) as client:
+        try:
+            client.call("ListQueues", MaxResults=1)
+        except CallFailed as error:
+            return error
+    return None

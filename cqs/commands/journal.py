@@ -19,6 +19,7 @@ from cqs.events import EventName, Line
 from cqs.journal.files import JournalFile, find_files, finish_leftovers, prune
 from cqs.journal.reader import decode_events, text_of_file
 from cqs.util.plural import counted
+from cqs.util.terminal import escape_json
 
 _POLL_S = 0.2
 _ALL = 1 << 62
@@ -94,13 +95,13 @@ def tail(folder: Path, count: int, follow: bool) -> None:
         newest = text_of_file(found[-1], 0)
         shown, read = _shown(newest.raw, count)
         for text in shown:
-            click.echo(text)
+            click.echo(escape_json(text))
         newest.refuse_damaged()
     elif not follow:
         click.echo(f"There are no journal files in {folder}.", err=True)
     if follow:
         for text in _followed(folder, _find_ends(found, read)):
-            click.echo(text)
+            click.echo(escape_json(text))
 
 
 @command.command("prune")

@@ -6,8 +6,10 @@ import sys
 
 import click
 
-from cqs.commands.server_command import Session, server_command, shown
+from cqs.commands.parameters import Seconds
+from cqs.commands.server_command import Session, server_command
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
+from cqs.util.terminal import escape_text
 
 
 @server_command
@@ -15,12 +17,11 @@ from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
 @click.option("-n", "--count", type=click.IntRange(1, RECEIVE_COUNT_MAX), default=1, show_default=True)
 @click.option(
     "--wait",
-    type=click.IntRange(0, WAIT_S_MAX),
+    type=Seconds(click.IntRange(0, WAIT_S_MAX)),
     default=0,
-    metavar="SECONDS",
-    help="Wait up to this long for a message.",
+    help=f"Wait up to this long for a message, {WAIT_S_MAX}s at most.",
 )
-@click.option("--visibility", type=int, metavar="SECONDS", help="Visibility timeout.")
+@click.option("--visibility", type=Seconds(), help="Visibility timeout.")
 @click.option("--delete", "is_deleting", is_flag=True, help="Delete the messages after printing them.")
 def command(session: Session, queue: str, count: int, wait: int, visibility: int | None, is_deleting: bool) -> None:
     """Receive messages and print their bodies; they are hidden for the visibility timeout.
@@ -46,15 +47,10 @@ def command(session: Session, queue: str, count: int, wait: int, visibility: int
         click.echo("no messages", err=True)
     for message in messages:
         if not session.is_json:
-            click.echo(_on_screen(message["Body"]) if _is_screen() else message["Body"])
+            click.echo(escape_text(message["Body"]) if _is_screen() else message["Body"])
         if is_deleting:
             client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
 
 
 def _is_screen() -> bool:
     return sys.stdout.isatty()
-
-
-def _on_screen(body: str) -> str:
-    """The body with control characters escaped, which a terminal would obey: anybody may have sent it."""
-    return "".join(one if one in "\n\t" else shown(one) for one in body)

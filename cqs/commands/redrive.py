@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from cqs.client.http import CallFailed
+from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import MOVE_RATE_MAX
 
@@ -21,7 +22,10 @@ POLL_S = 1.0
     "--rate", type=click.IntRange(1, MOVE_RATE_MAX), metavar="N", help="Maximum number of messages per second."
 )
 @click.option(
-    "--wait", "is_waiting", is_flag=True, help="Wait until it is done; exits with 1 if it failed or was cancelled."
+    "--wait",
+    "is_waiting",
+    is_flag=True,
+    help="Show progress until it is done; exits with 1 if it failed or was cancelled.",
 )
 @click.option("--list", "is_listing", is_flag=True, help="Show the tasks of this queue, newest first.")
 @click.option("--cancel", "is_cancelling", is_flag=True, help="Cancel the running task of this queue.")
@@ -35,13 +39,13 @@ def command(
     is_cancelling: bool,
 ) -> None:
     """Move the messages of a dead-letter queue back to where they came from; list and cancel such tasks."""
-    source = _arn(session, queue)
+    source = session.client.queue_arn(queue)
     if is_listing:
         _show(session, _tasks(session, source))
     elif is_cancelling:
         _cancel(session, source)
     else:
-        started = _started(session, source, None if target is None else _arn(session, target), rate)
+        started = _started(session, source, None if target is None else session.client.queue_arn(target), rate)
         if is_waiting:
             _wait(session, source)
         else:
@@ -57,12 +61,6 @@ def _started(session: Session, source: str, destination: str | None, rate: int |
         if "configured as a Dead Letter Queue" not in str(error):
             raise
         raise error.hinted("no queue names it in its RedrivePolicy (`cqs set QUEUE` shows that)") from error
-
-
-def _arn(session: Session, queue: str) -> str:
-    url = session.client.queue_url(queue)
-    answer = session.client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["QueueArn"])
-    return str(answer["Attributes"]["QueueArn"])
 
 
 def _tasks(session: Session, source: str) -> list[dict[str, Any]]:
@@ -81,8 +79,11 @@ def _cancel(session: Session, source: str) -> None:
 
 
 def _wait(session: Session, source: str) -> None:
-    while (task := _tasks(session, source)[0])["Status"] in ("RUNNING", "CANCELLING"):
-        time.sleep(POLL_S)
+    with showing_progress() as show:
+        while (task := _tasks(session, source)[0])["Status"] in ("RUNNING", "CANCELLING"):
+            moved, total = task["ApproximateNumberOfMessagesMoved"], task.get("ApproximateNumberOfMessagesToMove", "?")
+            show(f"moved {moved} of {total}")
+            time.sleep(POLL_S)
     _show(session, [task])
     if task["Status"] != "COMPLETED":
         raise CallFailed(f"the move is {task['Status']}: {task.get('FailureReason', 'see --list')}")

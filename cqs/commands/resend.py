@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 
 import click
 
+from cqs.commands.parameters import STDIN, STDIN_NAME, Seconds, read_words
 from cqs.commands.server_command import Session, server_command
+from cqs.util.text import decode_text
 
 
 @server_command
 @click.argument("queue")
 @click.argument("message_ids", metavar="ID...", nargs=-1, required=True)
 @click.option("--to", "target", metavar="QUEUE", help="Destination. [default: the same queue]")
-@click.option("--body", metavar="TEXT", help="New body. [default: that of each message]")
-@click.option("--delay", type=int, metavar="SECONDS")
+@click.option("--body", metavar="TEXT", help="New body; - reads standard input. [default: that of each message]")
+@click.option("--delay", type=Seconds())
 @click.option("--delete", "is_deleting", is_flag=True, help="Delete the original once the copy is stored.")
 def command(
     session: Session,
@@ -25,11 +28,16 @@ def command(
     delay: int | None,
     is_deleting: bool,
 ) -> None:
-    """Send copies of the messages with these ids (`cqs peek` shows them). Prints the new ids."""
+    """Send copies of the messages with these ids (`cqs peek` shows them; - reads them from standard input). Prints
+    the new ids."""
+    if body == STDIN:
+        if STDIN in message_ids:
+            raise click.UsageError("standard input can hold the body or the ids, not both")
+        body = decode_text(sys.stdin.buffer.read(), STDIN_NAME)
     client = session.client
     url = client.queue_url(queue)
     to = None if target is None else client.queue_url(target)
-    for message_id in message_ids:
+    for message_id in read_words(message_ids):
         answer = client.call(
             "ResendMessage",
             QueueUrl=url,

@@ -9,16 +9,23 @@ from typing import Any
 import click
 
 from cqs.client.http import CallFailed
-from cqs.commands.server_command import Session, pairs, server_command
+from cqs.commands.parameters import STDIN, Seconds, read_attributes
+from cqs.commands.server_command import Session, server_command
 from cqs.limits import BATCH_ENTRIES_MAX, BATCH_SIZE_MAX
 
 
 @server_command
 @click.argument("queue")
-@click.argument("body", required=False)
+@click.argument("body", required=False, callback=lambda ctx, param, body: None if body == STDIN else body)
 @click.option("--lines", is_flag=True, help="Send each line of standard input as one message.")
-@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="A message attribute of type String.")
-@click.option("--delay", type=int, metavar="SECONDS")
+@click.option(
+    "-a",
+    "--attribute",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="A message attribute of type String; file://PATH reads the value.",
+)
+@click.option("--delay", type=Seconds())
 @click.option("--group", metavar="ID", help="MessageGroupId.")
 @click.option("--dedup-id", metavar="ID", help="MessageDeduplicationId; with --lines, the line's number is appended.")
 def command(
@@ -35,7 +42,7 @@ def command(
     if body is not None and lines:
         raise click.UsageError("--lines reads standard input; leave BODY out")
     attributes = {
-        name: {"DataType": "String", "StringValue": value} for name, value in pairs("--attribute", attribute).items()
+        name: {"DataType": "String", "StringValue": value} for name, value in read_attributes(attribute).items()
     }
     common: dict[str, Any] = {"DelaySeconds": delay, "MessageGroupId": group, "MessageAttributes": attributes or None}
     url = session.client.queue_url(queue)

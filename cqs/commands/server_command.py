@@ -14,6 +14,7 @@ import click
 
 from cqs.client.http import CallFailed, Client
 from cqs.commands.endpoint import client_of
+from cqs.util.terminal import escape_cell, escape_json, escape_text
 
 NOT_FOUND, INTERRUPTED = 3, 130
 
@@ -37,10 +38,10 @@ class Session:
         if self.is_json:
             self.show_json(value)
         else:
-            click.echo(text)
+            click.echo(escape_text(str(text)))
 
     def show_json(self, value: object) -> None:
-        click.echo(json.dumps(value, indent=2, ensure_ascii=False))
+        click.echo(escape_json(json.dumps(value, indent=2, ensure_ascii=False)))
 
 
 def server_command(function: Callable[..., None]) -> click.Command:
@@ -61,7 +62,7 @@ def server_command(function: Callable[..., None]) -> click.Command:
         except CallFailed as error:
             if not error.is_not_found:
                 raise
-            click.echo(f"cqs: {error}", err=True)
+            click.echo(f"cqs: {escape_text(str(error))}", err=True)
             sys.exit(NOT_FOUND)
         finally:
             session.client.close()
@@ -80,18 +81,10 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
 def _column(title: str, values: Sequence[object]) -> list[str]:
     """Title and cells, padded to one width."""
     is_right = [_is_number(value) for value in values]
-    cells = [title, *map(shown, values)]
+    cells = [title, *map(escape_cell, values)]
     width = max(map(len, cells))
     places = [bool(values) and all(is_right), *is_right]
     return [cell.rjust(width) if right else cell.ljust(width) for cell, right in zip(cells, places, strict=True)]
-
-
-def pairs(parameter: str, given: Sequence[str]) -> dict[str, str]:
-    """Parses NAME=VALUE options; a usage error names an invalid one."""
-    for text in given:
-        if "=" not in text or text.startswith("="):
-            raise click.UsageError(f"{parameter}: {text!r} is not NAME=VALUE")
-    return dict((text.partition("=")[0], text.partition("=")[2]) for text in given)
 
 
 def confirmed(is_sure: bool, what: str) -> None:
@@ -102,8 +95,3 @@ def confirmed(is_sure: bool, what: str) -> None:
 
 def _is_number(value: object) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool)
-
-
-def shown(value: object) -> str:
-    """The value as text, in which everything that is not printable is an escape."""
-    return "".join(one if one.isprintable() else one.encode("unicode_escape").decode() for one in str(value))

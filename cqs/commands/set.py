@@ -6,18 +6,19 @@ from collections.abc import Sequence
 
 import click
 
-from cqs.commands.server_command import Session, pairs, server_command
+from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
+from cqs.commands.server_command import Session, server_command
 
 
 @server_command
 @click.argument("queue")
-@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="For example VisibilityTimeout=60.")
+@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help=ATTRIBUTE_HELP)
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
 @click.option("--untag", multiple=True, metavar="NAME", help="Remove a tag.")
 def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequence[str], untag: Sequence[str]) -> None:
     """Change attributes and tags of a queue; without options, show them."""
     client = session.client
-    attributes, tags = pairs("--attribute", attribute), pairs("--tag", tag)
+    attributes, tags = read_queue_attributes(attribute), pairs("--tag", tag)
     url = client.queue_url(queue)
     if attributes:
         client.call("SetQueueAttributes", QueueUrl=url, Attributes=attributes)

@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from cqs.commands.parameters import Seconds
 from cqs.commands.server_command import Session, server_command, table
 from cqs.util.plural import counted
 
@@ -29,7 +30,7 @@ _ROWS = {
 @server_command
 @click.argument("queue", required=False)
 @click.option("--watch", is_flag=True, help="Refresh until Ctrl-C.")
-@click.option("--every", type=click.FloatRange(0.1), default=2.0, show_default=True, metavar="SECONDS")
+@click.option("--every", type=Seconds(click.FloatRange(0.1)), default=2.0, show_default=True)
 def command(session: Session, queue: str | None, watch: bool, every: float) -> None:
     """Show statistics of the server, or of one QUEUE as this node sees it. Ten-minute sums lag by some seconds."""
     url = None if queue is None else session.client.queue_url(queue)

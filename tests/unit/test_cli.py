@@ -83,19 +83,6 @@ def test_a_list_is_one_flag_with_commas_or_several_flags(given: list[str]) -> No
     assert json.loads(run("config", "--format", "json", *given))["cassandra"]["value"] == "a,b,c"
 
 
-def test_env_prints_exports_for_a_shell() -> None:
-    lines = run("env", "--port", "9400", "--host", "0.0.0.0", "--account", "111122223333").splitlines()
-
-    assert lines[0] == "export AWS_ENDPOINT_URL_SQS=http://127.0.0.1:9400"
-    assert "export AWS_ACCESS_KEY_ID=111122223333" in lines
-    assert {line.split("=")[0] for line in lines[1:]} == {
-        "export AWS_ACCESS_KEY_ID",
-        "export AWS_SECRET_ACCESS_KEY",
-        "export AWS_REGION",
-        "export AWS_DEFAULT_REGION",
-    }
-
-
 def test_env_names_the_public_url() -> None:
     assert "AWS_ENDPOINT_URL_SQS=https://q.example" in run("env", "--public-url", "https://q.example")
 

@@ -3,11 +3,17 @@ Unix times in milliseconds."""
 
 from __future__ import annotations
 
+from typing import Annotated
+
 import msgspec
 
+from cqs.api.shapes.batches import BatchResultErrorEntry
 from cqs.api.shapes.messages import MessageAttributeValue
 from cqs.api.shapes.queues import ListQueuesRequest
 from cqs.api.shapes.shape import Int32, Output, Shape
+
+_Count = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
+_Time = Annotated[int, msgspec.Meta(ge=0, lt=2**48)]
 
 
 class PeekMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
@@ -95,6 +101,33 @@ class ChangeMessagesResult(Output, frozen=True, kw_only=True, gc=False):
 
     changed: int
     missed: list[str] = []
+
+
+class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True):
+    """A message with its past. `visible_at` is when its delay ends; 0 = it has none."""
+
+    message_body: str
+    message_attributes: dict[str, MessageAttributeValue] = {}
+    message_group_id: str | None = None
+    message_deduplication_id: str | None = None
+    trace_header: str | None = None
+    visible_at: _Time = 0
+    receive_count: _Count = 0
+    first_receive_timestamp: _Time = 0
+    dead_letter_queue_source_arn: str | None = None
+
+
+class ImportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    queue_url: str
+    entries: list[ImportEntry]
+
+
+class ImportMessagesResult(Output, frozen=True, kw_only=True, gc=False):
+    """`message_ids` are those of the first entries, which are stored. `failed` says why the next one is not; its id is
+    its index."""
+
+    message_ids: list[str]
+    failed: BatchResultErrorEntry | None = None
 
 
 class DrainNodeRequest(Shape, frozen=True, kw_only=True, gc=False):

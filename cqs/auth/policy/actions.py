@@ -19,6 +19,7 @@ OWNER_ONLY = frozenset(
         "DrainNode",
         "GetNodeStatistics",
         "HealthCheck",
+        "ImportMessages",
         "ListMessageMoveTasks",
         "ListQueueTags",
         "ListQueues",

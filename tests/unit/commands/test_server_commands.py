@@ -29,9 +29,11 @@ class Shell:
     """Runs commands in a thread, because the server needs the event loop."""
 
     node: Measured
+    account: str = "000000000000"
 
     async def run(self, *arguments: str, given: str | bytes | None = None) -> Result:
         env = {"AWS_ENDPOINT_URL_SQS": f"http://127.0.0.1:{self.node.door.port}"}
+        env |= {"AWS_ACCESS_KEY_ID": self.account, "AWS_SECRET_ACCESS_KEY": "any"}
         return await asyncio.to_thread(CliRunner().invoke, cli, arguments, given, env)
 
     async def text(self, *arguments: str, given: str | None = None) -> str:

@@ -1,0 +1,97 @@
+"""`cqs export`: writes queues and their messages as JSON lines."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+import click
+
+from cqs.client.http import CallFailed, Client
+from cqs.commands.copying import peek_all
+from cqs.commands.export_format import VERSION, End, Header, MessageLine, QueueLine, encode_line
+from cqs.commands.progress import showing_progress
+from cqs.commands.server_command import Session, server_command
+from cqs.util.plural import counted
+
+
+@server_command
+@click.argument("queues", metavar="[QUEUE]...", nargs=-1)
+@click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
+@click.option("--no-messages", is_flag=True, help="Only the queues; this works with any SQS server.")
+def command(session: Session, queues: Sequence[str], path: str, no_messages: bool) -> None:
+    """Write queues (all, unless some are named) and their messages as JSON lines, for `cqs import`.
+
+    Nothing is received or changed. Delayed messages and those in flight are included. For an exact copy, stop senders
+    and receivers first. FILE is replaced only by a complete export.
+    """
+    client = session.client
+    urls = [client.queue_url(queue) for queue in queues] or client.list_queues()
+    described = _describe_all(client, urls)
+    count = 0
+    with _writing(path) as file, showing_progress() as show:
+
+        def count_one() -> None:
+            nonlocal count
+            count += 1
+            show(f"exporting: {counted(count, 'message')}")
+
+        file.write(encode_line(Header(VERSION)))
+        file.writelines(map(encode_line, described.values()))
+        for url, queue in () if no_messages else described.items():
+            try:
+                file.writelines(encode_line(MessageLine(queue.name, one)) for one in peek_all(client, url, count_one))
+            except CallFailed as error:
+                if not error.is_unknown_action:
+                    raise
+                raise error.hinted("messages need a CQS without --strict; --no-messages leaves them out") from error
+        file.write(encode_line(End(len(described), count)))
+    summary = f"exported {counted(len(described), 'queue')} and {counted(count, 'message')}"
+    if path != "-" and session.is_json:
+        session.show_json({"Queues": len(described), "Messages": count})
+    else:
+        click.echo(summary, err=True)
+
+
+def _describe_all(client: Client, urls: Sequence[str]) -> dict[str, QueueLine]:
+    """By URL; a queue that is named twice comes once."""
+    by_name: dict[str, tuple[str, QueueLine]] = {}
+    for url in urls:
+        queue = _describe(client, url)
+        if by_name.setdefault(queue.name, (url, queue))[1].arn != queue.arn:
+            raise click.UsageError(f"two accounts have a queue {queue.name}; export them one by one")
+    return dict(by_name.values())
+
+
+def _describe(client: Client, url: str) -> QueueLine:
+    attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
+    arn = attributes.pop("QueueArn")
+    settable = {
+        name: value
+        for name, value in attributes.items()
+        if not name.startswith("Approximate") and not name.endswith("Timestamp")
+    }
+    return QueueLine(arn.rpartition(":")[2], arn, settable, client.call("ListQueueTags", QueueUrl=url).get("Tags", {}))
+
+
+@contextmanager
+def _writing(name: str) -> Iterator[BinaryIO]:
+    """A regular file is written as NAME.partial, which only its owner can read, and renamed when it is on disk."""
+    if name == "-":
+        yield sys.stdout.buffer
+        sys.stdout.buffer.flush()
+    elif os.path.exists(name) and not os.path.isfile(name):
+        with open(name, "wb") as file:
+            yield file
+    else:
+        path = Path(name).resolve()
+        partial = path.with_name(f"{path.name}.partial")
+        with open(partial, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        partial.replace(path)

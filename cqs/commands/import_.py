@@ -1,0 +1,130 @@
+"""`cqs import`: creates the queues of an export and stores its messages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+
+import click
+import msgspec
+
+from cqs import limits
+from cqs.api.shapes.extensions import ImportEntry
+from cqs.client.http import CallFailed, Client
+from cqs.commands.copying import to_import_entry
+from cqs.commands.export_format import BadLine, End, MessageLine, QueueLine, decode_lines
+from cqs.commands.import_queues import Target, create_queues, translate_arns, warn
+from cqs.commands.parameters import STDIN, STDIN_NAME
+from cqs.commands.progress import showing_progress
+from cqs.commands.server_command import Session, server_command
+from cqs.errors import CqsError, UnreadableText
+from cqs.util.plural import counted
+from cqs.util.text import read_lines
+
+BATCH_BYTES = limits.BATCH_SIZE_MAX // 2
+
+
+@server_command
+@click.argument("path", metavar="[FILE]", default=STDIN)
+@click.option("--skip", type=click.IntRange(0), default=0, metavar="N", help="Leave out the first N messages.")
+def command(session: Session, path: str, skip: int) -> None:
+    """Create the queues of FILE (or standard input), written by `cqs export`, and add their messages.
+
+    A queue that exists keeps its settings and its messages. Importing a file twice adds its messages twice: after a
+    failure, continue with the --skip that the error names.
+    """
+    name = STDIN_NAME if path == STDIN else path
+    with click.open_file(path, "rb") as file, showing_progress() as show:
+        importer = _Importer(session.client, show, skip)
+        try:
+            importer.run(decode_lines(read_lines(file, name)))
+        except (BadLine, UnreadableText) as error:
+            where = f"{name}, " if isinstance(error, BadLine) else ""
+            raise CqsError(f"{where}{str(error).removesuffix('.')}. {importer.describe_state()}") from error
+        except KeyboardInterrupt:
+            warn(f"interrupted. {importer.describe_state()}")
+            raise
+    queues, messages = len(importer.targets), importer.imported
+    text = f"imported {counted(queues, 'queue')} and {counted(messages, 'message')}"
+    session.report({"Queues": queues, "Messages": messages}, text)
+
+
+@dataclass(eq=False)
+class _Importer:
+    """Imports lines in their order, so that what is stored is always the first messages of the file."""
+
+    client: Client
+    show: Callable[[str], None]
+    skip: int
+    targets: Mapping[str, Target] = field(default_factory=dict)
+    imported: int = 0
+    _seen: int = 0
+    _in_doubt: int = 0
+    _url: str = ""
+    _batch: dict[int, ImportEntry] = field(default_factory=dict)
+    """Messages for `_url` that are not sent yet, by line number."""
+    _batch_bytes: int = 0
+
+    def run(self, lines: Iterable[tuple[int, QueueLine | MessageLine | End]]) -> None:
+        """Raises BadLine or UnreadableText, once the messages before that line are stored."""
+        queues: dict[int, QueueLine] = {}
+        try:
+            for number, line in lines:
+                if isinstance(line, QueueLine):
+                    queues[number] = line
+                    continue
+                if not self.targets:
+                    self.targets = create_queues(self.client, queues)
+                if isinstance(line, MessageLine):
+                    self._add(number, line)
+                elif (line.queues, line.messages) != (len(queues), self._seen):
+                    had = f"{counted(line.queues, 'queue')} and {counted(line.messages, 'message')}"
+                    warn(f"the export had {had}; this file has {len(queues)} and {self._seen}")
+        except (BadLine, UnreadableText):
+            self._flush()
+            raise
+        self._flush()
+
+    def describe_state(self) -> str:
+        doubt = f", and perhaps the next {self._in_doubt}" if self._in_doubt else ""
+        resume = f"; --skip {self.skip + self.imported} continues from there" if self.skip + self.imported else ""
+        return f"{counted(self.imported, 'message')} imported{doubt}{resume}."
+
+    def _add(self, number: int, line: MessageLine) -> None:
+        self._seen += 1
+        if self._seen <= self.skip:
+            return
+        target = self.targets.get(line.queue)
+        if target is None:
+            raise BadLine(number, f"the export has no queue {line.queue}")
+        try:
+            entry = to_import_entry(line.message)
+        except ValueError as error:
+            raise BadLine(number, str(error)) from error
+        if source := entry.dead_letter_queue_source_arn:
+            source = translate_arns(source, target, self.targets)
+            entry = msgspec.structs.replace(entry, dead_letter_queue_source_arn=source)
+        size = len(msgspec.json.encode(entry))
+        is_full = len(self._batch) == limits.IMPORT_ENTRIES_MAX or self._batch_bytes + size > BATCH_BYTES
+        if is_full or target.url != self._url:
+            self._flush()
+        self._url, self._batch[number] = target.url, entry
+        self._batch_bytes += size
+
+    def _flush(self) -> None:
+        if not self._batch:
+            return
+        numbers, entries = list(self._batch), msgspec.to_builtins(list(self._batch.values()))
+        self._batch, self._batch_bytes, self._in_doubt = {}, 0, len(numbers)
+        try:
+            answer = self.client.call("ImportMessages", QueueUrl=self._url, Entries=entries)
+        except CallFailed as error:
+            if 400 <= error.status < 500:
+                self._in_doubt = 0
+            reason = "messages need a CQS without --strict" if error.is_unknown_action else str(error)
+            raise BadLine(numbers[0], reason) from error
+        stored = len(answer["MessageIds"])
+        self.imported, self._in_doubt = self.imported + stored, 0
+        if "Failed" in answer:
+            raise BadLine(numbers[stored], answer["Failed"]["Message"])
+        self.show(f"importing: {counted(self.imported, 'message')}")

@@ -1,0 +1,119 @@
+"""Creates the queues of an export, in the caller's account and region.
+
+Attributes that name queues are set once all queues exist, so their order does not matter. A RedriveAllowPolicy comes
+last: it may have been narrowed after a queue began to use that dead-letter queue.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+import click
+
+from cqs.client.http import CallFailed, Client
+from cqs.commands.export_format import BadLine, QueueLine
+from cqs.limits import QUEUE_NAME
+from cqs.util.terminal import escape_cell
+
+_LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
+_ARN = re.compile(r"arn:[a-z-]+:sqs:(?P<region>[\w*?-]*):(?P<account>[0-9]{12}):(?P<name>[\w.*?-]+)")
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A queue of the export, with its URL and attributes on the server."""
+
+    number: int
+    line: QueueLine
+    url: str
+    attributes: Mapping[str, str]
+    is_new: bool
+
+    @property
+    def arn(self) -> str:
+        return self.attributes["QueueArn"]
+
+
+def create_queues(client: Client, lines: Mapping[int, QueueLine]) -> dict[str, Target]:
+    """Takes the queues by their line numbers and returns them by name. One that exists is not changed; a warning says
+    how it differs. Raises BadLine."""
+    targets: dict[str, Target] = {}
+    for number, line in lines.items():
+        if not QUEUE_NAME.fullmatch(line.name):
+            raise BadLine(number, f"{line.name[:100]!r} is not a valid name of a queue")
+        if line.name in targets:
+            raise BadLine(number, f"a second queue named {line.name}")
+        with _blaming(number):
+            targets[line.name] = _create(client, number, line)
+    for name in _LINKS:
+        for target in targets.values():
+            if target.is_new and target.line.attributes.get(name):
+                with _blaming(target.number):
+                    _link(client, target, name, translate_arns(target.line.attributes[name], target, targets))
+    for target in targets.values():
+        if not target.is_new:
+            _warn_of_differences(client, target, targets)
+    return targets
+
+
+def translate_arns(text: str, owner: Target, targets: Mapping[str, Target]) -> str:
+    """Rewrites the ARNs of queues in the account that `owner` came from, also patterns, to where they are now. Other
+    ARNs, such as principals and topics, stay."""
+    _, partition, _, new_region, account, _ = owner.arn.split(":")
+
+    def translate(arn: re.Match[str]) -> str:
+        if f":{arn['account']}:" not in owner.line.arn:
+            return arn[0]
+        is_pattern = "*" in arn["region"] or "?" in arn["region"]
+        if arn["name"] in targets and not is_pattern:
+            return targets[arn["name"]].arn
+        return f"arn:{partition}:sqs:{arn['region'] if is_pattern else new_region}:{account}:{arn['name']}"
+
+    return _ARN.sub(translate, text)
+
+
+def _create(client: Client, number: int, line: QueueLine) -> Target:
+    url = client.find_queue(line.name)
+    is_new = url is None
+    if url is None:
+        plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
+        url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=line.tags or None)["QueueUrl"]
+    attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
+    return Target(number, line, url, attributes, is_new)
+
+
+def _link(client: Client, target: Target, name: str, text: str) -> None:
+    """A dead-letter queue may have been deleted, or left out of the export."""
+    dead = _ARN.search(text) if name == "RedrivePolicy" else None
+    if dead is not None and client.find_queue(dead[0]) is None:
+        warn(f"{target.line.name} gets no RedrivePolicy: there is no queue {dead['name']}")
+    else:
+        client.call("SetQueueAttributes", QueueUrl=target.url, Attributes={name: text})
+
+
+def _warn_of_differences(client: Client, target: Target, targets: Mapping[str, Target]) -> None:
+    with _blaming(target.number):
+        tags = client.call("ListQueueTags", QueueUrl=target.url).get("Tags", {})
+    different = [
+        name
+        for name, value in target.line.attributes.items()
+        if target.attributes.get(name) != (translate_arns(value, target, targets) if name in _LINKS else value)
+    ]
+    different += [f"tag {name}" for name, value in target.line.tags.items() if tags.get(name) != value]
+    if different:
+        warn(f"{target.line.name} exists and keeps its settings; the export has another {', '.join(different)}")
+
+
+def warn(text: str) -> None:
+    click.echo(f"cqs: {escape_cell(text)}", err=True)
+
+
+@contextmanager
+def _blaming(number: int) -> Iterator[None]:
+    try:
+        yield
+    except CallFailed as error:
+        raise BadLine(number, str(error)) from error

@@ -1,0 +1,89 @@
+"""Kinds of arguments and options that several commands take: durations, NAME=VALUE, `file://`, and `-` for standard
+input."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+import click
+
+from cqs.config import values
+from cqs.util.text import decode_text, read_lines, read_text
+
+STDIN, STDIN_NAME = "-", "standard input"
+ATTRIBUTE_HELP = "For example VisibilityTimeout=5m, Policy=file://policy.json, or Policy=- for standard input."
+_FILE = "file://"
+_DURATION = values.duration(0, sys.maxsize)
+_IN_SECONDS = (
+    "DelaySeconds",
+    "KmsDataKeyReusePeriodSeconds",
+    "MessageRetentionPeriod",
+    "ReceiveMessageWaitTimeSeconds",
+    "VisibilityTimeout",
+)
+
+
+class Seconds(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.3
+    """Seconds, as a number or with a unit: 300, 5m. `number` says which numbers are valid."""
+
+    name = "duration"
+
+    def __init__(self, number: click.ParamType[Any] = click.INT) -> None:
+        self._number = number
+
+    def convert(self, value: object, param: click.Parameter | None, ctx: click.Context | None) -> object:
+        if isinstance(value, str) and value[-1:].isalpha():
+            try:
+                time_ms = _DURATION.read(value)
+            except ValueError:
+                self.fail(f"{value!r} is neither seconds nor a time such as 90s, 5m, 2h or 4d", param, ctx)
+            assert isinstance(time_ms, int)
+            value = str(time_ms / 1_000).removesuffix(".0")
+        return self._number.convert(value, param, ctx)
+
+
+def pairs(parameter: str, given: Sequence[str]) -> dict[str, str]:
+    """Parses NAME=VALUE options; a usage error names an invalid one."""
+    for text in given:
+        if "=" not in text or text.startswith("="):
+            raise click.UsageError(f"{parameter}: {text!r} is not NAME=VALUE")
+    return dict((text.partition("=")[0], text.partition("=")[2]) for text in given)
+
+
+def read_attributes(given: Sequence[str]) -> dict[str, str]:
+    """Parses `--attribute` options. A value `file://PATH` stands for that file's text, without its last line end."""
+    return {name: _read_value(value) for name, value in pairs("--attribute", given).items()}
+
+
+def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
+    """As `read_attributes`. Also, `-` stands for standard input, and seconds may have a unit."""
+    attributes = read_attributes(given)
+    for name, value in attributes.items():
+        if value == STDIN:
+            value = decode_text(sys.stdin.buffer.read(), STDIN_NAME).strip()
+            if not value:
+                raise click.UsageError(f"{name}: {STDIN_NAME} is empty; `{name}=` sets it to nothing")
+        if name in _IN_SECONDS:
+            value = str(Seconds(click.STRING).convert(value, click.Option(["--attribute"]), None))
+        attributes[name] = value
+    return attributes
+
+
+def _read_value(value: str) -> str:
+    if not value.startswith(_FILE):
+        return value
+    try:
+        path = values.with_home(value.removeprefix(_FILE))
+    except ValueError as error:
+        raise click.UsageError(f"{value}: {error}") from error
+    return read_text(path).removesuffix("\n")
+
+
+def read_words(given: Sequence[str]) -> list[str]:
+    """Ids or handles; `-` stands for those on standard input, separated by spaces or lines."""
+    words = [word for word in given if word != STDIN]
+    if STDIN in given:
+        words += [word for line in read_lines(sys.stdin.buffer, STDIN_NAME) for word in line.split()]
+    return words

@@ -1,0 +1,78 @@
+"""ImportMessages: stores messages that come from another queue or server, with their past.
+
+Each is a new message with a new id, and retention counts from now. To the store, the cache and the event listeners it
+is an ordinary send. As in a move between queues, a FIFO message claims only a sequence number: its deduplication id is
+kept but not compared, since two messages that were sent more than five minutes apart may share one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from cqs import digests, limits
+from cqs.message import Message
+from cqs.queue import Queue, Settings
+from cqs.service import message_rules
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
+from cqs.store.interface import Wanted
+
+
+class Imported(msgspec.Struct, frozen=True, kw_only=True):
+    """A message and its past; 0 and None = it has none."""
+
+    given: MessageInput
+    visible_ms: int = 0
+    receive_count: int = 0
+    first_receive_ms: int = 0
+    source_arn: str | None = None
+
+
+def check(given: MessageInput, settings: Settings) -> None:
+    """As `message_rules.check`, without the rules that a queue may have got after it took the message."""
+    message_rules.check(given, _relax(settings))
+
+
+async def store(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[str]:
+    """Stores checked messages in their order and in one commit, and returns their ids. Durable when it returns. Raises
+    StoreUnavailable if nothing was stored, OutcomeUnknown if that is not known."""
+    write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
+    addresses = write_path.allocate_addresses(queue, len(imports))
+    messages = [
+        _build_message(queue.settings, one, address, sender_id, now_ms)
+        for one, address in zip(imports, addresses, strict=True)
+    ]
+    if queue.settings.is_fifo:
+        await write_path.append_deduplicated(queue, messages, [Wanted("", "", address) for address in addresses], 0)
+    else:
+        await write_path.append(queue, messages)
+    return [message.message_id for message in messages]
+
+
+def _relax(settings: Settings) -> Settings:
+    return msgspec.structs.replace(settings, message_size_max=limits.MESSAGE_SIZE_MAX, is_content_dedup=True)
+
+
+def _build_message(settings: Settings, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:
+    """A FIFO queue delays every message from its sent time, so that is set back by the part of the delay that is
+    over."""
+    given, is_fifo = one.given, settings.is_fifo
+    delay_max_ms = settings.delay_ms if is_fifo else limits.DELAY_S_MAX * 1_000
+    delay_ms = min(max(one.visible_ms - now_ms, 0), delay_max_ms)
+    return Message(
+        address=address,
+        body=given.body,
+        md5=digests.raw_of_body(given.body),
+        sent_ms=now_ms - (settings.delay_ms - delay_ms) if is_fifo else now_ms,
+        visible_ms=now_ms + delay_ms if delay_ms else 0,
+        sender_id=sender_id,
+        attributes=given.attributes,
+        trace_header=given.trace_header,
+        group=given.group,
+        dedup_id=message_rules.dedup_id_of(given, _relax(settings)) if is_fifo else None,
+        source_arn=one.source_arn,
+        earlier_receives=one.receive_count,
+        earlier_first_ms=one.first_receive_ms,
+    )

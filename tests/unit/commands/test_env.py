@@ -1,0 +1,72 @@
+"""`cqs env` prints what works, or says what is missing."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+
+import pytest
+from click.testing import CliRunner
+
+from cqs.api.auth.access import OpenAccess
+from cqs.api.request import Head, Request
+from cqs.cli import cli
+from cqs.errors import InvalidClientTokenId, MissingAuthenticationToken
+from cqs.identity import Caller
+from tests.protocol.measured import measured
+
+
+async def env(port: int, *flags: str, key: str | None = None) -> tuple[dict[str, str], str]:
+    """Returns the exports and standard error."""
+    environ = {"AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": key}
+    result = await asyncio.to_thread(CliRunner().invoke, cli, ["env", "--port", str(port), *flags], None, environ)
+    assert result.exit_code == 0, result.output
+    return dict(line.removeprefix("export ").split("=") for line in result.stdout.splitlines()), result.stderr
+
+
+async def test_open_server_gets_a_key_for_its_own_account() -> None:
+    async with measured() as node:
+        exports, note = await env(node.door.port, "--host", "0.0.0.0")
+        of_account, _ = await env(node.door.port, "--account", "111122223333")
+
+    assert (exports, note) == (
+        {
+            "AWS_ENDPOINT_URL_SQS": f"http://127.0.0.1:{node.door.port}",
+            "AWS_ACCESS_KEY_ID": "any",
+            "AWS_SECRET_ACCESS_KEY": "any",
+            "AWS_REGION": "us-east-1",
+            "AWS_DEFAULT_REGION": "us-east-1",
+        },
+        "",
+    )
+    assert of_account["AWS_ACCESS_KEY_ID"] == "111122223333"
+
+
+async def test_absent_server_is_told_beside_the_exports() -> None:
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        exports, note = await env(closed.getsockname()[1])
+
+    assert "AWS_ACCESS_KEY_ID" in exports
+    assert note.startswith(f"cqs: no server at {exports['AWS_ENDPOINT_URL_SQS']}") and "--port" in note
+
+
+@pytest.mark.parametrize(("key", "is_missing"), [(None, True), ("WRONG", True), ("RIGHT", False)])
+async def test_key_of_the_user_stays_if_the_server_checks_it(
+    monkeypatch: pytest.MonkeyPatch, key: str | None, is_missing: bool
+) -> None:
+    admit = OpenAccess.authenticate
+
+    def authenticate(access: OpenAccess, request: Request, head: Head) -> Caller:
+        if b"authorization" not in head:
+            raise MissingAuthenticationToken
+        if b"Credential=RIGHT/" not in head[b"authorization"]:
+            raise InvalidClientTokenId
+        return admit(access, request, head)
+
+    monkeypatch.setattr(OpenAccess, "authenticate", authenticate)
+    async with measured() as node:
+        exports, note = await env(node.door.port, key=key)
+
+    assert "AWS_ACCESS_KEY_ID" not in exports and "AWS_SECRET_ACCESS_KEY" not in exports
+    assert ("`cqs key add`" in note, bool(note)) == (is_missing, is_missing)
