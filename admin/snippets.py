@@ -31,12 +31,14 @@ EXTENSION_ACTIONS = frozenset(
         "GetMessage",
         "GetNodeStatistics",
         "HealthCheck",
+        "ImportMessages",
         "PeekMessages",
         "ResendMessage",
     }
 )
 _WORD = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 _FETCHED = re.compile(r"(file|fileb|https?)://", re.IGNORECASE)
+_READ_BY_CQS = re.compile(r"=file://|(\A|=)-\Z")
 _LINE_END = "\n"
 _KEYS = '--user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"'
 
@@ -159,9 +161,11 @@ _Translator = Callable[[Mapping[str, Any], Names], list[str] | None]
 
 
 def to_cqs_arguments(action: str, params: Params, names: Names) -> list[str] | None:
-    """The words after `cqs`; None = there is no such command."""
+    """The words after `cqs`; None = there is no such command, or it would read a file or standard input in place of a
+    value."""
     translate = _ACTIONS.get(action)
-    return translate(params, names) if translate is not None else None
+    words = translate(params, names) if translate is not None else None
+    return None if words is None or any(map(_READ_BY_CQS.search, words)) else words
 
 
 def _line(command: str, options: list[str], *given: str) -> list[str]:

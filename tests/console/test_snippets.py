@@ -115,3 +115,18 @@ async def test_curl_signs_where_that_is_asked_for(mode: str) -> None:
 
     assert texts[-1].startswith("curl ")
     assert ('--user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"' in texts[-1]) == (mode == "signed")
+
+
+@pytest.mark.parametrize(
+    ("action", "params"),
+    [
+        ("SendMessage", {"MessageBody": "-"}),
+        (
+            "SendMessage",
+            {"MessageBody": "x", "MessageAttributes": {"a": {"DataType": "String", "StringValue": "file://a"}}},
+        ),
+        ("SetQueueAttributes", {"Attributes": {"KmsMasterKeyId": "-"}}),
+    ],
+)
+def test_no_command_is_offered_that_would_read_a_file_or_standard_input(action: str, params: dict[str, object]) -> None:
+    assert snippets.to_cqs_arguments(action, {"QueueUrl": "orders", **params}, snippets.Names("", ACCOUNT)) is None
