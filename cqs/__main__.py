@@ -5,6 +5,8 @@ import sys
 
 def main() -> None:
     """The console script."""
+    if sys.platform == "win32":
+        sys.exit("cqs: Windows is not supported natively; run CQS in WSL or Docker")
     try:
         from cqs.util.interrupt import loading
 

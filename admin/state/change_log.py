@@ -24,6 +24,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from cqs.util import system
 from cqs.util.files import held
 
 FILE_BYTES_MAX = 8_000_000
@@ -166,7 +167,7 @@ def _write(descriptor: int, content: bytes) -> None:
     """Durable when it returns. Also raises OSError when only a part fitted; the next line is then separated from it."""
     if os.write(descriptor, content) < len(content):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-    os.fsync(descriptor)
+    system.sync(descriptor)
 
 
 def _file(directory: Path, number: int) -> Path:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import platform
-import resource
-import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -20,13 +18,11 @@ from cqs.metrics.histogram import Histogram
 from cqs.metrics.timed import LayerTimes
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
+from cqs.util import system
 
 from ..context import RequestContext
 from ..snippets import labelled_snippets
 from ..state.probes import locate_nodes
-
-PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-_MAX_RSS_UNIT = 1 if sys.platform == "darwin" else 1_024
 
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,7 +64,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         process=os.getpid(),
         started_ms=metrics.started_ms,
         is_leader=metrics.is_leader(),
-        memory=_memory(),
+        memory=system.read_resident_bytes(),
         lag=_timing("", metrics.loop_lag),
         commit=_timing("", metrics.commit_duration),
         jobs=metrics.commit_jobs.total / metrics.commit_jobs.count if metrics.commit_jobs.count else 0,
@@ -166,12 +162,3 @@ def _timing(name: str, histogram: Histogram) -> Timing:
 
 def _by_count(timing: Timing) -> int:
     return -timing.count
-
-
-def _memory() -> int:
-    """The process's memory in bytes; where the system does not report it, its peak."""
-    try:
-        with open("/proc/self/statm", encoding="ascii") as file:
-            return int(file.read().split()[1]) * PAGE_BYTES
-    except (OSError, ValueError, IndexError):
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * _MAX_RSS_UNIT

@@ -22,7 +22,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO
 
-from cqs.util.files import lock
+from cqs.util import system
+from cqs.util.files import lock, sync
 
 _GzipFile: type[gzip.GzipFile]
 try:
@@ -115,14 +116,6 @@ def prune(folder: Path, bytes_max: int) -> tuple[int, int]:
     return files, freed
 
 
-def sync_folder(folder: Path) -> None:
-    fd = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
-
-
 def _finish(path: Path) -> bool:
     try:
         fd = os.open(path, os.O_RDONLY)
@@ -137,7 +130,7 @@ def _finish(path: Path) -> bool:
         target = path.with_suffix(".gz")
         if found.st_size and not target.exists():
             _compress(source, target)
-            sync_folder(path.parent)
+            sync(path.parent)
         path.unlink(missing_ok=True)
     return True
 
@@ -151,7 +144,7 @@ def _compress(source: BinaryIO, target: Path) -> None:
                 shutil.copyfileobj(source, packed, _COPY_BYTES)
             raw.flush()
             _let_the_same_read(raw.fileno(), os.fstat(source.fileno()))
-            os.fsync(raw.fileno())
+            system.sync(raw.fileno())
         part.rename(target)
     except OSError:
         part.unlink(missing_ok=True)

@@ -15,7 +15,6 @@ it out of that class, where it may.
 from __future__ import annotations
 
 import gc
-import os
 import random
 import select
 import socket
@@ -27,6 +26,7 @@ from cqs.clock import SystemClock
 from cqs.journal.calls import GOODBYE, pack_report
 from cqs.journal.options import JournalOptions
 from cqs.journal.recorder import Recorder
+from cqs.util import system
 from cqs.util.frames import framed, take_frames
 
 _TICK_S = 1.0
@@ -86,8 +86,7 @@ def _report(link: socket.socket, recorder: Recorder, trouble: str = "") -> None:
 
 def main() -> None:
     """Runs the process, in idle time, until its server is gone."""
-    with suppress(OSError):
-        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    system.lower_priority()
     gc.set_threshold(_GARBAGE_AFTER)
     with socket.socket(fileno=int(sys.argv[1])) as link:
         serve(link, Recorder(JournalOptions.unpacked(sys.argv[2]), SystemClock(), random.Random()))

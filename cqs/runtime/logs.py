@@ -30,6 +30,8 @@ from typing import Any, Protocol, TextIO
 import msgspec
 import structlog
 
+from cqs.util import system
+
 WAIT_S = 1.0
 
 
@@ -50,7 +52,7 @@ def open_output(stream: TextIO, wait_s: float = WAIT_S) -> Output:
     if not can_poll and not os.isatty(number):
         return _File(stream)
     try:
-        return _Pipe(os.open(f"/proc/self/fd/{number}", os.O_WRONLY | os.O_NONBLOCK | os.O_NOCTTY), False, wait_s)
+        return _Pipe(system.reopen_nonblocking(number), False, wait_s)
     except OSError:
         return _Pipe(os.dup(number), True, wait_s) if can_poll else _File(stream)
 

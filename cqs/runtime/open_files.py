@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 import resource
 
 import structlog
 
 from cqs.errors import CannotStart
+from cqs.util import system
 from cqs.util.plural import counted
 
 FILES_MIN = 64
@@ -21,8 +21,7 @@ def raise_limit() -> None:
     """Raises the soft limit, usually 1,024 and so less than `connections_max`, to the hard limit. Raises CannotStart if
     a server can't live with that."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with contextlib.suppress(OSError, ValueError):
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    system.raise_open_files_limit()
     if is_too_low(hard):
         raise CannotStart(
             f"this process may open {counted(hard, 'file')}, and a server needs {FILES_MIN}: raise the limit "

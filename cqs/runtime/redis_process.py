@@ -1,17 +1,14 @@
 """A private Redis server: a child process on a unix socket in its own folder, without persistence.
 
-It ends with this process, even if that is killed (on Linux the kernel signals it). It holds only a cache, so nothing is
-lost with it. If it dies by itself (out of memory, say), `restart_if_dead` starts another one. Otherwise its queues
-would be served from the store for ever, and FIFO queues not at all.
+It ends with this process, even if that is killed. It holds only a cache, so nothing is lost with it. If it dies by
+itself (out of memory, say), `restart_if_dead` starts another one. Otherwise its queues would be served from the store
+for ever, and FIFO queues not at all.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import ctypes
 import shutil
-import signal
 import subprocess
 import time
 from pathlib import Path
@@ -20,13 +17,13 @@ from urllib.parse import quote
 import structlog
 
 from cqs.errors import CannotStart
+from cqs.util import system
 from cqs.util.scratch import Scratch
 
 PROGRAMS = ("redis-server", "valkey-server")
 START_S_MAX = 10.0
 STOP_S_MAX = 5.0
 RESTART_S = 1.0
-_PR_SET_PDEATHSIG = 1
 _log = structlog.get_logger("cqs.redis_process")
 
 
@@ -102,9 +99,7 @@ class PrivateRedis:
 
     def _started(self) -> subprocess.Popen[bytes]:
         self._began_s = time.monotonic()
-        return subprocess.Popen(
-            self._command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, preexec_fn=_die_with_parent
-        )
+        return system.start_dependent(self._command)
 
     def _has_come_up(self, socket: Path) -> bool:
         end_s = time.monotonic() + START_S_MAX
@@ -116,12 +111,3 @@ class PrivateRedis:
 def find_program() -> str:
     """The path of the program, "" if it is not installed."""
     return next((found for name in PROGRAMS if (found := shutil.which(name))), "")
-
-
-def _die_with_parent() -> None:
-    """Runs in the child: makes it exit when the parent does, even if the parent had blocked the signal, but not on the
-    parent's Ctrl-C."""
-    signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    with contextlib.suppress(OSError, AttributeError):
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)

@@ -7,12 +7,11 @@
 
 A worker that stops resets no connections: those not yet accepted wait in the parent's sockets, and another worker
 accepts them. The first worker starts alone, so that a failure to start is reported once. When the parent is gone, the
-kernel tells the workers to stop. The parent has one thread and no event loop, so forking is safe.
+workers stop. The parent has one thread and no event loop, so forking is safe.
 """
 
 from __future__ import annotations
 
-import ctypes
 import json
 import os
 import signal
@@ -31,6 +30,7 @@ from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.runtime import gc_tuning
 from cqs.runtime.banner import Banner
 from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals
+from cqs.util import system
 from cqs.util.scratch import Scratch
 
 
@@ -67,7 +67,6 @@ HEALTHY_S = 10.0
 GRACE_S = 10.0
 """Added to the time that a worker has for its requests before it is killed."""
 TICK_S = 1.0
-_PR_SET_PDEATHSIG = 1
 _log = structlog.get_logger("cqs.workers")
 
 OnReady = Callable[[Banner], None]
@@ -134,19 +133,17 @@ class Supervisor:
 
     def run(self) -> int:
         """Runs until told to stop. Returns 0, or the first worker's exit code if it fails to start."""
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, self._signals)
-        gc_tuning.freeze_survivors()
-        try:
-            return self._run()
-        finally:
-            self._scratch.remove()
-            signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        with system.block_signals(self._signals):
+            gc_tuning.freeze_survivors()
+            try:
+                return self._run()
+            finally:
+                self._scratch.remove()
 
     def _run(self) -> int:
         self._start(self._slots[0])
         while True:
-            received = signal.sigtimedwait(self._signals, self._until_due_s())
-            number = received.si_signo if received is not None else 0
+            number = system.wait_for_signal(self._signals, self._until_due_s()) or 0
             if number in self._stop_signals:
                 return self._stop()
             if self._reload is not None and number in self._reload_signals:
@@ -193,7 +190,7 @@ class Supervisor:
         for number in self._signals - self._reload_signals:
             signal.signal(number, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, self._signals)
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
+        system.end_with_parent()
         code = 1
         try:
             code = self._serve(worker) if os.getppid() == self._parent else 0
@@ -256,15 +253,14 @@ class Supervisor:
         began_s = time.monotonic()
         self._signal_workers(signal.SIGTERM)
         while any(slot.pid for slot in self._slots):
-            received = signal.sigtimedwait(self._signals, max(0.0, began_s + self._stop_s_max - time.monotonic()))
+            number = system.wait_for_signal(self._signals, max(0.0, began_s + self._stop_s_max - time.monotonic()))
             passed_s = time.monotonic() - began_s
-            is_asked = received is not None and received.si_signo in self._stop_signals
-            if received is None or (is_asked and passed_s > SAME_SIGNAL_S):
+            if number is None or (number in self._stop_signals and passed_s > SAME_SIGNAL_S):
                 self._signal_workers(signal.SIGKILL)
                 for slot in self._slots:
                     if slot.pid:
                         os.waitpid(slot.pid, 0)
-                return 128 + (received.si_signo if received is not None else signal.SIGKILL)
+                return 128 + (number or signal.SIGKILL)
             self._reap()
         return 0
 

@@ -23,6 +23,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import cqs
+from cqs.util import system
 from cqs.util.frames import framed, take_frames
 
 _READ_BYTES = 1 << 18
@@ -60,7 +61,8 @@ class Child:
         self._out: deque[memoryview] = deque()
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
-        ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
+        with suppress(OSError):  # macOS refuses a size beyond its limit
+            ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
         held = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
         try:
             self._process = subprocess.Popen(
@@ -118,9 +120,8 @@ class Child:
             await asyncio.to_thread(self._process.wait, wait_s_max)
 
     def hurry(self) -> None:
-        """Takes it out of SCHED_IDLE, in which it hardly runs on a busy machine. Only root may: else it stays there."""
-        with suppress(OSError):
-            os.sched_setscheduler(self.pid, os.SCHED_OTHER, os.sched_param(0))
+        """Restores its priority, if allowed: at the lowest it hardly runs on a busy machine."""
+        system.restore_priority(self.pid)
 
     def kill(self) -> None:
         """Kills it; `ended` is called soon after."""

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from cqs.util import system
+
 
 def wait_for_lock(fd: int) -> None:
     """Locks the file for this process once nobody else holds it, even one that only checks who does."""
@@ -51,7 +53,7 @@ def sync(folder: Path) -> None:
     """Makes the folder's entries durable. Raises OSError."""
     opened = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(opened)
+        system.sync(opened)
     finally:
         os.close(opened)
 

@@ -8,6 +8,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from cqs.util import system
 from cqs.util.files import sync
 
 
@@ -26,7 +27,7 @@ def make_private_file(path: Path, content: bytes) -> None:
         with os.fdopen(descriptor, "wb") as file:
             file.write(content)
             file.flush()
-            os.fsync(file.fileno())
+            system.sync(file.fileno())
         with suppress(FileExistsError):
             os.link(part, path)
     finally:

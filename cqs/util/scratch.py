@@ -14,10 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from cqs.errors import CannotStart
+from cqs.util import system
 from cqs.util.files import lock
 
-SOCKET_PATH_BYTES_MAX = 107
-"""Of the path of a Unix socket, on Linux."""
 _NAME_BYTES_MAX = len("/redis.sock")
 """Of a socket's name in such a folder."""
 
@@ -36,7 +35,7 @@ class Scratch:
                 if lock(self._locked) and self.path.exists():
                     break
                 os.close(self._locked)  # Another process took it for a leftover before it was locked.
-        if len(os.fsencode(self.path)) + _NAME_BYTES_MAX > SOCKET_PATH_BYTES_MAX:
+        if len(os.fsencode(self.path)) + _NAME_BYTES_MAX > system.SOCKET_PATH_BYTES_MAX:
             self.remove()
             raise CannotStart(f"{self.path} is too long a path for Unix sockets; set TMPDIR to a shorter one")
 

@@ -7,11 +7,11 @@ process when the machine runs out of memory. Python then sees only a refused con
 from __future__ import annotations
 
 import sys
-from pathlib import Path
 
 from py4j.protocol import Py4JError, Py4JNetworkError
 from pyspark.errors import PySparkException
 
+from cqs.util import system
 from spark_jobs.common.errors import JobError
 
 SPARK_FAILURES = (Py4JError, PySparkException, ConnectionError)
@@ -70,8 +70,5 @@ def _is_raised(line: str) -> bool:
 
 
 def _free_mb() -> str:
-    try:
-        lines = Path("/proc/meminfo").read_text().splitlines()
-    except OSError:
-        return "an unknown number of"
-    return next((str(int(line.split()[1]) // 1_024) for line in lines if line.startswith("MemAvailable:")), "unknown")
+    free = system.read_available_bytes()
+    return "an unknown number of" if free is None else str(free >> 20)

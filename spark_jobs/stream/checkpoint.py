@@ -11,6 +11,7 @@ from pathlib import Path
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
+from cqs.util import system
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.staging import coalesce_if_small, local_frame
@@ -96,5 +97,5 @@ def replace_text(path: Path, text: str) -> None:
     with part.open("w") as file:
         file.write(text)
         file.flush()
-        os.fsync(file.fileno())
+        system.sync(file.fileno())
     os.replace(part, path)

@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from cqs.store.sqlite.errors import NO_SPACE
+from cqs.util import system
 
 FILE_NAME = "ballast"
 BYTES_MAX = 33 << 20
@@ -44,7 +45,7 @@ class DiskReserve:
         try:
             size = os.fstat(file).st_size
             self._bytes = max(self._bytes, size)
-            os.posix_fallocate(file, 0, self._bytes)
+            system.allocate(file, self._bytes)
             self.is_spent = False
         except OSError as error:
             self.is_spent = error.errno in NO_SPACE

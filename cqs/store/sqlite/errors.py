@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.util import system
 
 _NOTHING_DONE_AT_COMMIT = frozenset(
     {sqlite3.SQLITE_FULL, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_CORRUPT}
@@ -66,7 +67,7 @@ def _has_no_space(file: Path) -> bool:
     the disk's own figures need not show."""
     try:
         with tempfile.TemporaryFile(dir=file.parent) as space:
-            os.posix_fallocate(space.fileno(), 0, SPACE_BYTES)
+            system.allocate(space.fileno(), SPACE_BYTES)
     except OSError as error:
         return error.errno in NO_SPACE
     return False

@@ -97,6 +97,8 @@ def connect(path: Path, *, is_new: bool = False) -> sqlite3.Connection:
         for pragma in (
             f"busy_timeout={BUSY_MS}",
             f"page_size={PAGE_BYTES}",
+            "fullfsync=ON",  # macOS's fsync leaves the data in the drive's cache; no effect elsewhere
+            "checkpoint_fullfsync=ON",
             *(["auto_vacuum=INCREMENTAL"] if is_new else []),
             "journal_mode=WAL",
             "synchronous=FULL",
