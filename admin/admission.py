@@ -22,7 +22,8 @@ from .security.session import COOKIE, FLASH_COOKIE, Session
 
 NOT_HERE = (
     "The console is available only on this machine, as localhost or 127.0.0.1, until a user has a password. "
-    "Set one there under Users, or with `cqs user add`."
+    "Set one there under Users, or with `cqs user add`. A container counts as another machine: stop it, run "
+    "`docker run --rm -it -v VOLUME:/var/lib/cqs cqs user add NAME --role administrator --password`, start it again."
 )
 
 

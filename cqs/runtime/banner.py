@@ -33,6 +33,20 @@ class Banner:
     queue_count: int
     console: str = ""
     """Its URL, "" if it is off."""
+    is_local: bool = True
+    """It listens on loopback only."""
+
+    @property
+    def access(self) -> str:
+        """Who can reach the server."""
+        if self.is_local:
+            return "this machine or container only"
+        if self.auth != "open":
+            return "anyone who reaches the port and has an access key"
+        return (
+            "anyone who reaches the port may read and purge every queue; in Docker that is the container's network "
+            "and, unless -p begins with 127.0.0.1:, every machine that reaches the host"
+        )
 
     @property
     def key(self) -> tuple[str, str]:
@@ -58,6 +72,7 @@ class Banner:
             ("endpoint", self.endpoint),
             ("data", data),
             ("mode", _MODES[self.auth]),
+            ("access", self.access),
             ("queues", str(self.queue_count)),
             *((("console", self.console),) if self.console else ()),
             ("AWS CLI", self.aws_cli),
@@ -77,7 +92,7 @@ class Banner:
 
     def fields(self) -> dict[str, object]:
         """Fields for a log line that programs read."""
-        return {**self.facts(), "aws_cli": self.aws_cli, "boto3": self.boto3}
+        return {**self.facts(), "access": self.access, "aws_cli": self.aws_cli, "boto3": self.boto3}
 
 
 def announce(banner: Banner, log_format: str, **more: object) -> None:
@@ -86,4 +101,8 @@ def announce(banner: Banner, log_format: str, **more: object) -> None:
         with contextlib.suppress(OSError):
             sys.stderr.write(banner.text())
             sys.stderr.flush()
-    _log.info("serving", **(banner.facts() if sys.stderr.isatty() else banner.fields()), **more)
+    if banner.auth == "open" and not banner.is_local:
+        _log.warning("open_to_network", access=banner.access)
+    _log.info(
+        "serving", **(banner.facts() if sys.stderr.isatty() and log_format != "json" else banner.fields()), **more
+    )

@@ -22,7 +22,7 @@ from cqs.errors import ServiceUnavailable
 from cqs.runtime import wiring
 from cqs.runtime.backends import CacheServers, describe_data_location, resolve_data_dir
 from cqs.runtime.banner import Banner
-from cqs.runtime.sockets import local_url
+from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine
 from cqs.store.interface import Store
 
@@ -88,6 +88,7 @@ def build_banner(engine: Engine, config: Config, port: int) -> Banner:
         account=config.behaviour.account,
         queue_count=len(engine.registry),
         console=console_url(config, endpoint),
+        is_local=is_local(config.listening),
     )
 
 

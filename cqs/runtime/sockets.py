@@ -64,6 +64,11 @@ def resolve_addresses(listening: Listening, *, is_checked: bool) -> list[tuple[i
     return addresses
 
 
+def is_local(listening: Listening) -> bool:
+    """Whether the host has loopback addresses only. Raises ConfigError for an unknown host."""
+    return all(_is_loopback(address) for _, address in _resolve(listening.host))
+
+
 def local_url(listening: Listening, port: int | None = None) -> str:
     """The server's URL for clients on this machine; `port` is the actual port if 0 was configured."""
     host = listening.host

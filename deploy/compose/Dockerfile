@@ -1,8 +1,10 @@
-# CQS with the clients of Redis and Cassandra. Build it from the repository's root:
+# CQS with the clients of Redis and Cassandra. From the repository's root:
 #   docker build -f deploy/compose/Dockerfile -t cqs .
+#   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
 FROM python:3.13-slim AS build
 COPY . /source
 RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[redis,cassandra]"
+RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
 FROM python:3.13-slim
 # The user that deploy/kubernetes runs it as.
@@ -10,7 +12,9 @@ RUN useradd --system --uid 999 --create-home --home-dir /var/lib/cqs cqs
 COPY --from=build /opt/cqs /opt/cqs
 ENV PATH=/opt/cqs/bin:$PATH CQS_DATA_DIR=/var/lib/cqs CQS_LOG_FORMAT=json
 USER cqs
+VOLUME /var/lib/cqs
 EXPOSE 9324
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["cqs"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=60s CMD ["python", "/opt/cqs/entrypoint.py", "--health-check"]
+ENTRYPOINT ["python", "/opt/cqs/entrypoint.py"]
 CMD ["serve"]

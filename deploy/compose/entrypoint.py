@@ -1,0 +1,76 @@
+"""The image's entry point, which is the `cqs` command with a default for containers, and its health check.
+
+`docker run -p` forwards to the container's own address, never to its loopback. So a server without a `host` setting
+listens on all addresses, but only where that leaves it to `-p` who gets in: not in the host's network, and not in a
+Kubernetes pod, which the whole cluster reaches. A `host` that is set needs `open_to_network` as it does everywhere.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import ssl
+import sys
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from urllib.request import HTTPSHandler, ProxyHandler, build_opener
+
+INTERFACES = Path("/sys/class/net")
+_URL_FILE = "cqs-endpoint"
+"""In the temporary directory. It tells the health check where the server listens, which its flags may decide."""
+
+
+def is_isolated(environ: Mapping[str, str]) -> bool:
+    """Whether the container has a network of its own: there it sees virtual interfaces only, and no network card."""
+    return "KUBERNETES_SERVICE_HOST" not in environ and INTERFACES.is_dir() and not any(INTERFACES.glob("*/device"))
+
+
+def prepare_server(arguments: list[str], environ: Mapping[str, str]) -> dict[str, str]:
+    """The variables to add for `cqs serve` with these arguments. Notes its URL for the health check."""
+    from cqs.commands.options import load_settings
+    from cqs.commands.serve import command
+    from cqs.errors import ConfigError
+    from cqs.runtime.sockets import local_url
+
+    try:
+        loaded = load_settings(command.make_context("serve", arguments, resilient_parsing=True).params, environ)
+    except ConfigError:
+        return {}  # the command reports it
+    with suppress(OSError):
+        Path(tempfile.gettempdir(), _URL_FILE).write_text(local_url(loaded.config.listening))
+    is_forbidden = loaded.origins["open_to_network"] != "default" and not loaded.config.listening.is_open_to_network
+    if loaded.origins["host"] != "default" or is_forbidden or not is_isolated(environ):
+        return {}
+    is_open = loaded.config.security.auth == "open"
+    return {"CQS_HOST": "0.0.0.0"} | ({"CQS_OPEN_TO_NETWORK": "true"} if is_open else {})
+
+
+def check_health() -> None:
+    """Exits with 1 and the reason unless the server is ready. Its certificate is for other names than loopback."""
+    tls = ssl.create_default_context()
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    try:
+        url = Path(tempfile.gettempdir(), _URL_FILE).read_text()
+        build_opener(ProxyHandler({}), HTTPSHandler(context=tls)).open(f"{url}/ready", timeout=4).close()
+    except OSError as error:
+        sys.exit(f"not ready: {error}")
+
+
+def run_command() -> None:
+    """Process 1 gets no signal that it has no handler for, so `docker stop` needs one until the server has its own."""
+    signal.signal(signal.SIGTERM, lambda number, frame: os._exit(128 + number))
+    if sys.argv[1:2] == ["serve"]:
+        os.environ.update(prepare_server(sys.argv[2:], os.environ))
+    from cqs.__main__ import main
+
+    sys.argv[0] = "cqs"
+    main()
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] == ["--health-check"]:
+        check_health()
+    else:
+        run_command()

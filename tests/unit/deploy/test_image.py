@@ -1,0 +1,94 @@
+"""The Docker image without an engine: the Dockerfile's commands run as ordinary processes, on loopback."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import signal
+import subprocess
+from urllib.request import Request, urlopen
+
+import pytest
+
+from cqs.config import load
+from cqs.runtime.sockets import is_local
+from deploy.cluster.ports import free_ports
+from deploy.compose import entrypoint
+from tests import wheel
+from tests.integration.certificates import make_certificate, tls_flags
+from tests.integration.process import ROOT, serving_by
+
+OPEN = {"CQS_HOST": "0.0.0.0", "CQS_OPEN_TO_NETWORK": "true"}
+
+
+@pytest.fixture
+def interfaces(tmp_path, monkeypatch):
+    """Those of a container on a bridge."""
+    for name in ("lo", "eth0"):
+        (tmp_path / "net" / name).mkdir(parents=True)
+    monkeypatch.setattr(entrypoint, "INTERFACES", tmp_path / "net")
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    return tmp_path / "net"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "environ", "added"),
+    [
+        ([], {}, OPEN),
+        (["--in-memory", "--port", "9400"], {}, OPEN),
+        ([], {"CQS_AUTH": "signed"}, {"CQS_HOST": "0.0.0.0"}),
+        ([], {"CQS_HOST": "0.0.0.0"}, {}),
+        (["--host", "127.0.0.1"], {}, {}),
+        (["--no-open-to-network"], {}, {}),
+        ([], {"CQS_OPEN_TO_NETWORK": "true"}, OPEN),
+        ([], {"KUBERNETES_SERVICE_HOST": "kubernetes"}, {}),
+        ([], {"CQS_AUTH": "singed"}, {}),
+    ],
+)
+def test_only_a_server_without_a_host_listens_on_the_containers_network(interfaces, arguments, environ, added):
+    assert entrypoint.prepare_server(arguments, environ) == added
+    assert not added or not is_local(load({}, environ | added).config.listening)
+
+
+def test_the_host_of_a_file_counts(interfaces, tmp_path):
+    (tmp_path / "cqs.toml").write_text('host = "127.0.0.1"')
+
+    assert entrypoint.prepare_server(["--config", str(tmp_path / "cqs.toml")], {}) == {}
+
+
+def test_the_hosts_network_is_not_opened(interfaces):
+    (interfaces / "eth0" / "device").mkdir()
+
+    assert entrypoint.prepare_server([], {}) == {}
+
+
+@pytest.mark.slow
+def test_the_image_serves_is_healthy_stops_and_keeps_its_data(tmp_path):
+    text = (ROOT / "deploy" / "compose" / "Dockerfile").read_text().replace(" /source/", f" {ROOT}/")
+    text = re.sub(r"/opt/cqs|/var/lib/cqs", lambda found: f"{tmp_path}{found[0]}", text)
+    steps = dict(re.findall(r"(?m)^([A-Z]+) (.*)", text))
+    wheel.install(wheel.build(ROOT, "wheel", tmp_path), tmp_path / "opt" / "cqs")
+    subprocess.run(shlex.split(re.search(r"RUN (install .*)", text)[1]), check=True)
+    env = dict(word.split("=") for word in os.path.expandvars(steps["ENV"]).split())
+    env |= {"TMPDIR": str(tmp_path), "CQS_HOST": "127.0.0.1"}
+    (port,) = free_ports(["127.0.0.1"], 1)
+    words = [*json.loads(steps["ENTRYPOINT"]), *json.loads(steps["CMD"]), "--port", str(port)]
+
+    def check_health():
+        check = json.loads(steps["HEALTHCHECK"].partition(" CMD ")[2])
+        return subprocess.run(check, cwd=tmp_path, env=env, capture_output=True).returncode
+
+    assert (steps["VOLUME"], check_health()) == (env["CQS_DATA_DIR"], 1)
+    with serving_by(words, tmp_path, env) as server:
+        assert (check_health(), server.lines[-1]["access"]) == (0, "this machine or container only")
+        mapped = {"Host": "localhost:4566", "Content-Type": "application/x-www-form-urlencoded"}
+        with urlopen(Request(server.endpoint, b"Action=CreateQueue&QueueName=orders", mapped)) as answer:
+            assert b"http://localhost:4566/000000000000/orders" in answer.read()
+        assert server.stop(signal.Signals[steps["STOPSIGNAL"]])[0] == 0
+    assert check_health() == 1
+
+    make_certificate(tmp_path)
+    with serving_by([*words, *tls_flags(tmp_path)], tmp_path, env) as server:
+        assert (check_health(), server.lines[-1]["queues"]) == (0, 1)
