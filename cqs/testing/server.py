@@ -19,7 +19,6 @@ import sys
 import tempfile
 import threading
 from datetime import timedelta
-from pathlib import Path
 from typing import IO, Any, Self
 
 from cqs.errors import CannotStart, ConfigError, CqsError
@@ -124,7 +123,10 @@ class _Child:
     Ctrl-C in a debugger does not end it."""
 
     def __init__(self) -> None:
-        paths = [str(Path(__file__).parents[2]), *filter(None, [os.environ.get("PYTHONPATH")])]
+        if sys.platform == "win32":
+            raise CannotStart("Windows is not supported natively; run the tests in WSL or Docker")
+        from cqs.util.child_process import build_environment
+
         with contextlib.ExitStack() as opened:
             self._output: IO[bytes] = opened.enter_context(tempfile.TemporaryFile())
             ours, theirs = socket.socketpair()
@@ -137,7 +139,7 @@ class _Child:
                     stdout=self._output,
                     stderr=self._output,
                     pass_fds=(theirs.fileno(),),
-                    env=os.environ | {"PYTHONPATH": os.pathsep.join(paths)},
+                    env=build_environment(),
                     start_new_session=True,
                 )
             ours.settimeout(ANSWER_S_MAX)

@@ -30,7 +30,7 @@ _READ_BYTES = 1 << 18
 _SEND_BUFFER_BYTES = 4 << 20
 
 
-def _build_environment() -> dict[str, str]:
+def build_environment() -> dict[str, str]:
     """The environment in which a child imports this very `cqs`. site-packages stays behind the standard library, which
     an old backport installed there would otherwise hide."""
     root = str(Path(cqs.__file__).parents[1])
@@ -70,7 +70,7 @@ class Child:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 pass_fds=(theirs.fileno(), *pass_fds),
-                env=_build_environment(),
+                env=build_environment(),
             )
         except OSError:
             ours.close()

@@ -7,10 +7,13 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
+from cqs.errors import CannotStart
 from cqs.store.sqlite import disk_reserve
+from cqs.testing import Server
 from tests.cassandra_server import to_flags
 from tests.integration.process import ROOT, serving, until
 from tests.needs import needs
@@ -77,3 +80,13 @@ def test_windows_is_told_what_to_use_before_an_import_fails():
     done = subprocess.run([sys.executable, "-c", program, "serve"], cwd=ROOT, capture_output=True, text=True)
 
     assert (done.returncode, done.stderr) == (1, "cqs: Windows is not supported natively; run CQS in WSL or Docker\n")
+
+
+def test_a_server_for_tests_starts_on_macos_and_not_on_windows(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", LIKE_MACOS["PYTHONPATH"])
+    with Server() as server, urlopen(f"{server.url}/ready") as answer:
+        assert answer.status == 200
+
+    with monkeypatch.context() as patch, pytest.raises(CannotStart, match="WSL or Docker"):
+        patch.setattr(sys, "platform", "win32")
+        Server().__enter__()
