@@ -21,6 +21,8 @@ REDRIVE_COUNT_DEFAULT = 10
 REDRIVE_SOURCES_MAX = 10
 POLICY_SIZE_MAX = 8_192
 POLICY_STATEMENTS_MAX = 20
+POLICY_PRINCIPALS_MAX, POLICY_CONDITIONS_MAX = 50, 10
+"""Per statement."""
 IN_FLIGHT_MAX = 120_000
 TRACE_HEADER_MAX = 4_096
 """Not an SQS limit: SQS only requires an X-Ray header, which has a few hundred characters and counts towards no other

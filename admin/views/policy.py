@@ -10,7 +10,7 @@ from aiohttp import web
 from cqs.auth.authorize import authorize_queue
 from cqs.auth.policy import parser
 from cqs.auth.policy.actions import ALL
-from cqs.errors import AccessDenied, CqsError, InvalidAttributeValue, QueueDoesNotExist
+from cqs.errors import AccessDenied, CqsError, InvalidAttributeValue, OverLimit, QueueDoesNotExist
 from cqs.identity import ACCOUNT_ID, USER_NAME, Caller, Circumstances, Role
 from cqs.queue import Queue
 from cqs.service.permissions import GRANTABLE
@@ -57,7 +57,7 @@ async def check(context: RequestContext, form: Form) -> web.StreamResponse:
     text = form.text("policy").strip()
     try:
         count = len(parser.read(text).statements) if text else 0
-    except InvalidAttributeValue as error:
+    except (InvalidAttributeValue, OverLimit) as error:
         return context.page("policy_check.html", problem=str(error), count=0)
     return context.page("policy_check.html", problem="", count=count)
 

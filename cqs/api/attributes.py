@@ -71,7 +71,7 @@ def parse_redrive_allow(name: str, text: str) -> RedriveAllow | None:
         raise InvalidParameterValue.of(text, name, _BAD_ALLOW)
     try:
         permission = msgspec.convert(policy[_PERMISSION], RedrivePermission)
-        sources = msgspec.convert(policy.get(_SOURCES, []), tuple[str, ...])
+        sources = msgspec.convert(policy.get(_SOURCES), tuple[str, ...] | None) or ()
     except ValueError as error:
         raise InvalidParameterValue.of(text, name, _BAD_ALLOW) from error
     if (permission is RedrivePermission.BY_QUEUE) != bool(sources):
@@ -98,6 +98,8 @@ def _receive_count(name: str, text: str, count: object) -> int:
     """As on AWS, the number may also be a string."""
     is_text = isinstance(count, str) and count.isascii() and count.isdigit() and len(count) <= 5
     number = int(count) if is_text and isinstance(count, str) else count
+    if isinstance(count, float) and count.is_integer():
+        number = int(count)
     if (
         not isinstance(number, int)
         or isinstance(number, bool)

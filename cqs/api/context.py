@@ -24,6 +24,8 @@ _CREATING = frozenset(
 )
 _ACCOUNT = re.compile(r"[0-9]{12}")
 
+_SCOPE = re.compile(rb"Credential=[^/,\s]*/[0-9]{8}/([a-z0-9-]{1,32})/")
+
 
 class Context(msgspec.Struct, gc=False):
     """Belongs to one request. An action sets `undelivered` when it must know that its answer did not reach the
@@ -76,7 +78,7 @@ class Context(msgspec.Struct, gc=False):
             with suppress(AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueNameExists):
                 planned = Queue(account=name.account, name=name.name, region=region, uid=0, created_ms=0, modified_ms=0)
                 self.access.authorize(self.caller, "CreateQueue", planned)
-                return await queues.create(self.engine, name, changes, {})
+                return await queues.create(self.engine, name, changes, {}, self.read_region())
         return await self.engine.coherence.registry_sync.find(name)
 
     def confirm(self, queue: Queue) -> None:
@@ -85,6 +87,11 @@ class Context(msgspec.Struct, gc=False):
         caller = self.access.renewed(self.caller)
         self.access.authorize_call(caller, self.action)
         self.access.authorize(caller, self.action, self.engine.registry.get(queue.key) or queue)
+
+    def read_region(self) -> str:
+        """The region that the Authorization header is signed for, unverified; "" if it names none."""
+        scope = _SCOPE.search(self.head.get(b"authorization", b""))
+        return "" if scope is None else scope[1].decode()
 
     def queue_url(self, queue: Queue) -> str:
         """The queue's URL for this client."""

@@ -34,7 +34,7 @@ class Registry:
         self._by_name: dict[QueueName, Queue] = {}
         self._by_storage: dict[int, Queue] = {}
         self._names: dict[str, list[str]] = {}
-        self._sources: dict[str, list[str]] = {}
+        self._sources: dict[QueueName, list[str]] = {}
         self._discarded: OrderedDict[int, None] = OrderedDict()
         self._uids: set[int] = set()
 
@@ -66,12 +66,14 @@ class Registry:
         return None if key is None else self._by_name.get(key)
 
     def dead_letter_queue(self, queue: Queue) -> Queue | None:
-        """Its dead-letter queue; None if it has none configured, or that does not exist."""
+        """Its dead-letter queue; None if it has none configured, that does not exist, or it is the queue itself, whose
+        messages then stay where they are."""
         redrive = queue.settings.redrive
-        return None if redrive is None else self.of_arn(redrive.target_arn)
+        target = None if redrive is None else self.of_arn(redrive.target_arn)
+        return None if target is None or target.uid == queue.uid else target
 
     def get_receives_max(self, queue: Queue) -> int:
-        """After how many receives a message goes to the dead-letter queue; 0 = never, or that queue does not exist."""
+        """After how many receives a message goes to the dead-letter queue; 0 = never."""
         redrive = queue.settings.redrive
         return 0 if redrive is None or self.dead_letter_queue(queue) is None else redrive.receive_count_max
 
@@ -101,9 +103,9 @@ class Registry:
         self._uids.add(queue.uid)
         self._by_name[queue.key] = queue
         self._by_storage[queue.storage_id] = queue
-        target_arn = _target_of(queue)
-        if target_arn:
-            insort(self._sources.setdefault(target_arn, []), queue.name)
+        target = _target_of(queue)
+        if target is not None:
+            insort(self._sources.setdefault(target, []), queue.name)
 
     def discard(self, queue: Queue) -> None:
         """Removes the queue if the one of that name has this uid, and keeps it from coming back."""
@@ -131,28 +133,27 @@ class Registry:
 
     def sources(self, target: Queue, after: str, limit: int) -> list[Queue]:
         """Up to `limit` queues that have `target` as their dead-letter queue and names above `after`, in order."""
-        names = self._sources.get(target.arn, [])
+        names = self._sources.get(target.key, [])
         start = bisect_right(names, after)
         return [self._by_name[QueueName(target.account, name)] for name in names[start : start + limit]]
 
     def bereft(self, account: str) -> list[Queue]:
         """Queues of the account whose dead-letter queue does not exist."""
-        targets = [(name_of_arn(arn), names) for arn, names in self._sources.items()]
-        gone = [names for key, names in targets if key and key.account == account and key not in self._by_name]
+        gone = [names for key, names in self._sources.items() if key.account == account and key not in self._by_name]
         return [self._by_name[QueueName(account, name)] for names in gone for name in names]
 
     def _forget_source(self, queue: Queue) -> None:
-        target_arn = _target_of(queue)
-        if not target_arn:
+        target = _target_of(queue)
+        if target is None:
             return
-        names = self._sources[target_arn]
+        names = self._sources[target]
         names.pop(bisect_left(names, queue.name))
         if not names:
-            del self._sources[target_arn]
+            del self._sources[target]
 
 
-def _target_of(queue: Queue) -> str:
-    """The ARN of its dead-letter queue, "" if it has none; SQS requires it to be in the queue's own account."""
+def _target_of(queue: Queue) -> QueueName | None:
+    """The name of its dead-letter queue, if it has one; SQS requires it to be in the queue's own account."""
     redrive = queue.settings.redrive
     target = name_of_arn(redrive.target_arn) if redrive is not None else None
-    return redrive.target_arn if redrive is not None and target is not None and target.account == queue.account else ""
+    return target if target is not None and target.account == queue.account else None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from cqs.config import values
 from cqs.config.schema import Schema, Setting, setting, settings_of
@@ -210,14 +211,20 @@ class Storage:
     )
 
 
+class Unset(StrEnum):
+    """Defaults that mean something else than the same value given by the user; tell them apart with `is`."""
+
+    REGION = "us-east-1"
+
+
 @dataclass(frozen=True, slots=True)
 class Behaviour:
     """AWS behaviour"""
 
     region: str = setting(
-        "us-east-1",
+        Unset.REGION,
         values.text(pattern=r"[a-z0-9-]{1,32}", expects='a region such as "us-east-1"'),
-        "Region in queue ARNs.",
+        "Region in queue ARNs. If it is not set and auth is open, a new queue gets the region of its client.",
     )
     account: str = setting(
         "000000000000",

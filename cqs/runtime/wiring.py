@@ -31,6 +31,7 @@ from cqs.coherence.home_cache import HomeCache
 from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.config import Config
+from cqs.config.settings import Unset
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError
 from cqs.event_listener import CompositeListener, EventListener
@@ -210,7 +211,8 @@ def _build_node_metrics(
 def _build_tuning(config: Config) -> Tuning:
     behaviour = config.behaviour
     return Tuning(
-        region=behaviour.region,
+        region=str(behaviour.region),
+        is_region_fixed=behaviour.region is not Unset.REGION or config.security.auth != Mode.OPEN,
         is_purge_wait_on=behaviour.is_purge_wait,
         is_recreate_wait_on=behaviour.is_recreate_wait,
         is_auto_create_on=behaviour.is_auto_create,

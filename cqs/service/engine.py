@@ -28,6 +28,8 @@ class Tuning:
     """Service settings that do not belong to a queue."""
 
     region: str = "us-east-1"
+    is_region_fixed: bool = True
+    """If not, a new queue gets its client's region, and an ARN finds a queue by account and name alone."""
     is_purge_wait_on: bool = True
     """A second PurgeQueue within 60 s is refused, as on AWS."""
     is_recreate_wait_on: bool = False

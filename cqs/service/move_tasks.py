@@ -211,7 +211,7 @@ def _queue(engine: Engine, arn: str, parameter: str) -> Queue:
             "arn:<partition>:<service>:<region>:<account-id>:<resource-id>"
         )
     queue = engine.registry.of_arn(arn)
-    if queue is None or queue.arn != arn:
+    if queue is None or (engine.tuning.is_region_fixed and queue.arn != arn):
         raise missing(parameter)
     return queue
 

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 import msgspec
 
 from cqs import limits
+from cqs.auth.policy import parser
 from cqs.auth.policy.actions import OWNER_ONLY
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
 from cqs.queue import Queue
@@ -59,7 +60,9 @@ async def add(engine: Engine, queue: Queue, label: str, accounts: Sequence[str],
         statements = _statements_of(policy)
         if any(_label_of(one) == label for one in statements):
             raise InvalidParameterValue.of(label, "Label", "Already exists.")
-        return _with_statements(current, policy, [*statements, statement])
+        changed = _with_statements(current, policy, [*statements, statement])
+        parser.read(changed.settings.policy)
+        return changed
 
     await edit(engine, queue, change)
 
@@ -67,7 +70,8 @@ async def add(engine: Engine, queue: Queue, label: str, accounts: Sequence[str],
 async def remove(engine: Engine, queue: Queue, label: str) -> None:
     """Removes the statement with this label, and the policy along with its last statement. Raises InvalidParameterValue
     if there is none, MissingParameter, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
-    _check_label(label)
+    if not label:
+        raise MissingParameter.named("Label")
 
     def change(current: Queue) -> Queue:
         policy = _policy_of(current)
@@ -134,8 +138,4 @@ def _label_of(statement: object) -> object:
 
 def _with_statements(queue: Queue, policy: dict[str, object], statements: list[object]) -> Queue:
     text = msgspec.json.encode({**policy, "Statement": statements}).decode() if statements else ""
-    if len(statements) > limits.POLICY_STATEMENTS_MAX:
-        raise OverLimit(f"{len(statements)} statements were found, maximum allowed is {limits.POLICY_STATEMENTS_MAX}.")
-    if len(text.encode()) > limits.POLICY_SIZE_MAX:
-        raise OverLimit(f"The policy would be longer than {limits.POLICY_SIZE_MAX} bytes.")
     return msgspec.structs.replace(queue, settings=msgspec.structs.replace(queue.settings, policy=text))

@@ -85,9 +85,9 @@ def check_throughput(settings: Settings) -> None:
         )
 
 
-def check_redrive(registry: Registry, source: QueueName, region: str, settings: Settings) -> None:
-    """Raises InvalidParameterValue unless the dead-letter queue exists, is a different queue of the same account,
-    region and type, and allows this queue to use it."""
+def check_redrive(registry: Registry, source: QueueName, region: str | None, settings: Settings) -> None:
+    """Raises InvalidParameterValue unless the dead-letter queue is the queue itself, or exists, is of the same account,
+    region and type, and allows this queue to use it. `region` None = any."""
     redrive = settings.redrive
     if redrive is None:
         return
@@ -96,26 +96,26 @@ def check_redrive(registry: Registry, source: QueueName, region: str, settings: 
         raise _bad_redrive(redrive, "Invalid value for deadLetterTargetArn.")
     if key.account != source.account:
         raise _bad_redrive(redrive, "Dead-letter target owner should be same as the source.")
-    if redrive.target_arn.split(":")[3] != region:
+    if region is not None and redrive.target_arn.split(":")[3] != region:
         raise _bad_redrive(redrive, "Dead-letter target must be in same region as the source.")
     if key == source:
-        raise _bad_redrive(redrive, "A queue can't be its own dead-letter target.")
+        return
     target = registry.get(key)
     if target is None:
         raise _bad_redrive(redrive, "Dead letter target does not exist.")
-    if target.arn != redrive.target_arn:
+    if region is not None and target.arn != redrive.target_arn:
         raise _bad_redrive(redrive, "Invalid value for deadLetterTargetArn.")
     if target.settings.is_fifo != settings.is_fifo:
         raise _bad_redrive(redrive, "Dead-letter queue must be same type of queue as the source.")
-    if not _allows(target, f"arn:aws:sqs:{region}:{source.account}:{source.name}"):
+    if not _allows(target, source):
         raise _bad_redrive(redrive, "The dead-letter target's RedriveAllowPolicy does not allow this queue.")
 
 
-def _allows(target: Queue, source_arn: str) -> bool:
+def _allows(target: Queue, source: QueueName) -> bool:
     allow = target.settings.redrive_allow
     if allow is None or allow.permission is RedrivePermission.ALLOW_ALL:
         return True
-    return allow.permission is RedrivePermission.BY_QUEUE and source_arn in allow.source_arns
+    return allow.permission is RedrivePermission.BY_QUEUE and source in map(name_of_arn, allow.source_arns)
 
 
 def _bad_redrive(redrive: Redrive, reason: str) -> InvalidParameterValue:

@@ -49,10 +49,12 @@ from cqs.sharding.shard import shard_of
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
 
 
-async def create(engine: Engine, key: QueueName, changes: dict[str, object], tags: dict[str, str]) -> Queue:
+async def create(
+    engine: Engine, key: QueueName, changes: dict[str, object], tags: dict[str, str], client_region: str = ""
+) -> Queue:
     """Returns the new queue, or the existing one of that name if all the given attributes equal its own; tags are not
-    compared. Raises QueueNameExists, QueueDeletedRecently, what `queue_rules` and `check_new_tags` raise,
-    StoreUnavailable, OutcomeUnknown."""
+    compared. `client_region` goes into a new queue's ARN unless the server has a fixed region. Raises QueueNameExists,
+    QueueDeletedRecently, what `queue_rules` and `check_new_tags` raise, StoreUnavailable, OutcomeUnknown."""
     is_fifo = changes.get("is_fifo") is True
     queue_rules.check_name(key.name, is_fifo=is_fifo)
     queue_rules.check_type(changes, is_fifo=is_fifo)
@@ -64,10 +66,11 @@ async def create(engine: Engine, key: QueueName, changes: dict[str, object], tag
     settings = msgspec.structs.replace(Settings(), **implied)
     queue_rules.check_throughput(settings)
     await _load_dead_letter_queue(engine, settings)
-    queue_rules.check_redrive(engine.registry, key, engine.tuning.region, settings)
+    region = client_region if client_region and not engine.tuning.is_region_fixed else engine.tuning.region
+    _check_redrive(engine, key, region, settings)
     await _check_wait(engine, key)
     engine.cluster.membership.check()
-    queue = _new_queue(engine, key, settings, tags)
+    queue = _new_queue(engine, key, region, settings, tags)
     created = await _create_ready(engine, queue)
     return created if created.uid == queue.uid else _check_same(created, changes)
 
@@ -89,7 +92,7 @@ async def change_settings(
             return current
         queue_rules.check_throughput(settings)
         if "redrive" in changes:
-            queue_rules.check_redrive(engine.registry, current.key, current.region, settings)
+            _check_redrive(engine, current.key, current.region, settings)
         return msgspec.structs.replace(current, settings=settings, modified_ms=engine.clock.now_ms())
 
     changed = await edit(engine, queue, change)
@@ -199,12 +202,16 @@ async def _load_dead_letter_queue(engine: Engine, settings: Settings) -> None:
         await engine.coherence.registry_sync.load_by_arn(settings.redrive.target_arn)
 
 
-def _new_queue(engine: Engine, key: QueueName, settings: Settings, tags: dict[str, str]) -> Queue:
+def _check_redrive(engine: Engine, key: QueueName, region: str, settings: Settings) -> None:
+    queue_rules.check_redrive(engine.registry, key, region if engine.tuning.is_region_fixed else None, settings)
+
+
+def _new_queue(engine: Engine, key: QueueName, region: str, settings: Settings, tags: dict[str, str]) -> Queue:
     now_ms = engine.clock.now_ms()
     return Queue(
         account=key.account,
         name=key.name,
-        region=engine.tuning.region,
+        region=region,
         uid=_new_uid(engine),
         created_ms=now_ms,
         modified_ms=now_ms,
@@ -235,9 +242,17 @@ async def _create_ready(engine: Engine, queue: Queue) -> Queue:
 
 def _check_same(existing: Queue, changes: dict[str, object]) -> Queue:
     for field, value in changes.items():
-        if getattr(existing.settings, field) != value:
+        present = getattr(existing.settings, field)
+        if present != value and not (field == "policy" and _is_same_json(present, str(value))):
             raise QueueNameExists(queue_rules.WIRE_NAMES[field])
     return existing
+
+
+def _is_same_json(one: str, other: str) -> bool:
+    try:
+        return bool(msgspec.json.decode(one) == msgspec.json.decode(other))
+    except ValueError:
+        return False
 
 
 async def _check_wait(engine: Engine, key: QueueName) -> None:

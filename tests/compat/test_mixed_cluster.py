@@ -5,6 +5,7 @@ Each test runs twice: `a` is the old node and `b` the new one, then the reverse.
 
 from __future__ import annotations
 
+import json
 import re
 import secrets
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +14,7 @@ import pytest
 import redis
 
 from tests.compat.record import list_releases
-from tests.compat.server import Rejected, Server, create_keyspace, export, wait_until
+from tests.compat.server import ACCOUNT, Rejected, Server, create_keyspace, export, wait_until
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
@@ -136,6 +137,31 @@ def test_change_purge_and_deletion_of_a_queue_reach_the_other_node(nodes):
     wait_until(lambda: not is_listed(b, queue))
     with pytest.raises(Rejected, match=r"^QueueDoesNotExist"):
         send(b, queue, "after the deletion")
+
+
+@both_kinds
+def test_old_node_keeps_a_definition_that_only_the_new_one_accepts_and_its_messages(cluster, suffix):
+    old, new = cluster
+    queue = create_queue(new, old, suffix)
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "sqs:*"}
+    itself = {"deadLetterTargetArn": f"arn:aws:sqs:eu-west-2:{ACCOUNT}:{queue}", "maxReceiveCount": 1}
+    attributes = {
+        "Policy": json.dumps({"Statement": statement}),
+        "RedrivePolicy": json.dumps(itself, separators=(",", ":")),
+    }
+    new.call("SetQueueAttributes", queue, Attributes=attributes)
+    old.call("TagQueue", queue, Tags={"team": "shop"})
+    wait_until(lambda: new.call("ListQueueTags", queue).get("Tags"))
+    for node in cluster:
+        assert node.call("GetQueueAttributes", queue, AttributeNames=list(attributes))["Attributes"] == attributes
+
+    sent = send(new, queue, "stays")
+    for node in (old, old, new, old, new):
+        message = receive_one(node, queue)
+        assert message["MessageId"] == sent["MessageId"]
+        node.call("ChangeMessageVisibility", queue, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=0)
+    delete(new, queue, receive_one(new, queue))
+    assert is_empty(old, queue) and is_empty(new, queue)
 
 
 @both_kinds

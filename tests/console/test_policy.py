@@ -49,13 +49,13 @@ async def test_a_statement_is_built_listed_and_removed(desk: Desk, orders: Queue
 
 
 async def test_a_bad_policy_is_refused_with_the_reason_and_stays_typed(desk: Desk, orders: Queue) -> None:
-    text = '{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "sqs:Fly", "Resource": "*"}}'
+    text = '{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "Soar", "Resource": "*"}}'
 
     page = await desk.post(POLICY_PAGE, policy=text)
 
     assert page.status == 422
-    assert "action 'sqs:Fly' is not an SQS action" in page.words
-    assert "sqs:Fly" in page.text
+    assert "action 'Soar' is not of the form sqs:<name>" in page.words
+    assert "Soar" in page.text
     assert policy_of(desk, orders) == ""
 
 
@@ -77,6 +77,7 @@ async def test_a_policy_is_checked_while_it_is_typed(desk: Desk, orders: Queue) 
 
     assert "A policy of 1 statement." in (await desk.post(f"{POLICY_PAGE}/check", policy=good)).words
     assert "Reason" in (await desk.post(f"{POLICY_PAGE}/check", policy="{")).words
+    assert "over max allowed size" in (await desk.post(f"{POLICY_PAGE}/check", policy="x" * 9_000)).words
     assert policy_of(desk, orders) == ""
 
 

@@ -81,14 +81,14 @@ CASES = [
     Case("unknown member", receive_with("Extra", '{"a":[1,2,{"b":null}]}'), 200),
     Case("duplicate key", json_request("GetQueueUrl", b'{"QueueName":"nope","QueueName":"orders"}'), 200),
     Case(
-        "attribute value is a number",
-        json_request("CreateQueue", b'{"QueueName":"n","Attributes":{"DelaySeconds":5}}'),
+        "attribute value is a list",
+        json_request("CreateQueue", b'{"QueueName":"n","Attributes":{"DelaySeconds":[5]}}'),
         400,
         SERIALIZATION,
     ),
     Case(
-        "attribute value is null",
-        json_request("CreateQueue", b'{"QueueName":"n","Attributes":{"DelaySeconds":null}}'),
+        "attribute value is an object",
+        json_request("CreateQueue", b'{"QueueName":"n","Attributes":{"DelaySeconds":{}}}'),
         400,
         SERIALIZATION,
     ),

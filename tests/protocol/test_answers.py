@@ -245,3 +245,14 @@ async def test_all_system_attributes_are_those_the_message_has() -> None:
 def test_shapes_hold_no_cycles_and_are_not_walked() -> None:
     """They are created for every call, so the garbage collector should not have to track them."""
     assert not Shape.__struct_config__.gc
+
+
+async def test_queue_attribute_in_json_may_be_a_number_a_boolean_or_null():
+    world = await make_world()
+    given = {"VisibilityTimeout": 5, "SqsManagedSseEnabled": False, "DelaySeconds": None}
+
+    url = json.loads((await world.json("CreateQueue", QueueName="typed", Attributes=given)).body)["QueueUrl"]
+    assert (await world.json("SetQueueAttributes", QueueUrl=url, Attributes=given)).status == 200
+
+    read = json.loads((await world.json("GetQueueAttributes", QueueUrl=url, AttributeNames=list(given))).body)
+    assert read["Attributes"] == {"VisibilityTimeout": "5", "SqsManagedSseEnabled": "false", "DelaySeconds": "0"}

@@ -65,10 +65,10 @@ def query_bridge() -> Iterator[QueryBridge]:
 def json_client(server: ServerProcess) -> Callable[..., Any]:
     """Makes boto3 clients: `json_client(access_key=…, endpoint=…)`."""
 
-    def connect(access_key: str = "test", endpoint: str = server.url) -> Any:
+    def connect(access_key: str = "test", endpoint: str = server.url, region: str = "us-east-1") -> Any:
         return boto3.client(
             "sqs",
-            region_name="us-east-1",
+            region_name=region,
             endpoint_url=endpoint,
             aws_access_key_id=access_key,
             aws_secret_access_key="secret",
@@ -87,14 +87,14 @@ def protocol(request: pytest.FixtureRequest) -> str:
 def connect(
     protocol: str, json_client: Callable[..., Any], server: ServerProcess, request: pytest.FixtureRequest
 ) -> Callable[..., Any]:
-    """Makes clients in the protocol under test: `connect(access_key=…, endpoint=…)`."""
+    """Makes clients in the protocol under test: `connect(access_key=…, endpoint=…, region=…)`."""
     if protocol == "json":
         return json_client
     bridge: QueryBridge = request.getfixturevalue("query_bridge")
     exceptions = json_client().exceptions
 
-    def connect_query(access_key: str = "test", endpoint: str = server.url) -> QueryClient:
-        return QueryClient(bridge, endpoint, access_key, exceptions)
+    def connect_query(access_key: str = "test", endpoint: str = server.url, region: str = "us-east-1") -> QueryClient:
+        return QueryClient(bridge, endpoint, access_key, exceptions, region)
 
     return connect_query
 

@@ -3,7 +3,7 @@
 Runs in that botocore's own virtual environment and imports nothing of this project. Each call is one JSON line in and
 one out, with many concurrent calls; bytes are encoded as {"$bytes": base64}.
 
-    pytest ── {"id", "endpoint", "access_key", "operation", "arguments"} ──► bridge ── Query/XML ──► server
+    pytest ── {"id", "endpoint", "access_key", "region", "operation", "arguments"} ──► bridge ── Query/XML ──► server
            ◄── {"id", "result"} or {"id", "error": {"name", "response", "operation"}} or {"id", "failure"} ──
 """
 
@@ -54,7 +54,7 @@ class Bridge:
     def _answer(self, call):
         reply = {"id": call["id"]}
         try:
-            client = self._client(call["endpoint"], call["access_key"])
+            client = self._client(call["endpoint"], call["access_key"], call["region"])
             reply["result"] = encode(getattr(client, call["operation"])(**decode(call["arguments"])))
         except ClientError as error:
             reply["error"] = {
@@ -68,13 +68,13 @@ class Bridge:
             self._out.write(json.dumps(reply) + "\n")
             self._out.flush()
 
-    def _client(self, endpoint, access_key):
-        key = endpoint, access_key
+    def _client(self, endpoint, access_key, region):
+        key = endpoint, access_key, region
         with self._clients_lock:
             if key not in self._clients:
                 self._clients[key] = self._session.create_client(
                     "sqs",
-                    region_name="us-east-1",
+                    region_name=region,
                     endpoint_url=endpoint,
                     aws_access_key_id=access_key,
                     aws_secret_access_key="secret",

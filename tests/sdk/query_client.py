@@ -31,7 +31,9 @@ class QueryBridge:
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
-    def call(self, endpoint: str, access_key: str, operation: str, arguments: dict[str, Any]) -> dict[str, Any]:
+    def call(
+        self, endpoint: str, access_key: str, region: str, operation: str, arguments: dict[str, Any]
+    ) -> dict[str, Any]:
         call_id = next(self._ids)
         reply: Future[dict[str, Any]] = Future()
         line = json.dumps(
@@ -39,6 +41,7 @@ class QueryBridge:
                 "id": call_id,
                 "endpoint": endpoint,
                 "access_key": access_key,
+                "region": region,
                 "operation": operation,
                 "arguments": _encode(arguments),
             }
@@ -73,15 +76,18 @@ class QueryBridge:
 class QueryClient:
     """boto3's client methods, over the bridge. `exceptions` is that of a real boto3 client."""
 
-    def __init__(self, bridge: QueryBridge, endpoint: str, access_key: str, exceptions: Any) -> None:
+    def __init__(
+        self, bridge: QueryBridge, endpoint: str, access_key: str, exceptions: Any, region: str = "us-east-1"
+    ) -> None:
         self._bridge = bridge
         self._endpoint = endpoint
         self._access_key = access_key
+        self._region = region
         self.exceptions = exceptions
 
     def __getattr__(self, operation: str) -> Callable[..., Any]:
         def call(**arguments: Any) -> Any:
-            reply = self._bridge.call(self._endpoint, self._access_key, operation, arguments)
+            reply = self._bridge.call(self._endpoint, self._access_key, self._region, operation, arguments)
             if "failure" in reply:
                 raise AssertionError(reply["failure"])
             if "error" in reply:

@@ -1,8 +1,9 @@
 """AWS SDKs of other languages, downloaded once by their package managers, and the environment that names a server.
 
-npm   tests/sdk/clients/node/package-lock.json    build/node-clients
-mvn   examples/java/pom.xml                       build/java-sdk
-go    examples/go/go.mod, go.sum                  Go's own caches; also a newer Go if the installed one is too old
+npm         tests/sdk/clients/node/package-lock.json    build/node-clients
+mvn         examples/java/pom.xml                       build/java-sdk
+go          examples/go/go.mod, go.sum                  Go's own caches; also a newer Go if the installed one is too old
+micromamba  tests/sdk/clients/opentofu/packages.txt     build/opentofu
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 BUILD = ROOT / "build"
 NODE = ROOT / "tests" / "sdk" / "clients" / "node"
+OPENTOFU = ROOT / "tests" / "sdk" / "clients" / "opentofu"
 GO = ROOT / "examples" / "go"
 JAVA = ROOT / "examples" / "java"
 JAVA_PROGRAM = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp")
@@ -55,6 +57,18 @@ def node_folder() -> Path:
         if is_missing:
             run(["npm", "ci", "--no-audit", "--no-fund"], folder)
     return folder
+
+
+@cache
+def opentofu_folder() -> Path:
+    """Returns the conda environment with bin/tofu, and the AWS provider in plugins/."""
+    folder, pins = BUILD / "opentofu", OPENTOFU / "packages.txt"
+    with _fetching(folder, pins) as is_missing:
+        if is_missing:
+            shutil.rmtree(folder / "env", ignore_errors=True)
+            packages = pins.read_text().split()
+            run(["micromamba", "create", "-y", "-p", str(folder / "env"), "-c", "conda-forge", *packages], folder)
+    return folder / "env"
 
 
 @cache

@@ -7,6 +7,7 @@ from cqs.api import attributes
 from cqs.api.actions import parameters
 from cqs.api.context import Context
 from cqs.api.shapes.queues import (
+    AttributeValue,
     CreateQueueRequest,
     CreateQueueResult,
     DeleteQueueRequest,
@@ -30,8 +31,8 @@ from cqs.service import queues
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
     key = QueueName(context.caller.account, request.queue_name)
-    changes = attributes.parse_changes(request.attributes or {})
-    queue = await queues.create(context.engine, key, changes, request.tags or {})
+    changes = _parse_changes(request.attributes or {})
+    queue = await queues.create(context.engine, key, changes, request.tags or {}, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))
 
 
@@ -76,7 +77,7 @@ async def set_queue_attributes(context: Context, request: SetQueueAttributesRequ
     queue = await context.queue(request.queue_url)
     if not request.attributes:
         raise MissingParameter.named("Attribute.Name")
-    await queues.change_settings(context.engine, queue, attributes.parse_changes(request.attributes))
+    await queues.change_settings(context.engine, queue, _parse_changes(request.attributes))
 
 
 async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
@@ -85,3 +86,8 @@ async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
 
 async def delete_queue(context: Context, request: DeleteQueueRequest) -> None:
     await queues.delete(context.engine, await context.queue(request.queue_url))
+
+
+def _parse_changes(given: dict[str, AttributeValue]) -> dict[str, object]:
+    """A null is as if the attribute were left out."""
+    return attributes.parse_changes({name: str(value) for name, value in given.items() if value is not None})

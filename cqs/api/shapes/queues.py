@@ -12,12 +12,15 @@ import msgspec
 
 from cqs.api.shapes.shape import Int32, Output, Shape
 
+AttributeValue = str | int | bool | None
+"""A string in SQS's model. The JavaScript SDK sends whatever it is given, and SQS accepts that."""
+
 
 class CreateQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Attributes": "Attribute", "tags": "Tag"}
 
     queue_name: str
-    attributes: dict[str, str] | None = None
+    attributes: dict[str, AttributeValue] | None = None
     tags: dict[str, str] | None = msgspec.field(default=None, name="tags")
 
 
@@ -77,7 +80,7 @@ class SetQueueAttributesRequest(Shape, frozen=True, kw_only=True, gc=False):
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Attributes": "Attribute"}
 
     queue_url: str
-    attributes: dict[str, str]
+    attributes: dict[str, AttributeValue]
 
 
 class PurgeQueueRequest(Shape, frozen=True, kw_only=True, gc=False):

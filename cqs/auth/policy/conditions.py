@@ -6,8 +6,7 @@ operator, if none does. When the request lacks the key:
     operator           plain   negated (…Not…)   …IfExists   ForAllValues:   ForAnyValue:   Null
     holds              no      yes               yes         yes             no             tests just this
 
-A value that can't be compared with its key is refused when the policy is set: a condition that can never hold is a
-mistake, and in a Deny a dangerous one.
+Every request lacks the keys that are not in `KEYS`, such as `aws:SourceVpce`.
 """
 
 from __future__ import annotations
@@ -49,6 +48,7 @@ class Kind(Enum):
     BOOL = "Bool"
     IP = "IpAddress"
     ARN = "Arn"
+    BINARY = "Binary"
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +94,8 @@ KEYS = dict(
         _key("aws:SourceAccount", {Kind.STRING, Kind.NUMERIC}, _source_account),
         _key("aws:PrincipalArn", {Kind.ARN, Kind.STRING}, lambda caller: caller.arn),
         _key("aws:PrincipalAccount", {Kind.STRING, Kind.NUMERIC}, lambda caller: caller.account),
+        _key("aws:PrincipalIsAWSService", {Kind.BOOL, Kind.STRING}, lambda _: "false"),
+        _key("aws:ViaAWSService", {Kind.BOOL, Kind.STRING}, lambda _: "false"),
         _key("aws:username", {Kind.STRING}, lambda caller: caller.user or None),
         _key("aws:userid", {Kind.STRING}, lambda caller: caller.user_id or None),
         _key("aws:UserAgent", {Kind.STRING}, lambda caller: caller.circumstances.user_agent),
@@ -155,25 +157,23 @@ class Condition:
         return is_met is not self.operator.is_negated
 
 
-def condition(operator_text: str, key_text: str, values: list[str]) -> Condition:
-    """Raises ValueError, with the reason, if it can't be parsed or could never hold."""
-    key = KEYS.get(key_text.lower())
-    if key is None:
-        raise ValueError(
-            f"unknown condition key {key_text!r}; known are {', '.join(one.name for one in KEYS.values())}"
-        )
-    if not values:
-        raise ValueError(f"{operator_text} on {key.name} has no value")
+def condition(operator_text: str, key_text: str, values: list[str]) -> Condition | None:
+    """None if it can't be evaluated: it has no value, or its key or a value does not fit the operator. Raises
+    ValueError for an operator that IAM does not have."""
     quantifier, name, is_if_exists = _split_operator(operator_text)
-    if name == "Null":
-        return Condition(key, None, tuple([_read_bool(value) for value in values]), holds_without=False)
     operator = OPERATORS.get(name)
-    if operator is None:
+    if operator is None and name != "Null":
         raise ValueError(f"unknown condition operator {operator_text!r}; known are {', '.join(OPERATORS)}, Null")
-    if operator.kind not in key.kinds:
-        raise ValueError(f"{key.name} can't be compared by {name}")
-    holds_without = is_if_exists or quantifier == "ForAllValues" or (operator.is_negated and not quantifier)
-    read = tuple([_checked(operator, value) for value in values])
+    key = KEYS.get(key_text.lower()) or Key(key_text, frozenset(Kind), lambda _: None)
+    is_fit = not quantifier if operator is None else operator.kind in key.kinds
+    if not values or not is_fit:
+        return None
+    try:
+        read = tuple(map(_read_bool if operator is None else operator.read_policy, values))
+    except ValueError:
+        return None
+    is_negated = operator is not None and operator.is_negated
+    holds_without = is_if_exists or quantifier == "ForAllValues" or (is_negated and not quantifier)
     return Condition(key, operator, read, holds_without)
 
 
@@ -182,16 +182,9 @@ def _split_operator(text: str) -> tuple[str, str, bool]:
     if colon and quantifier not in ("ForAllValues", "ForAnyValue"):
         raise ValueError(f"unknown condition operator {text!r}: the only prefixes are ForAllValues: and ForAnyValue:")
     plain = name.removesuffix("IfExists")
-    if plain == "Null" and (colon or plain != name):
-        raise ValueError(f"{text!r}: Null takes no prefix or suffix")
+    if name == "NullIfExists":
+        raise ValueError(f"{text!r}: Null takes no suffix")
     return quantifier, plain, plain != name
-
-
-def _checked(operator: Operator, value: str) -> Value:
-    try:
-        return operator.read_policy(value)
-    except ValueError:
-        raise ValueError(f"{value!r} is not a valid value for {operator.name}") from None
 
 
 def _read_lower(text: str) -> str:
@@ -242,8 +235,8 @@ def _read_address(text: str) -> IPv4Address | IPv6Address:
 def _read_arn_pattern(text: str) -> tuple[Glob, ...]:
     """Each of an ARN's six parts is a separate pattern: a star does not match across a colon, except in the last
     part."""
-    parts = text.split(":", 5)
-    if len(parts) != 6 or parts[0] != "arn":
+    parts = ["*"] * 6 if text == "*" else text.split(":", 5)
+    if len(parts) != 6 or not Glob(parts[0]).matches("arn"):
         raise ValueError(text)
     return tuple([Glob(part) for part in parts])
 
@@ -300,6 +293,7 @@ OPERATORS = {
         *_comparisons(Kind.NUMERIC, _read_number),
         *_comparisons(Kind.DATE, _read_date),
         Operator("Bool", Kind.BOOL, _read_bool, _read_bool, _is_equal),
+        Operator("BinaryEquals", Kind.BINARY, str, str, _is_equal),
         Operator("IpAddress", Kind.IP, _read_network, _read_address, _is_within),
         Operator("NotIpAddress", Kind.IP, _read_network, _read_address, _is_within, True),
         Operator("ArnEquals", Kind.ARN, _read_arn_pattern, str, _is_arn_like),

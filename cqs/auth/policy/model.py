@@ -29,7 +29,7 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Principal:
-    """Whom a statement names: everybody, an account with all its users, or one ARN."""
+    """Whom a statement names: everybody, an account with all its users, or one ARN; with none of these, no caller."""
 
     account: str = ""
     arn: str = ""
@@ -43,7 +43,7 @@ class Principal:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """`actions` are lower-case patterns without the "sqs:" prefix. The is_not_… flags negate the corresponding list."""
+    """`actions` are lower-case patterns, such as "sqs:get*". The is_not_… flags negate the corresponding list."""
 
     is_allow: bool
     principals: tuple[Principal, ...]
@@ -60,7 +60,7 @@ class Statement:
 
     def matches(self, caller: Caller, permission: str, resource: str) -> bool:
         """Whether the statement applies, conditions aside."""
-        action = permission.lower()
+        action = f"sqs:{permission.lower()}"
         return (
             self.names(caller)
             and any([pattern.matches(action) for pattern in self.actions]) is not self.is_not_action

@@ -1,60 +1,62 @@
-"""Parses a queue's policy, and rejects with a reason everything that could mean something other than it seems to:
-unknown versions, members, operators, keys and actions, duplicate members, variables, principals that no caller can be,
-and Allow with NotPrincipal. Enforces SQS's limits: 8,192 bytes, 20 statements, 50 principals, 10 conditions in all, 7
-actions per statement.
+"""Parses a queue's policy. Like SQS, it rejects what breaks IAM's grammar or exceeds a quota, and accepts the rest.
+
+Some of the rest can't be evaluated: a missing Principal, Action or Resource, a Resource that is no ARN, a policy
+variable, a value that does not fit its operator. Such a part never grants. In an Allow it is taken not to apply, and in
+a Deny to apply; the statement's other parts count as usual.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
 from functools import lru_cache
-from typing import NoReturn
+from typing import NoReturn, TypeVar
 
 from cqs import limits
-from cqs.auth.policy import actions
 from cqs.auth.policy.conditions import Condition, Glob, condition
 from cqs.auth.policy.model import Policy, Principal, Statement
-from cqs.errors import InvalidAttributeValue
+from cqs.errors import InvalidAttributeValue, OverLimit
 from cqs.util.plural import counted
 
 VERSIONS = ("2012-10-17", "2008-10-17")
-PRINCIPALS_MAX = 50
-CONDITIONS_MAX = 10
-PATTERN_LENGTH_MAX = 1_024
 
 _POLICY_MEMBERS = {"Version", "Id", "Statement"}
-_PAIRS = (("Principal", "NotPrincipal"), ("Action", "NotAction"), ("Resource", "NotResource"))
-_STATEMENT_MEMBERS = {"Sid", "Effect", "Condition", *(name for pair in _PAIRS for name in pair)}
-_ACCOUNT = re.compile(r"[0-9]{12}")
-_ARN = re.compile(r"arn:aws[a-z-]*:(iam|sts)::([0-9]{12}):(root|(user|role|assumed-role|federated-user)/[!-~]+)")
-_SERVICE = re.compile(r"[a-z0-9.-]+\.amazonaws\.com(\.cn)?")
+_NEGATABLE = ("Principal", "Action", "Resource")
+_STATEMENT_MEMBERS = {"Sid", "Effect", "Condition", *_NEGATABLE, *(f"Not{name}" for name in _NEGATABLE)}
+_PRINCIPAL_KINDS = {"AWS", "Service", "Federated", "CanonicalUser"}
+_ACCOUNT = re.compile(r"[0-9]{12}|[0-9]{4}-[0-9]{4}-[0-9]{4}")
+_ARN = re.compile(r"arn:aws[a-z-]*:(iam|sts)::([0-9a-z]+):(root|(user|role|assumed-role|federated-user)/[^*?]+)")
+_UNIQUE_ID = re.compile(r"A[A-Z0-9]{15,127}")
 _RESOURCE = re.compile(r"\*|arn:[!-~]+")
+_EVERYBODY, _EVERYTHING = Principal(is_everybody=True), Glob("*")
 
 Json = dict[str, object]
+T = TypeVar("T")
 
 
 def read(text: str) -> Policy:
-    """Parses the policy. Raises InvalidAttributeValue, with the reason."""
+    """Parses a policy that is being set. Raises OverLimit, or InvalidAttributeValue with the reason."""
+    if len(text.encode("utf-8", "surrogatepass")) > limits.POLICY_SIZE_MAX:
+        raise OverLimit(f"Submitted policy is over max allowed size of {limits.POLICY_SIZE_MAX} bytes.")
     try:
-        return _policy(text)
+        version, statements = _decode(text)
+        _check_quotas(statements)
+        return _policy(version, statements)
     except ValueError as error:
         raise InvalidAttributeValue.of("Policy", f"{error}.") from error
 
 
 @lru_cache(maxsize=1_024)
 def read_stored(text: str) -> Policy | None:
-    """The policy of an existing queue, cached; None if it can't be parsed any more."""
+    """The policy of an existing queue, cached, whatever the quotas; None if it can't be parsed."""
     try:
-        return _policy(text)
+        return _policy(*_decode(text))
     except ValueError:
         return None
 
 
-def _policy(text: str) -> Policy:
-    if len(text.encode("utf-8", "surrogatepass")) > limits.POLICY_SIZE_MAX:
-        raise ValueError(f"it is longer than {limits.POLICY_SIZE_MAX} bytes")
+def _decode(text: str) -> tuple[object, list[Json]]:
+    """The version and the statements."""
     try:
         value: object = json.loads(text, object_pairs_hook=_without_repeats, parse_constant=_refuse_constant)
     except RecursionError as error:
@@ -65,47 +67,60 @@ def _policy(text: str) -> Policy:
         raise ValueError(f"unknown Version {version!r}; known are {', '.join(VERSIONS)}")
     if not isinstance(policy.get("Id", ""), str):
         raise ValueError("Id is not a string")
-    listed = policy.get("Statement")
-    raw = listed if isinstance(listed, list) else [listed]
-    if not raw or listed is None:
+    statements = _as_list(policy.get("Statement"))
+    if not statements:
         raise ValueError("there is no Statement")
-    if len(raw) > limits.POLICY_STATEMENTS_MAX:
-        raise ValueError(f"it has {counted(len(raw), 'statement')}; {limits.POLICY_STATEMENTS_MAX} are allowed")
+    return version, [_object(one, "a statement", _STATEMENT_MEMBERS) for one in statements]
+
+
+def _check_quotas(statements: list[Json]) -> None:
+    def check(count: int, what: str, count_max: int, where: str = "a statement from the submitted policy") -> None:
+        if count > count_max:
+            found = counted(count, f"{what} was", f"{what}s were")
+            raise OverLimit(f"{found} found in {where}, max allowed is {count_max}")
+
+    check(len(statements), "statement", limits.POLICY_STATEMENTS_MAX, "the submitted policy")
+    for raw in statements:
+        check(len(set(_list_principals(raw))), "principal", limits.POLICY_PRINCIPALS_MAX)
+        check(len(_texts(_member(raw, "Action"), "Action")), "action", limits.PERMISSION_ACTIONS_MAX)
+        check(len(_list_conditions(raw)), "condition", limits.POLICY_CONDITIONS_MAX)
+
+
+def _policy(version: object, raw: list[Json]) -> Policy:
     statements = [_statement(one, is_with_variables=version == VERSIONS[0]) for one in raw]
-    _check_whole(statements)
-    return Policy(tuple(statements))
-
-
-def _check_whole(statements: list[Statement]) -> None:
     sids = [one.sid for one in statements if one.sid]
     if len(sids) != len(set(sids)):
         raise ValueError("two statements have the same Sid")
-    principals = sum(len(one.principals) for one in statements)
-    if principals > PRINCIPALS_MAX:
-        raise ValueError(f"it names {principals} principals; {PRINCIPALS_MAX} are allowed")
-    conditions = sum(len(one.conditions) for one in statements)
-    if conditions > CONDITIONS_MAX:
-        raise ValueError(f"it has {conditions} conditions; {CONDITIONS_MAX} are allowed")
+    return Policy(tuple(statements))
 
 
-def _statement(value: object, *, is_with_variables: bool) -> Statement:
-    raw = _object(value, "a statement", _STATEMENT_MEMBERS)
+def _statement(raw: Json, *, is_with_variables: bool) -> Statement:
     sid, effect = raw.get("Sid", ""), raw.get("Effect")
     if not isinstance(sid, str):
         raise ValueError("Sid is not a string")
     if effect not in ("Allow", "Deny"):
         raise ValueError(f"Effect must be Allow or Deny, not {effect!r}")
-    for name, other in _PAIRS:
-        if (name in raw) is (other in raw):
-            raise ValueError(f"a statement must have exactly one of {name} and {other}")
-    if effect == "Allow" and "NotPrincipal" in raw:
-        raise ValueError("Allow with NotPrincipal would allow everybody not named; use Principal")
+    is_allow = effect == "Allow"
+
+    def resolve(name: str, listed: list[T | None], everything: T) -> tuple[T, ...]:
+        """None, which can't be evaluated, matches everything or nothing: whichever grants less."""
+        is_wide = is_allow is (f"Not{name}" in raw)
+        return tuple([one or everything for one in listed or [None] if one or is_wide])
+
+    principals = resolve("Principal", [_principal(*named) for named in _list_principals(raw)], _EVERYBODY)
+    actions = resolve("Action", [_action(text) for text in _texts(_member(raw, "Action"), "Action")], _EVERYTHING)
+    texts = _texts(_member(raw, "Resource"), "Resource")
+    resources = resolve("Resource", [_resource(text, is_with_variables) for text in texts], _EVERYTHING)
+    conditions = [_condition(*one, is_with_variables) for one in _list_conditions(raw)]
+    # IAM supports NotPrincipal only in a Deny: an Allow would let in everybody else.
+    if is_allow and ("NotPrincipal" in raw or None in conditions or not actions or not resources):
+        return Statement(is_allow=True, principals=(), actions=(), resources=(), sid=sid)
     return Statement(
-        is_allow=effect == "Allow",
-        principals=tuple(_principals(raw.get("Principal", raw.get("NotPrincipal")))),
-        actions=tuple(_actions(raw.get("Action", raw.get("NotAction")))),
-        resources=tuple(_resources(raw.get("Resource", raw.get("NotResource")), is_with_variables)),
-        conditions=tuple(_conditions(raw.get("Condition", {}), is_with_variables)),
+        is_allow=is_allow,
+        principals=principals,
+        actions=actions,
+        resources=resources,
+        conditions=tuple([one for one in conditions if one is not None]),
         is_not_principal="NotPrincipal" in raw,
         is_not_action="NotAction" in raw,
         is_not_resource="NotResource" in raw,
@@ -113,73 +128,62 @@ def _statement(value: object, *, is_with_variables: bool) -> Statement:
     )
 
 
-def _principals(value: object) -> Iterable[Principal]:
-    if value == "*":
-        return [Principal(is_everybody=True)]
-    named = _object(value, "Principal", {"AWS", "Service"})
-    if not named:
-        raise ValueError("Principal names nobody")
-    found = [
-        _principal(text) for text in _texts(named.get("AWS", []), "Principal AWS", is_empty_fine="AWS" not in named)
-    ]
-    services = _texts(named.get("Service", []), "Principal Service", is_empty_fine="Service" not in named)
-    for service in services:
-        if not _SERVICE.fullmatch(service):
-            raise ValueError(f"unknown service principal {service!r}")
-    return [*found, *(Principal(arn=service) for service in services)]
+def _member(raw: Json, name: str) -> object:
+    """The member of that name or its negation; None if there is neither."""
+    if name in raw and f"Not{name}" in raw:
+        raise ValueError(f"a statement can't have both {name} and Not{name}")
+    return raw.get(name, raw.get(f"Not{name}"))
 
 
-def _principal(text: str) -> Principal:
+def _list_principals(raw: Json) -> list[tuple[str, str]]:
+    """Kind and name of each."""
+    value = _member(raw, "Principal")
+    if value is None:
+        return []
+    kinds = _object({"AWS": "*"} if value == "*" else value, "Principal", _PRINCIPAL_KINDS)
+    return [(kind, text) for kind, texts in kinds.items() for text in _texts(texts, f"Principal {kind}")]
+
+
+def _principal(kind: str, text: str) -> Principal | None:
+    if kind in ("Service", "Federated"):
+        return Principal()
+    if kind == "CanonicalUser" or _UNIQUE_ID.fullmatch(text):
+        return None
     if text == "*":
-        return Principal(is_everybody=True)
+        return _EVERYBODY
     if _ACCOUNT.fullmatch(text):
-        return Principal(account=text)
+        return Principal(account=text.replace("-", ""))
     arn = _ARN.fullmatch(text)
-    if arn is None or "*" in text or "?" in text:
+    if arn is None:
         raise ValueError(
             f"principal {text!r} is neither *, an account id, nor the ARN of an account's root, user or role"
         )
     return Principal(account=arn[2]) if arn[3] == "root" else Principal(arn=text)
 
 
-def _actions(value: object) -> Iterable[Glob]:
-    texts = _texts(value, "Action")
-    if len(texts) > limits.PERMISSION_ACTIONS_MAX:
-        raise ValueError(
-            f"a statement has {counted(len(texts), 'action')}; {limits.PERMISSION_ACTIONS_MAX} are allowed"
-        )
-    for text in texts:
-        service, _, name = text.lower().rpartition(":")
-        if text != "*" and service != "sqs":
-            raise ValueError(f"action {text!r} is not of the form sqs:<name>")
-        pattern = Glob(name)
-        if not any(pattern.matches(known.lower()) for known in actions.ALL):
-            batches = {batch.lower(): single for batch, single in actions.PERMISSION_OF_BATCH.items()}
-            hint = f"; sqs:{batches[name]} covers the batch" if name in batches else ""
-            raise ValueError(f"action {text!r} is not an SQS action{hint}")
-        yield pattern
+def _action(text: str) -> Glob:
+    if text != "*" and ":" not in text:
+        raise ValueError(f"action {text!r} is not of the form sqs:<name>")
+    return Glob(text.lower())
 
 
-def _resources(value: object, is_with_variables: bool) -> Iterable[Glob]:
-    for text in _texts(value, "Resource"):
-        if not _RESOURCE.fullmatch(text):
-            raise ValueError(f"resource {text!r} is neither * nor an ARN")
-        _refuse_variables(text, is_with_variables)
-        yield Glob(text)
+def _resource(text: str, is_with_variables: bool) -> Glob | None:
+    return Glob(text) if _RESOURCE.fullmatch(text) and not (is_with_variables and "${" in text) else None
 
 
-def _conditions(value: object, is_with_variables: bool) -> Iterable[Condition]:
-    for operator, pairs in _object(value, "Condition", None).items():
-        for key, raw in _object(pairs, operator, None).items():
-            values = _texts(raw, f"{operator} on {key}")
-            for one in values:
-                _refuse_variables(one, is_with_variables)
-            yield condition(operator, key, values)
+def _list_conditions(raw: Json) -> list[tuple[str, str, list[str]]]:
+    """Operator, key and values of each."""
+    value = raw.get("Condition")
+    return [
+        (operator, key, _texts(values, f"{operator} on {key}"))
+        for operator, pairs in _object({} if value is None else value, "Condition", None).items()
+        for key, values in _object(pairs, operator, None).items()
+    ]
 
 
-def _refuse_variables(text: str, is_with_variables: bool) -> None:
-    if is_with_variables and "${" in text:
-        raise ValueError(f"{text!r} has a policy variable; these are not supported")
+def _condition(operator: str, key: str, values: list[str], is_with_variables: bool) -> Condition | None:
+    parsed = condition(operator, key, values)
+    return None if is_with_variables and any("${" in text for text in (key, *values)) else parsed
 
 
 def _object(value: object, what: str, members: set[str] | None) -> Json:
@@ -192,21 +196,18 @@ def _object(value: object, what: str, members: set[str] | None) -> Json:
     return value
 
 
-def _texts(value: object, what: str, *, is_empty_fine: bool = False) -> list[str]:
-    """A string or a list of strings; in conditions, numbers and booleans are converted."""
-    found = []
-    for one in value if isinstance(value, list) else [value]:
-        if isinstance(one, bool):
-            found.append(str(one).lower())
-        elif isinstance(one, str | int | float):
-            found.append(str(one))
-        else:
-            raise ValueError(f"{what} must be a string or a list of strings")
-    if not found and not is_empty_fine:
-        raise ValueError(f"{what} is empty")
-    if any(len(one) > PATTERN_LENGTH_MAX for one in found):
-        raise ValueError(f"{what} has a string longer than {PATTERN_LENGTH_MAX} characters")
-    return found
+def _as_list(value: object) -> list[object]:
+    if value is None:
+        return []
+    return value if isinstance(value, list) else [value]
+
+
+def _texts(value: object, what: str) -> list[str]:
+    """A string or a list of strings; numbers and booleans are converted."""
+    listed = _as_list(value)
+    if not all(isinstance(one, str | int | float) for one in listed):
+        raise ValueError(f"{what} must be a string or a list of strings")
+    return [str(one).lower() if isinstance(one, bool) else str(one) for one in listed]
 
 
 def _refuse_constant(name: str) -> NoReturn:

@@ -168,6 +168,29 @@ def test_queue_without_sources_lists_none(sqs: Any, new_queue: NewQueue) -> None
     assert sqs.list_dead_letter_source_queues(QueueUrl=new_queue()).get("queueUrls", []) == []
 
 
+@pytest.mark.parametrize("is_fifo", [False, True])
+def test_messages_stay_in_a_queue_that_is_its_own_dead_letter_queue(sqs, new_queue, new_fifo, is_fifo):
+    url = (new_fifo if is_fifo else new_queue)(VisibilityTimeout=0)
+    set_attributes(sqs, url, RedrivePolicy=redrive(arn(sqs, url)))
+    sent = send(sqs, url, **({"MessageGroupId": "g", "MessageDeduplicationId": "d"} if is_fifo else {}))
+
+    for count in "1234":
+        message = receive_one(sqs, url)
+        assert (message["MessageId"], message["Attributes"]["ApproximateReceiveCount"]) == (sent, count)
+        assert "DeadLetterQueueSourceArn" not in message["Attributes"]
+    assert sum(counts(sqs, url)) == 1
+    assert sqs.list_dead_letter_source_queues(QueueUrl=url)["queueUrls"] == [url]
+
+
+@pytest.mark.parametrize("count", [5, "5", 5.0])
+@pytest.mark.parametrize("sources", [None, []])
+def test_redrive_settings_are_accepted_as_templates_write_them(sqs, new_queue, count, sources):
+    allow = json.dumps({"redrivePermission": "allowAll", "sourceQueueArns": sources})
+    target = arn(sqs, new_queue("dead", RedriveAllowPolicy=allow, RedrivePolicy="", Policy="", KmsMasterKeyId=""))
+    url = new_queue(RedrivePolicy=redrive(target, count), RedriveAllowPolicy="")
+    assert attributes(sqs, url)["RedrivePolicy"] == f'{{"deadLetterTargetArn":"{target}","maxReceiveCount":5}}'
+
+
 def test_deny_all_lets_no_source_in(sqs: Any, new_queue: NewQueue) -> None:
     dead = new_queue("dead", RedriveAllowPolicy=json.dumps({"redrivePermission": "denyAll"}))
     with refused("InvalidParameterValue"):

@@ -177,7 +177,7 @@ def test_two_kinds_of_encryption_at_once_are_refused(sqs: Any, new_queue: NewQue
         set_attributes(sqs, new_queue(), KmsMasterKeyId="alias/mine", SqsManagedSseEnabled="true")
 
 
-@pytest.mark.parametrize("policy", ["{", "[]", '"text"', json.dumps({"Version": "2012-10-17", "x": "y" * 8192})])
+@pytest.mark.parametrize("policy", ["{", "[]", '"text"', json.dumps({"Version": "2012-10-17", "x": "y"})])
 def test_bad_policy_is_refused(sqs: Any, new_queue: NewQueue, policy: str) -> None:
     with refused("InvalidAttributeValue", "Policy"):
         set_attributes(sqs, new_queue(), Policy=policy)

@@ -159,6 +159,7 @@ def test_every_pair_of_callers_and_accounts_is_kept_apart() -> None:
 
 def test_what_a_condition_remembers_is_bounded_and_never_wrong() -> None:
     agent = condition("StringLike", "aws:UserAgent", ["good*"])
+    assert agent is not None
     ask = [f"good {number}" for number in range(500)] + ["bad", "g" * 10_000, "good" + "x" * 10_000]
 
     for _ in range(2):

@@ -16,8 +16,8 @@ from cqs import limits
 from cqs.auth.policy import actions
 from cqs.auth.policy.conditions import KEYS, OPERATORS, Glob
 from cqs.auth.policy.model import Verdict
-from cqs.auth.policy.parser import PATTERN_LENGTH_MAX, read, read_stored
-from cqs.errors import InvalidAttributeValue
+from cqs.auth.policy.parser import read, read_stored
+from cqs.errors import InvalidAttributeValue, OverLimit
 from cqs.identity import Caller
 from tests.unit.auth.policy_callers import OWNER, QUEUE_ARN, caller_of
 from tests.unit.sources import ROOT
@@ -81,7 +81,7 @@ def test_policy_of_8192_bytes_is_read_and_of_8193_refused() -> None:
     padded = policy + " " * (limits.POLICY_SIZE_MAX - len(policy))
 
     assert read(padded).statements == read(policy).statements
-    with pytest.raises(InvalidAttributeValue, match="longer than 8192 bytes"):
+    with pytest.raises(OverLimit, match="over max allowed size of 8192 bytes"):
         read(padded + " ")
 
 
@@ -93,11 +93,101 @@ def test_hostile_policy_text_is_refused_and_nothing_worse(text: str) -> None:
         read(text)
 
 
-def test_overlong_pattern_is_refused() -> None:
-    statement = {"Effect": "Allow", "Principal": "*", "Action": "*", "Resource": "arn:" + "a" * PATTERN_LENGTH_MAX}
+BOB = caller_of("bob@222233334444", "ip=10.0.0.1 ua=boto")
 
-    with pytest.raises(InvalidAttributeValue, match="longer than 1024 characters"):
-        read(json.dumps({"Statement": statement}))
+
+def policy_with(effect, members):
+    """A statement about everybody and everything, with these members instead; None leaves one out."""
+    statement = {"Effect": effect, "Principal": "*", "Action": "sqs:*", "Resource": "*"} | members
+    kept = {name: value for name, value in statement.items() if value is not None}
+    return read(json.dumps({"Version": "2012-10-17", "Statement": kept}))
+
+
+def verdicts_of(members):
+    """What the statement says to Bob as an Allow, and as a Deny."""
+    return [policy_with(effect, members).verdict(BOB, "SendMessage", QUEUE_ARN) for effect in ("Allow", "Deny")]
+
+
+def when(operator, key, value):
+    return {"Condition": {operator: {key: value}}}
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        *({name: None} for name in ("Principal", "Action", "Resource")),
+        {"Action": []},
+        {"Resource": []},
+        {"Principal": {}},
+        {"Principal": {"AWS": []}},
+        {"Principal": {"AWS": "AROAEXAMPLEEXAMPLE123"}},
+        {"Principal": {"CanonicalUser": "79a59df900b949e5"}},
+        {"Principal": None, "NotPrincipal": {"AWS": OWNER}},
+        {"Principal": None, "NotPrincipal": {"CanonicalUser": "79a59df900b949e5"}},
+        {"Action": None, "NotAction": []},
+        {"Resource": ""},
+        {"Resource": "orders"},
+        {"Resource": "arn:aws:sqs:*:*:${aws:username}"},
+        {"Resource": None, "NotResource": "orders"},
+        when("StringNotEquals", "aws:UserAgent", "${aws:username}"),
+        when("StringNotEquals", "aws:UserAgent", []),
+        when("NotIpAddress", "aws:UserAgent", "10.0.0.1"),
+        when("NotIpAddress", "aws:SourceIp", "10.0.0.0/33"),
+        when("DateLessThan", "aws:CurrentTime", "tomorrow"),
+        when("NumericNotEquals", "aws:EpochTime", "NaN"),
+        when("Bool", "aws:SecureTransport", "yes"),
+        when("ArnNotLike", "aws:PrincipalArn", "arn:aws:iam:*:user/bob"),
+        when("ArnNotLike", "aws:SourceArn", "topic"),
+        when("Null", "aws:SourceVpce", "perhaps"),
+        when("ForAllValues:Null", "aws:SourceVpce", "true"),
+    ],
+    ids=json.dumps,
+)
+def test_what_can_not_be_evaluated_never_grants(members):
+    assert verdicts_of(members) == [Verdict.SILENT, Verdict.DENIED]
+
+
+def test_other_parts_of_such_a_statement_still_count():
+    assert verdicts_of({"Resource": "orders", "Action": "sqs:PurgeQueue"}) == [Verdict.SILENT, Verdict.SILENT]
+    assert verdicts_of({"Resource": ["orders", QUEUE_ARN]}) == [Verdict.ALLOWED, Verdict.DENIED]
+    assert not policy_with("Allow", {"Resource": None}).allows_something_to(BOB)
+
+
+@pytest.mark.parametrize(
+    ("members", "applies"),
+    [
+        (when("StringEquals", "aws:SourceVpce", "vpce-1"), False),
+        (when("StringNotEquals", "aws:SourceVpce", "vpce-1"), True),
+        (when("StringEqualsIfExists", "aws:SourceVpce", "vpce-1"), True),
+        (when("NotIpAddress", "aws:VpcSourceIp", "10.0.0.0/8"), True),
+        (when("NumericLessThan", "aws:MultiFactorAuthAge", 3600), False),
+        (when("Null", "aws:SourceVpce", True), True),
+        (when("Null", "aws:SourceVpce", "false"), False),
+        (when("ForAllValues:StringEquals", "aws:TagKeys", ["a", ""]), True),
+        (when("ForAnyValue:StringEquals", "aws:TagKeys", "a"), False),
+        (when("ForAnyValue:StringNotEquals", "aws:TagKeys", "a"), False),
+        (when("ArnLike", "aws:PrincipalArn", "*"), True),
+        (when("ArnLike", "aws:SourceArn", "*"), False),
+        ({"Principal": {"AWS": "2222-3333-4444"}}, True),
+        ({"Principal": {"AWS": "arn:aws:iam::cloudfront:user/CloudFront Origin Access Identity E1"}}, False),
+        ({"Principal": {"Federated": "cognito-identity.amazonaws.com"}}, False),
+        ({"Principal": {"Service": ["pods.eks.aws.internal", "*", BOB.arn]}}, False),
+        ({"Action": ["sns:*", "sqs:SendMessageBatch", "sqs:SendMesage"]}, False),
+        ({"Action": ["kms:Decrypt", "sqs:SendMessage"]}, True),
+        ({"Resource": "arn:" + "*a" * 3_000}, False),
+    ],
+    ids=lambda value: json.dumps(value)[:80],
+)
+def test_keys_principals_and_actions_of_the_rest_of_aws_mean_what_they_mean_in_iam(members, applies):
+    assert verdicts_of(members) == ([Verdict.ALLOWED, Verdict.DENIED] if applies else [Verdict.SILENT] * 2)
+
+
+def test_stored_policy_beyond_a_quota_stays_in_effect():
+    accounts = [f"{number:012}" for number in range(50)] + [BOB.account]
+    text = json.dumps({"Statement": {"Effect": "Deny", "Principal": {"AWS": accounts}, "Action": "*", "Resource": "*"}})
+    policy = read_stored(text)
+
+    assert policy is not None and policy.verdict(BOB, "SendMessage", QUEUE_ARN) is Verdict.DENIED
 
 
 STATEMENTS = st.fixed_dictionaries(

@@ -45,3 +45,12 @@ def test_a_folder_in_a_home_that_nobody_has_is_named() -> None:
         resolve_data_dir(homeless.storage)
     with pytest.raises(ConfigError, match=told):
         wiring.journal_folder(homeless)
+
+
+@pytest.mark.parametrize(
+    ("flags", "is_fixed"), [({}, False), ({"region": "us-east-1"}, True), ({"auth": "signed"}, True)]
+)
+def test_clients_choose_the_region_only_on_an_open_server_without_one(flags, is_fixed):
+    tuning = wiring._build_tuning(load(flags, {}).config)
+
+    assert (tuning.region, tuning.is_region_fixed) == ("us-east-1", is_fixed)

@@ -183,7 +183,6 @@ async def test_queue_is_created_without_its_cache() -> None:
         (arn("dead.fifo"), "Dead-letter queue must be same type of queue as the source."),
         (arn("closed"), "The dead-letter target's RedriveAllowPolicy does not allow this queue."),
         (arn("others"), "The dead-letter target's RedriveAllowPolicy does not allow this queue."),
-        (arn("orders"), "A queue can't be its own dead-letter target."),
         *((text, "Invalid value for deadLetterTargetArn.") for text in ("dead", arn("dead").replace(":aws:", ":cn:"))),
     ],
 )
@@ -208,6 +207,15 @@ async def test_dead_letter_queue_may_name_its_sources() -> None:
     queue = await create(bench, "orders", redrive=Redrive(arn("dead"), 3))
 
     assert bench.engine.registry.sources(bench.engine.registry.find(QueueName(ACCOUNT, "dead")), "", 10) == [queue]
+
+
+async def test_client_names_the_region_only_if_the_server_has_none() -> None:
+    fixed, free = await make_bench(), await make_bench(tuning=Tuning(is_region_fixed=False))
+    key = QueueName(ACCOUNT, "orders")
+
+    assert (await queues.create(fixed.engine, key, {}, {}, "eu-west-2")).arn == arn("orders")
+    assert (await queues.create(free.engine, key, {}, {}, "eu-west-2")).arn == arn("orders", region="eu-west-2")
+    assert (await create(free, "unsigned")).arn == arn("unsigned")
 
 
 async def test_one_kind_of_encryption_at_a_time() -> None:

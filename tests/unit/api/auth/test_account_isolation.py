@@ -265,3 +265,27 @@ async def test_who_may_not_take_messages_has_none_taken_by_a_move(action: str) -
     _, code, _ = said(await world.call("alice", "StartMessageMoveTask", SourceArn=DEAD_ARN))
 
     assert code == "AccessDeniedException"
+
+
+@pytest.mark.parametrize(
+    ("members_of_statement", "is_allowed"),
+    [
+        ({"Resource": "*", "Condition": {"StringNotEquals": {"aws:SourceVpce": "vpce-1"}}}, True),
+        ({"Resource": "*", "Condition": {"StringEquals": {"aws:SourceVpce": "vpce-1"}}}, False),
+        ({"Resource": "orders"}, False),
+        ({}, False),
+    ],
+)
+async def test_unknown_key_is_absent_and_an_unclear_resource_grants_nothing(members_of_statement, is_allowed):
+    world = await make_signed_world()
+    statement = {"Effect": "Allow", "Principal": {"AWS": THEIRS}, "Action": "sqs:SendMessage"} | members_of_statement
+    policy = json.dumps({"Statement": statement})
+    members(await world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes={"Policy": policy}))
+    form = f"Action=SendMessage&MessageBody=x&QueueUrl={URL}".encode()
+
+    as_json = await world.call("bob", "SendMessage", QueueUrl=URL, MessageBody="x")
+    as_query = await world.send(
+        world.sign("bob", headers={"Content-Type": "application/x-www-form-urlencoded"}, body=form)
+    )
+
+    assert [reply.status == 200 for reply in (as_json, as_query)] == [is_allowed] * 2

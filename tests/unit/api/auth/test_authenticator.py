@@ -301,12 +301,12 @@ async def test_region_of_the_signature_must_be_the_servers_when_it_has_one() -> 
 
 async def test_bad_policy_is_refused_with_the_reason_when_it_is_set() -> None:
     world = await make_signed_world()
-    policy = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow"}]})
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Permit"}]})
 
     answer = said(await world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes={"Policy": policy}))
 
     assert answer[:2] == (400, "InvalidAttributeValue")
-    assert answer[2].startswith("Invalid value for the parameter Policy. Reason: a statement must have exactly one of")
+    assert answer[2].startswith("Invalid value for the parameter Policy. Reason: Effect must be Allow or Deny")
 
 
 UNAVAILABLE = 503, "ServiceUnavailableException"
