@@ -61,6 +61,8 @@ def run(loaded: Loaded[Config]) -> int:
     config = loaded.config
     logging = config.logging
     logs.set_up(logging.log_level, logging.log_format)
+    for warning in loaded.warnings:
+        _log.warning("check_settings", reason=warning)
     open_files.raise_limit()
     certificate = load_certificate(config.listening)
     if certificate is not None:

@@ -18,12 +18,14 @@ from __future__ import annotations
 
 import math
 import re
-import tomllib
 from dataclasses import dataclass, fields, replace
 from functools import cache
 from itertools import accumulate
 from pathlib import Path
 
+from cqs.errors import UnreadableText
+from cqs.util.text import read_text
+from cqs.util.toml import parse_toml
 from spark_jobs.common.errors import BadWorkload
 
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,40}")
@@ -115,8 +117,10 @@ class Workload:
 def from_toml(path: str) -> Workload:
     """Raises BadWorkload, which says what is wrong."""
     try:
-        table = tomllib.loads(Path(path).read_text())
-    except (OSError, tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+        table = parse_toml(read_text(Path(path)))
+    except UnreadableText as error:
+        raise BadWorkload(str(error)) from error
+    except (OSError, ValueError) as error:
         raise BadWorkload(f"{path} can't be read: {error}") from error
     known = {field.name: field for field in fields(Workload)}
     for name, value in table.items():
@@ -201,6 +205,6 @@ def named(name: str) -> Workload:
     """A published workload, or the file of that name. Raises BadWorkload."""
     if name in (known := published()):
         return known[name]
-    if name.endswith(".toml"):
+    if name.lower().endswith(".toml"):
         return from_toml(name)
     raise BadWorkload(f"{name} is not a workload: name a .toml file or one of {', '.join(known)}.")

@@ -21,8 +21,9 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from cqs.errors import ConfigError, CqsError
+from cqs.errors import ConfigError, CqsError, UnreadableText
 from cqs.util.private_file import is_private, make_private_file
+from cqs.util.text import read_text
 
 KEY_BYTES = 32
 _FORMAT = b"\x01"
@@ -92,8 +93,8 @@ def read_or_make_master_key(path: Path) -> bytes:
 def _read_master_key(path: Path) -> bytes:
     try:
         status = path.stat()
-        text = path.read_text()
-    except (OSError, UnicodeDecodeError) as error:
+        text = read_text(path)
+    except (OSError, UnreadableText) as error:
         raise ConfigError(f"master_key: {path} can't be read: {error}") from error
     if not is_private(status):
         raise ConfigError(f"master_key: others may read or change {path}; run `chmod 600 {path}`")

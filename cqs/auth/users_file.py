@@ -21,9 +21,11 @@ from pathlib import Path
 import msgspec
 
 from cqs.auth.accounts import Accounts
-from cqs.errors import ConfigError, IdentityError
+from cqs.errors import ConfigError, IdentityError, UnreadableText
 from cqs.identity import Identities, Role
 from cqs.util.private_file import is_private
+from cqs.util.text import decode_text
+from cqs.util.toml import parse_toml
 
 
 class DeclaredKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -67,9 +69,25 @@ def read_file(path: Path) -> Declared:
 def read(text: bytes, origin: str) -> Declared:
     """Parses the text of such a file. Raises ConfigError."""
     try:
-        return msgspec.toml.decode(text, type=Declared)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        return msgspec.convert(parse_toml(decode_text(text, origin)), Declared)
+    except UnreadableText as error:
+        raise ConfigError(str(error)) from error
+    except msgspec.ValidationError as error:
+        raise ConfigError(f"{origin}: {error}{_advise(str(error))}") from error
+    except ValueError as error:
         raise ConfigError(f"{origin}: {error}") from error
+
+
+def _advise(mistake: str) -> str:
+    """What would be right, for a mistake as msgspec words it."""
+    if mistake.endswith(".role`"):
+        return f"; expected one of {', '.join(Role)}"
+    if mistake.startswith("Expected `str`"):
+        return "; put the value in quotes"
+    if "unknown field" in mistake:
+        table = DeclaredKey if ".keys[" in mistake else DeclaredUser if "$.user[" in mistake else Declared
+        return f"; expected one of {', '.join(table.__struct_fields__)}"
+    return "; write [[user]], in double brackets" if mistake.endswith("`$.user`") else ""
 
 
 async def declare(accounts: Accounts, declared: Declared, origin: str) -> None:

@@ -22,3 +22,5 @@ def command(form: str, **given: object) -> None:
         return
     loaded = load_settings(given)
     click.echo(report.as_json(loaded) if form == "json" else report.as_text(loaded))
+    for warning in loaded.warnings:
+        click.echo(f"warning: {warning}", err=True)

@@ -1,5 +1,5 @@
-"""Resolves settings: flags take precedence over `CQS_*` environment variables, these over the TOML file, and the file
-over the defaults.
+"""Resolves settings: flags take precedence over `CQS_*` environment variables, these over the file, and the file over
+the defaults.
 
 Every mistake is a one-line ConfigError with the key, its origin, and what is expected or the nearest existing key. A
 secret may also be read from a file (`CQS_X_FILE`, `--x-file`, `x_file`), so that it appears in no process list.
@@ -9,20 +9,23 @@ from __future__ import annotations
 
 import difflib
 import re
-import tomllib
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Generic, NamedTuple, TypeVar
 
-from cqs.config import values
+from cqs.config import stray, values
+from cqs.config.file import read_file
 from cqs.config.queues import DeclaredQueue, read_queues
 from cqs.config.schema import Schema, Setting, sections
 from cqs.config.settings import Config, settings
-from cqs.errors import ConfigError
+from cqs.errors import ConfigError, UnreadableText
+from cqs.util.text import read_text
 
 S = TypeVar("S", bound=Schema)
 _PREFIX = "CQS_"
 _FILE_VARIABLE = "CQS_CONFIG"
+_NO_SETTINGS = (_FILE_VARIABLE, "CQS_ENDPOINT")
+_FILE = values.path("file", "the path of a file")
 _KUBERNETES = re.compile(r"CQS_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?)")
 _KUBERNETES_PORT = re.compile(r"(tcp|udp|sctp)://\S+")
 """Kubernetes sets these in every pod that sees a Service named `cqs` or `cqs-…`, as well as CQS_PORT=tcp://… or
@@ -38,16 +41,23 @@ class Given(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Loaded(Generic[S]):
-    """The settings, the origin of each (by name), and the queues that the file declares."""
+    """The settings, the origin of each (by name), the declared queues, and warnings about what was ignored or
+    may not be meant as it was taken."""
 
     config: S
     origins: dict[str, str]
     queues: tuple[DeclaredQueue, ...]
+    warnings: tuple[str, ...] = ()
 
 
 def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | None = None) -> Loaded[Config]:
     """`flags`: by setting name, as given on the command line (absent or None = not given). Raises ConfigError."""
-    return load_schema(Config, flags, environ, file)
+    loaded = load_schema(Config, flags, environ, file)
+    behaviour = loaded.config.behaviour
+    in_file = {queue.name for queue in loaded.queues if queue.account == behaviour.account}
+    names = [name for name in dict.fromkeys(behaviour.queues) if name not in in_file]
+    listed = [DeclaredQueue(name, loaded.origins["queues"], behaviour.account) for name in names]
+    return replace(loaded, queues=(*listed, *loaded.queues))
 
 
 def load_schema(
@@ -55,19 +65,28 @@ def load_schema(
 ) -> Loaded[S]:
     """Like `load`, for any schema of sections."""
     known = {setting.name: setting for setting in settings(schema)}
-    path = file or environ.get(_FILE_VARIABLE)
-    table = _read_file(path) if path else {}
+    environ = {name.strip("\ufeff "): value for name, value in environ.items()}  # a .env file's byte order mark
+    warnings: list[str] = []
+    path = _clean("config", file or environ.get(_FILE_VARIABLE, ""), _FILE, warnings)
+    table, ignored = read_file(path, environ) if path else ({}, [])
+    if ignored:
+        warnings.append(f"config: file {path}: ignored: {', '.join(ignored)}")
     declared = table.pop("queue", [])
-    given = _from_file(table, known, f"file {path}") | _from_environment(environ, known) | _from_flags(flags, known)
+    given = (
+        _from_file(table, known, f"file {path}")
+        | _from_environment(environ, known, warnings)
+        | _from_flags(flags, known, warnings)
+    )
     origins = {name: given[name].origin if name in given else "default" for name in known}
-    parts = {section: {} for section, _ in sections(schema)}  # type: dict[str, dict[str, Any]]
+    parts: dict[str, dict[str, Any]] = {section: {} for section, _ in sections(schema)}
     for setting in known.values():
         parts[setting.section][setting.field] = (
             _read(setting, given[setting.name]) if setting.name in given else setting.default
         )
     built = {section: section_class(**parts[section]) for section, section_class in sections(schema)}
     account = parts[known["account"].section][known["account"].field] if "account" in known else ""
-    return Loaded(schema(**built), origins, read_queues(declared, f"file {path}", account, frozenset(known)))
+    queues = read_queues(declared, f"file {path}", account, frozenset(known))
+    return Loaded(schema(**built), origins, queues, tuple(warnings))
 
 
 def _read(setting: Setting, given: Given) -> object:
@@ -75,28 +94,36 @@ def _read(setting: Setting, given: Given) -> object:
         return setting.kind.read(given.value)
     except (ValueError, TypeError):
         shown = "that value" if setting.kind.is_secret else f"{given.value!r}"
+        cause = ", in quotes" if _lacks_quotes(setting, given.value) else ""
         raise ConfigError(
-            f"{setting.name}: {shown} ({given.origin}) can't be used; expected {setting.kind.expects}"
+            f"{setting.name}: {shown} ({given.origin}) can't be used; expected {setting.kind.expects}{cause}"
         ) from None
 
 
-def _read_file(path: str) -> dict[str, Any]:
+def _lacks_quotes(setting: Setting, value: object) -> bool:
+    """Whether a number that the setting refuses would be right as text."""
     try:
-        content = values.with_home(path).read_bytes()
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"config: file {path} can't be read: {reason}") from error
+        return type(value) in (int, float) and setting.kind.read(str(value)) is not None
+    except ValueError:
+        return False
+
+
+def _clean(subject: str, text: str, kind: values.Kind, warnings: list[str]) -> str:
+    """The text of a flag or variable without its stray characters; adds to `warnings` if they stay."""
     try:
-        return tomllib.loads(content.decode())
-    except (ValueError, RecursionError) as error:
-        raise ConfigError(f"config: file {path} is not valid TOML: {error}") from error
+        cleaned, warning = stray.clean(text, kind)
+    except ValueError as error:
+        raise ConfigError(f"{subject}: {error}") from error
+    if warning:
+        warnings.append(f"{subject}: {warning}")
+    return cleaned
 
 
 def _from_file(table: Mapping[str, object], known: Mapping[str, Setting], origin: str) -> dict[str, Given]:
     found: dict[str, Given] = {}
     for key, value in table.items():
         name, is_file = _name(key.replace("-", "_"), known)
-        if name is None and _is_table(value):
+        if name in (None, "queues") and _is_table(value):
             raise _unknown_table(key, origin)
         if name is None:
             raise _unknown(key, origin, key.replace("-", "_"), sorted(known))
@@ -104,9 +131,11 @@ def _from_file(table: Mapping[str, object], known: Mapping[str, Setting], origin
     return found
 
 
-def _from_environment(environ: Mapping[str, str], known: Mapping[str, Setting]) -> dict[str, Given]:
+def _from_environment(
+    environ: Mapping[str, str], known: Mapping[str, Setting], warnings: list[str]
+) -> dict[str, Given]:
     found: dict[str, Given] = {}
-    for variable in sorted(key for key in environ if key.startswith(_PREFIX) and key != _FILE_VARIABLE):
+    for variable in sorted(key for key in environ if key.startswith(_PREFIX) and key not in _NO_SETTINGS):
         if _is_of_kubernetes(variable, environ[variable]):
             continue
         origin = f"environment {variable}"
@@ -114,7 +143,8 @@ def _from_environment(environ: Mapping[str, str], known: Mapping[str, Setting]) 
         if name is None:
             names = [setting.variable for setting in known.values()]
             raise _unknown(variable, "environment", variable, names)
-        _add(found, name, _given(environ[variable], origin, name, is_file))
+        value = _clean(variable, environ[variable], _FILE if is_file else known[name].kind, warnings)
+        _add(found, name, _given(value, origin, name, is_file))
     return found
 
 
@@ -123,14 +153,17 @@ def _is_of_kubernetes(variable: str, value: str) -> bool:
     return is_port or _KUBERNETES.fullmatch(variable) is not None
 
 
-def _from_flags(flags: Mapping[str, object], known: Mapping[str, Setting]) -> dict[str, Given]:
+def _from_flags(flags: Mapping[str, object], known: Mapping[str, Setting], warnings: list[str]) -> dict[str, Given]:
     found: dict[str, Given] = {}
     for key, value in flags.items():
         if value is None:
             continue
         name, is_file = _name(key, known)
         assert name is not None, f"flag {key} is no setting"
-        _add(found, name, _given(value, f"flag {known[name].flag}{'-file' if is_file else ''}", name, is_file))
+        flag = f"{known[name].flag}{'-file' if is_file else ''}"
+        if isinstance(value, str):
+            value = _clean(flag, value, _FILE if is_file else known[name].kind, warnings)
+        _add(found, name, _given(value, f"flag {flag}", name, is_file))
     return found
 
 
@@ -154,8 +187,8 @@ def _given(value: object, origin: str, name: str, is_file: bool) -> Given:
     if not is_file:
         return Given(value, origin)
     try:
-        return Given(values.with_home(str(value)).read_text().rstrip("\r\n"), f"{origin}={value}")
-    except (OSError, ValueError) as error:
+        return Given(read_text(values.with_home(str(value))).rstrip("\r\n"), f"{origin}={value}")
+    except (OSError, ValueError, UnreadableText) as error:
         raise ConfigError(f"{name}: file {value} ({origin}) can't be read: {error}") from error
 
 

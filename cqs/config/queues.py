@@ -139,7 +139,7 @@ def _in_order(declared: list[DeclaredQueue], by_key: Mapping[tuple[str, str], De
                     f"queue {queue.name!r}: the dead-letter queues form a cycle ({names}; {queue.origin})"
                 )
             chain.append(queue)
-            queue = by_key.get((queue.account, queue.dead_letter)) if queue.dead_letter else None
+            queue = by_key.get((queue.account, queue.dead_letter)) if queue.dead_letter != queue.name else None
         for link in reversed(chain):
             ordered[link.account, link.name] = link
     return list(ordered.values())

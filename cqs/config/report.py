@@ -55,7 +55,7 @@ def as_markdown(schema: type[Schema] = Config) -> str:
                 default = _code(setting.kind.told(setting.default))
                 parts.append(f"| `{setting.name}` | {default} | {_describe(setting)} |\n")
     keys = (f"| `{name}` | {_code(key.default)} | {key.help} ({key.expects}) |\n" for name, key in KEYS.items())
-    return "".join([*parts, _QUEUES, "\n| key | default | what it does |\n|---|---|---|\n", *keys])
+    return "".join([*parts, _QUEUES, "\n| key | default | what it does |\n|---|---|---|\n", *keys, _FOREIGN])
 
 
 def _describe(setting: Setting) -> str:
@@ -74,12 +74,15 @@ _HEAD = """\
 
 A setting such as `data_dir` is the flag `--data-dir`, the variable `CQS_DATA_DIR`, or a key in the TOML file given by
 `--config` or `CQS_CONFIG`, in that order of precedence. `cqs config` shows each value and its origin. An unknown name
-or invalid value prevents the start.
+or invalid value prevents the start. `--config` also reads the files of [ElasticMQ and goaws](#files-of-other-servers).
 
 - Switches also have a `--no-` flag.
 - Sizes take `kB`, `MB`, `GB` (powers of 1,000) or `KiB`, `MiB`, `GiB`; times take `ms`, `s`, `m` or `h`.
 - Lists are separated by commas, or are TOML arrays.
 - The secrets `master_key`, `redis` and `cassandra_password` can be read from a file: append `_file` to the name.
+- Quotes and white space around the value of a variable or flag, as `.env` files leave them, are removed. They stay,
+  with a warning, in `cassandra_password` and in a path that holds data under that very name.
+- Files may be UTF-8 or UTF-16, with any line ends.
 """
 
 _QUEUES = """
@@ -106,5 +109,23 @@ account = "111122223333"
 ```
 
 The server creates these queues at startup, or applies the given attributes and tags to existing ones. Removing a queue
-from the file does not delete it.
+from the file does not delete it. For names alone, `CQS_QUEUES=orders,payments.fifo` is enough.
+"""
+
+_FOREIGN = """
+## Files of other servers
+
+`cqs serve --config elasticmq.conf` and `--config goaws.yaml` take over the following. A warning names everything else,
+as do `cqs config` and `cqs doctor`. Where to listen is never taken over: that stays `host`.
+
+| file | known by | settings | queues |
+|---|---|---|---|
+| ElasticMQ | its sections | `rest-sqs.bind-port`, `aws.region`, `aws.accountId` | `queues`, with times, size, FIFO, \
+deduplication, dead-letter queue and tags |
+| goaws | `.yaml`, `.yml` | `Port` or `SqsPort` (else 4100), `Region`, a twelve-digit `AccountId` | `Queues` with \
+`QueueAttributeDefaults` and `RedrivePolicy`; the queues that subscribe to `Topics` |
+
+Dead-letter queues that are only referred to are created, too. HOCON may include files and substitute variables; URLs
+are never fetched. Of goaws's environments, `Local` or the only one is read. Unlike those servers, CQS keeps messages
+across restarts, unless `in_memory` is set.
 """

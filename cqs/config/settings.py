@@ -7,6 +7,7 @@ from enum import StrEnum
 
 from cqs.config import values
 from cqs.config.schema import Schema, Setting, setting, settings_of
+from cqs.limits import QUEUE_NAME
 from cqs.util.net import Network
 
 _REDIS = values.addresses(r"spawn|(redis|rediss|unix)://\S+", 'addresses such as "redis://127.0.0.1:6379", or "spawn"')
@@ -230,6 +231,11 @@ class Behaviour:
         "000000000000",
         values.text(pattern=r"[0-9]{12}", expects="twelve digits"),
         "Account of clients whose access key is not itself a twelve-digit account id.",
+    )
+    queues: tuple[str, ...] = setting(
+        (),
+        values.listed(QUEUE_NAME.pattern, 'names of queues such as "orders" or "payments.fifo"'),
+        "Queues to create at startup, besides those that the file declares.",
     )
     is_purge_wait: bool = setting(True, values.switch(), "Refuse to purge a queue twice within 60 s, as AWS does.")
     is_recreate_wait: bool = setting(

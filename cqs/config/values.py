@@ -42,6 +42,7 @@ class Kind:
     show: Callable[[object], str] = str
     is_switch: bool = False
     is_list: bool = False
+    is_path: bool = False
     is_secret: bool = False
     mask: Callable[[object], str] = lambda value: MASK if value else ""
     brief: str | None = None
@@ -73,7 +74,7 @@ def path(name: str, expects: str, *, is_needed: bool = False) -> Kind:
         with_home(given)
         return given
 
-    return Kind(name, expects, read, brief="")
+    return Kind(name, expects, read, is_path=True, brief="")
 
 
 def with_home(given: str) -> Path:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
-from cqs.doctor.finding import Finding, error, ok
+from cqs.doctor.finding import Finding, error, ok, warning
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.start_checks import check_start
 from cqs.errors import ConfigError
@@ -16,7 +16,8 @@ from cqs.runtime.redis_process import find_program
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     """All findings, including positive ones. Changes nothing. Raises CannotStart if a driver is not installed."""
     config = loaded.config
-    findings = [*check_host(config), *await check_start(loaded, clock)]
+    findings = [warning("settings", text, "check that this is what you want") for text in loaded.warnings]
+    findings += [*check_host(config), *await check_start(loaded, clock)]
     if config.backends.redis:
         check_client()
     if "spawn" in config.backends.redis:

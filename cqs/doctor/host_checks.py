@@ -13,13 +13,12 @@ from cqs.config.values import show_size, with_home
 from cqs.doctor.finding import Finding, error, ok, warning
 from cqs.errors import ConfigError
 from cqs.runtime.backends import resolve_data_dir
-from cqs.runtime.identities import MASTER_KEY_FILE, find_key_problem
+from cqs.runtime.identities import MASTER_KEY_FILE
 from cqs.runtime.open_files import FILES_RESERVED, is_too_low
 from cqs.runtime.tls import days_left, load_certificate
 from cqs.runtime.wiring import journal_folder
 from cqs.store.sqlite import probe
 from cqs.store.sqlite.data_dir import LOCK_NAME, wal_fault
-from cqs.store.sqlite.identity import copied
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.util.plural import counted
 
@@ -36,7 +35,6 @@ def check_host(config: Config) -> Iterator[Finding]:
         yield from _folder("data folder", folder, "data_dir")
         if not config.backends.cassandra and os.access(folder, os.R_OK | os.X_OK):
             yield from _database(folder)
-            yield from _access_keys(config, folder / FILE_NAME)
     yield from _certificate(config)
     if journal := journal_folder(config):
         yield from _folder("journal folder", journal, "journal_dir")
@@ -93,17 +91,6 @@ def _database(folder: Path) -> Iterator[Finding]:
         yield error(part, found.problem, f"restore a copy, or `sqlite3 {found.path} .recover` into a new file")
     else:
         yield ok(part, f"{found.size_bytes / 1e6:.1f} MB, sound")
-
-
-def _access_keys(config: Config, file: Path) -> Iterator[Finding]:
-    """Problems only."""
-    try:
-        problem = find_key_problem(config, copied(file))
-    except ConfigError as wrong:
-        problem = str(wrong)
-    if problem:
-        say = warning if config.security.auth == "open" else error
-        yield say("access keys", problem, "restore the master key, which a backup of messages.db does not contain")
 
 
 def _certificate(config: Config) -> Iterator[Finding]:

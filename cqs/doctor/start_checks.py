@@ -1,5 +1,5 @@
-"""Finds what would keep a server from starting even if the machine and the other servers are in order, by trying it in
-memory."""
+"""Finds what would keep a server from starting even if the machine and the other servers are in order, by running the
+server's own start in memory, on a copy of the stored queues and users."""
 
 from __future__ import annotations
 
@@ -10,19 +10,18 @@ import urllib.request
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from cqs.api.attributes import parse_changes
 from cqs.api.http.responses import SERVER
 from cqs.clock import Clock
 from cqs.config import Config, DeclaredQueue, Loaded
 from cqs.config.settings import Backends, Listening
-from cqs.doctor.finding import Finding, error, ok
-from cqs.errors import CannotStart, CqsError, SqsError
+from cqs.doctor.finding import Finding, error, ok, warning
+from cqs.doctor.stored import read_stored
+from cqs.errors import CannotStart, ConfigError, CqsError
+from cqs.identity import Identities
 from cqs.node import bootstrap
-from cqs.queue import QueueName, Redrive, name_of_arn
+from cqs.queue import Queue
 from cqs.runtime import backends, declared_queues, identities, sockets, wiring
 from cqs.runtime.supervisor import check_workers
-from cqs.service import queues
-from cqs.service.engine import Engine
 from cqs.store.memory import MemoryStore
 
 ANSWER_S_MAX = 5.0
@@ -35,11 +34,14 @@ async def check_start(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         _port(config.listening, is_checked=config.security.auth != "open"),
         _refusal(lambda: check_workers(config)),
         _refusal(lambda: backends.build_store(config, clock)),
-        _refusal(lambda: wiring.check_tracing(config)),
+        await _late_refusal(_try_tracing(config)),
         _refusal(lambda: wiring.build_journal(config, clock)),
-        await _late_refusal(identities.validate_users_file(config, clock)),
-        await _late_refusal(_try_queues(config, loaded.queues, clock)),
     ]
+    stored = await read_stored(config, clock)
+    queues, users = stored or ([], Identities(version=0))
+    found += [_access_keys(config, users), await _late_refusal(identities.validate_users_file(config, users, clock))]
+    if stored is not None:
+        found.append(await _late_refusal(_try_queues(config, loaded.queues, queues, clock)))
     return [one for one in found if one is not None]
 
 
@@ -87,31 +89,30 @@ def _to_finding(refused: CqsError) -> Finding:
     return error("settings", str(refused), "correct it: a server with these settings does not start")
 
 
-async def _try_queues(config: Config, declared: Sequence[DeclaredQueue], clock: Clock) -> None:
-    """Creates the declared queues in memory. Raises ConfigError."""
+def _access_keys(config: Config, stored: Identities) -> Finding | None:
+    try:
+        problem = identities.find_key_problem(config, stored)
+    except ConfigError as refused:
+        return _to_finding(refused)
+    say = warning if config.security.auth == "open" else error
+    to_do = "restore the master key, which a backup of the store does not contain"
+    return say("access keys", problem, to_do) if problem else None
+
+
+async def _try_tracing(config: Config) -> None:
+    tracing = wiring.build_tracing(config)
+    if tracing is not None:
+        await tracing.close()
+
+
+async def _try_queues(config: Config, declared: Sequence[DeclaredQueue], stored: Sequence[Queue], clock: Clock) -> None:
+    """Creates or updates the declared queues in memory. Raises ConfigError."""
     here = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
     rng = random.Random()
     store, cache = MemoryStore(clock), backends.CacheServers(here, clock, rng)
     await store.open()
+    for queue in stored:
+        await store.create(queue)
     engine = await wiring.engine_of(here, store, cache, clock, rng, None)
     await bootstrap.start(engine)
-    await _make_absent(engine, config.behaviour.account, declared)
     await declared_queues.declare(engine, declared)
-
-
-async def _make_absent(engine: Engine, account: str, declared: Sequence[DeclaredQueue]) -> None:
-    """Creates dead-letter queues that are not declared, since they may exist in the server's store."""
-    known = {QueueName(queue.account or account, queue.name) for queue in declared}
-    for name in {target for queue in declared for target in _targets(queue, account)} - known:
-        await queues.create(engine, name, {"is_fifo": True} if name.name.endswith(".fifo") else {}, {})
-
-
-def _targets(queue: DeclaredQueue, account: str) -> list[QueueName]:
-    if queue.dead_letter:
-        return [QueueName(queue.account or account, queue.dead_letter)]
-    try:
-        redrive = parse_changes(queue.attributes).get("redrive")
-    except SqsError:
-        return []
-    target = name_of_arn(redrive.target_arn) if isinstance(redrive, Redrive) else None
-    return [] if target is None else [target]

@@ -26,14 +26,16 @@ async def declare(engine: Engine, declared: Sequence[DeclaredQueue]) -> None:
 
 async def _declare(engine: Engine, key: QueueName, declared: DeclaredQueue) -> None:
     changes = parse_changes(declared.attributes)
+    if key.name.endswith(".fifo"):
+        changes.setdefault("is_fifo", True)
     if declared.dead_letter:
         if "redrive" in changes:
             raise ConfigError(
                 f"queue {key.name!r}: ({declared.origin}) has both dead_letter and RedrivePolicy; keep one of them"
             )
+        if declared.dead_letter == key.name and not engine.registry.has(key):
+            await queues.create(engine, key, changes, dict(declared.tags))
         changes["redrive"] = Redrive(_dead_letter_queue(engine, key, declared).arn, declared.receive_count_max)
-    if key.name.endswith(".fifo"):
-        changes.setdefault("is_fifo", True)
     existing = engine.registry.get(key)
     if existing is None:
         await queues.create(engine, key, changes, dict(declared.tags))

@@ -70,11 +70,13 @@ def find_key_problem(config: Config, identities: Identities) -> str:
     """Why a server can't check what these access keys sign, "" = it can. Creates nothing: a new master key
     would be taken for the one that is missing. Raises ConfigError if the master key can't be read."""
     keys = list(usable_keys(identities))
+    path = None if config.storage.is_in_memory else _master_key_file(config)
     if not keys:
+        if path is not None and os.path.exists(path):
+            _master_keys(config)
         return ""
-    path = _master_key_file(config)
     is_set = config.security.master_key or (config.backends.cassandra and config.security.auth != "open")
-    if not is_set and not path.exists():
+    if not is_set and not (path and path.exists()):
         return f"master_key: {path} is missing, which encrypted {_named(keys)}; put it back, or delete the access key"
     wrong = find_undecryptable(identities, Cipher(_master_keys(config)))
     if not wrong:
@@ -89,10 +91,10 @@ def _named(key_ids: list[str]) -> str:
     return f"access key {', '.join(key_ids[:3])}{' and others' if len(key_ids) > 3 else ''}"
 
 
-async def validate_users_file(config: Config, clock: Clock) -> None:
-    """Creates the users of the users file in memory, to validate it. Raises ConfigError."""
+async def validate_users_file(config: Config, stored: Identities, clock: Clock) -> None:
+    """Creates the users of the users file in memory, beside the stored ones, to validate it. Raises ConfigError."""
     here = replace(config, storage=replace(config.storage, is_in_memory=True))
-    accounts = _build_services(here, MemoryIdentities(), clock).accounts
+    accounts = _build_services(here, MemoryIdentities(stored), clock).accounts
     await users_file.declare(accounts, _read_users_file(config), f"users_file: {config.security.users_file}")
 
 

@@ -128,24 +128,15 @@ def build_tracing(config: Config) -> Tracing | None:
     installed."""
     if config.monitoring.traces == "off":
         return None
-    check_tracing(config)
-    from cqs.tracing import Tracing
-    from cqs.tracing.provider import build_provider
-
+    try:
+        from cqs.tracing import Tracing
+        from cqs.tracing.provider import build_provider
+    except ImportError as error:
+        raise CannotStart("OpenTelemetry is not installed: pip install 'cqs-server[otel]'") from error
     try:
         return Tracing(build_provider())
     except ValueError as error:
         raise ConfigError(f"traces: a variable OTEL_* of the environment can't be used: {error}") from error
-
-
-def check_tracing(config: Config) -> None:
-    """Raises CannotStart if tracing is on and OpenTelemetry is not installed."""
-    if config.monitoring.traces != "off":
-        try:
-            import cqs.tracing
-            import cqs.tracing.provider  # noqa: F401
-        except ImportError as error:
-            raise CannotStart("OpenTelemetry is not installed: pip install 'cqs-server[otel]'") from error
 
 
 def _database_size(folder: Path) -> int:

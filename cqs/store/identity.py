@@ -50,11 +50,12 @@ def may_replace(new: Account | User | AccessKey, old: Account | User | AccessKey
 class MemoryIdentities:
     """An `IdentityStore` for `--in-memory` and tests."""
 
-    def __init__(self) -> None:
-        self._version = 0
-        self._accounts: dict[str, Account] = {}
-        self._users: dict[str, User] = {}
-        self._keys: dict[str, AccessKey] = {}
+    def __init__(self, initial: Identities | None = None) -> None:
+        initial = initial or Identities(version=0)
+        self._version = initial.version
+        self._accounts = {account.account_id: account for account in initial.accounts}
+        self._users = {user.name: user for user in initial.users}
+        self._keys = {key.key_id: key for key in initial.keys}
 
     async def identities_version(self) -> int:
         return self._version

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from cqs.errors import UnreadableText
+from cqs.util.text import read_text
 from spark_jobs.checks.findings import Totals
 from spark_jobs.common.errors import JobError
 from spark_jobs.report.html import section, table
@@ -24,11 +26,11 @@ def read_figures(path: str) -> dict[str, Any]:
     """The figures of an earlier run, from its output directory or from the JSON file itself. Raises NoFigures."""
     file = Path(path) / FIGURES if Path(path).is_dir() else Path(path)
     try:
-        figures: dict[str, Any] = json.loads(file.read_text())
+        figures: dict[str, Any] = json.loads(read_text(file))
         missing = [name for name in _TOTALS if not _is_figure(figures["totals"].get(name))]
         lost = figures["verdict"].get("lost", "")
         missing += ["lost"] if lost is not None and not _is_figure(lost) else []
-    except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
+    except (OSError, UnreadableText, ValueError, LookupError, TypeError, AttributeError) as error:
         raise NoFigures(f"There are no figures in {file}: name the output directory of a run.") from error
     if missing:
         raise NoFigures(f"{file} lacks {', '.join(missing)}: another version wrote it; audit that run again.")

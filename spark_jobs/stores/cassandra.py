@@ -26,7 +26,9 @@ from pyspark.errors import PySparkException
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
+from cqs.errors import UnreadableText
 from cqs.util.net import parse_hosts
+from cqs.util.text import read_text
 from spark_jobs.common.errors import JobError
 from spark_jobs.stores.sqlite import GENERATION_BITS, NoStore
 
@@ -137,7 +139,9 @@ class Keyspace:
 
     def _password(self) -> str:
         try:
-            return Path(self.password_file).read_text().strip() if self.password_file else ""
+            return read_text(Path(self.password_file)).strip() if self.password_file else ""
+        except UnreadableText as error:
+            raise NoStore(f"The password of Cassandra can't be read from {error}") from error
         except OSError as error:
             raise NoStore(
                 f"The password of Cassandra can't be read from {self.password_file}: {error.strerror}."

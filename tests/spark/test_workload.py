@@ -98,3 +98,10 @@ def test_published_producers_send_for_as_long_as_the_paper_says() -> None:
 
     assert eqs.messages * eqs.senders / eqs.send_rate == pytest.approx(45 * 60)
     assert eqs.ramp_ms == 60_000
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_file_saved_on_windows_is_read(tmp_path, encoding):
+    (tmp_path / "NIGHTLY.TOML").write_bytes('name = "nightly"\r\nqueues = 3\r\n'.encode(encoding))
+
+    assert named(str(tmp_path / "NIGHTLY.TOML")) == Workload("nightly", queues=3)

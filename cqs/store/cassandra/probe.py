@@ -8,8 +8,13 @@ from datetime import UTC, datetime
 
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
+from cqs.identity import Identities
+from cqs.queue import Queue
 from cqs.store.cassandra import schema
+from cqs.store.cassandra.catalog import Catalog
 from cqs.store.cassandra.driver.connect import ClusterConnection
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.cassandra.options import Options
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"
@@ -61,6 +66,18 @@ async def look(options: Options, clock: Clock) -> ProbeResult:
         return replace(seen, outstanding=schema.outstanding(await schema.graces_of(link, options)))
     finally:
         await link.close()
+
+
+async def read_definitions(options: Options, clock: Clock) -> tuple[list[Queue], Identities]:
+    """The queues and the identities, without opening the store, which would write. Raises StoreUnavailable."""
+    session = Session(options)
+    await session.connect()
+    try:
+        await schema.check(session, options)
+        await session.prepare()
+        return await Catalog(session, clock).queues(), await CassandraIdentities(session).identities()
+    finally:
+        await session.close()
 
 
 async def _nodes(link: ClusterConnection, clock: Clock) -> list[NodeProbe]:

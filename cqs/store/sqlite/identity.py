@@ -116,16 +116,10 @@ class IdentityFile:
         self._folder.give_up()
 
 
-def copied(file: Path) -> Identities:
-    """The records of a database file that a server may be using; none if the file can't be read as one."""
-    try:
-        connection = sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)
-        try:
-            return _identities(connection)
-        finally:
-            connection.close()
-    except sqlite3.Error:
-        return Identities(version=0)
+def read_identities(db: sqlite3.Connection) -> Identities:
+    """The records of a database that is open for reading only; none if it has no table for them yet."""
+    has_table = db.execute("SELECT 1 FROM sqlite_master WHERE name = 'identities'").fetchone()
+    return _identities(db) if has_table else Identities(version=0)
 
 
 def _version(db: sqlite3.Connection) -> int:

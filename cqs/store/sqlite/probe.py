@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import sqlite3
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from cqs.errors import StoreUnavailable
+from cqs.identity import Identities
+from cqs.queue import Queue
+from cqs.store.sqlite import catalog
+from cqs.store.sqlite.data_dir import wal_fault
+from cqs.store.sqlite.identity import read_identities
 from cqs.store.sqlite.schema import FILE_NAME, SCHEMA_VERSION
 
 
@@ -35,8 +43,26 @@ def look(folder: Path) -> ProbeResult | None:
         return ProbeResult(path, size, str(error))
 
 
+def read_definitions(folder: Path) -> tuple[list[Queue], Identities]:
+    """The queues and the identities; none if there is no database yet. Raises StoreUnavailable."""
+    path = folder / FILE_NAME
+    if not os.path.exists(path):
+        return [], Identities(version=0)
+    try:
+        if fault := wal_fault(path):
+            raise StoreUnavailable(fault[0])
+        with closing(_connect(path)) as connection:
+            return catalog.queues(connection), read_identities(connection)
+    except (sqlite3.Error, OSError) as error:
+        raise StoreUnavailable(f"{path} can't be read: {error}") from error
+
+
+def _connect(path: Path) -> sqlite3.Connection:
+    return sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
+
+
 def _problem(path: Path) -> str:
-    connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
+    connection = _connect(path)
     try:
         found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(3)")]
         if found != ["ok"]:

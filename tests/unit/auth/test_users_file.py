@@ -79,7 +79,14 @@ async def test_declared_user_of_no_account_is_of_the_servers_own() -> None:
     ("text", "reason"),
     [
         ("[[user]]\nname = 1", "boot.toml: Expected `str`, got `int`"),
-        ("[[user]]\nname = 'a'\nrole = 'root'", "Invalid enum value 'root'"),
+        (
+            "[[user]]\nname = 'a'\nrole = 'root'",
+            "'root' - at `$.user[0].role`; expected one of administrator, operator, read_only",
+        ),
+        ("[[user]]\nname = 'a'\naccount = 111122223333", "`$.user[0].account`; put the value in quotes"),
+        ("[[user]]\nname = 'a'\naccount = 000000000000", "(at line 3, column 12); put the value of account in quotes"),
+        ("[[user]]\nname = 'a'\nkeys = [{id = 'a', key = 'b'}]", "; expected one of id, secret"),
+        ("[user]\nname = 'a'", "in double brackets"),
         ("[[user]]\nname = 'a'\npasword = 'x'", "unknown field `pasword`"),
         ("[[users]]\nname = 'a'", "unknown field `users`"),
         ("[[user]", "boot.toml: "),
@@ -110,6 +117,13 @@ async def test_user_that_can_not_be_made_is_named(text: str, reason: str) -> Non
     with pytest.raises(ConfigError) as error:
         await users_file.declare(auth.accounts, users_file.read(text.encode(), "boot.toml"), "boot.toml")
     assert reason in str(error.value)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_file_saved_on_windows_declares_the_same(encoding: str) -> None:
+    saved = USERS_FILE.decode().replace("\n", "\r\n").encode(encoding)
+
+    assert users_file.read(saved, "boot.toml") == users_file.read(USERS_FILE, "boot.toml")
 
 
 def test_file_that_others_may_read_is_refused(tmp_path: Path) -> None:

@@ -62,7 +62,6 @@ def test_dead_letter_queue_may_exist_already_without_being_declared() -> None:
         ('[[queue]]\nname = "a"\ndead_letter = 1', "dead_letter = 1 .*name of a queue"),
         ('[[queue]]\nname = "a"\ntags = ["x"]', "tags = .*expected a table"),
         ('[[queue]]\nname = "a"\nattributes = { X = 1.5 }', "attributes = .*expected a table"),
-        ('[[queue]]\nname = "a"\ndead_letter = "a"', "the dead-letter queues form a cycle .a → a;"),
         (
             '[[queue]]\nname = "a"\ndead_letter = "b"\n[[queue]]\nname = "b"\ndead_letter = "a"',
             "cycle .a → b → a; file q.toml",

@@ -300,3 +300,40 @@ def test_address_of_redis_is_shown_without_what_may_be_a_password(url: str, told
 
     assert report.rows(loaded)[[one.name for one in settings()].index("redis")][1] == f"{told},redis://b"
     assert "sesame" not in report.as_text(loaded) + report.as_json(loaded)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+def test_file_saved_on_windows_is_read(file: Path, encoding: str) -> None:
+    file.write_bytes('port = 7\r\ndata_dir = "größe"\r\n'.encode(encoding))
+
+    assert load({}, {}, str(file)).config.storage.data_dir == "größe"
+
+
+def test_file_in_another_encoding_is_refused_by_line(file: Path) -> None:
+    file.write_bytes('port = 7\ndata_dir = "größe"'.encode("cp1252"))
+
+    with pytest.raises(ConfigError, match=rf"^config: file {file}, line 2: .*Save it as UTF-8"):
+        load({}, {}, str(file))
+
+
+@pytest.mark.parametrize("line", ["account = 111122223333", "account = 000000000000", "region = eu-west-1"])
+def test_missing_quotes_are_named_as_the_cause(file: Path, line: str) -> None:
+    file.write_text(line)
+
+    with pytest.raises(ConfigError, match="in quotes"):
+        load({}, {}, str(file))
+
+
+def test_endpoint_of_the_client_commands_is_no_setting() -> None:
+    assert load({}, {"CQS_ENDPOINT": "http://127.0.0.1:1"}) == load({}, {})
+
+
+def test_queues_are_declared_by_name_besides_those_of_the_file(file: Path) -> None:
+    file.write_text('[[queue]]\nname = "a"\ntags = { team = "shop" }')
+
+    loaded = load({}, {"CQS_QUEUES": "a, b.fifo,b.fifo", "CQS_ACCOUNT": "111122223333"}, str(file))
+
+    assert [(queue.account, queue.name, queue.tags) for queue in loaded.queues] == [
+        ("111122223333", "b.fifo", {}),
+        ("111122223333", "a", {"team": "shop"}),
+    ]

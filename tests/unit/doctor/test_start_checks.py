@@ -7,11 +7,17 @@ from pathlib import Path
 
 import pytest
 
+from cqs.auth.encryption import read_or_make_master_key
 from cqs.clock import SystemClock
 from cqs.config import load
 from cqs.doctor.examine import examine
 from cqs.doctor.finding import Finding, Level
+from cqs.identity import Role
+from cqs.runtime.identities import open_accounts
+from cqs.store.sqlite import probe
 from cqs.store.sqlite.schema import FILE_NAME
+from cqs.store.sqlite.store import SqliteStore
+from tests.engine import ACCOUNT, make_bench
 
 
 async def errors_of(flags: dict[str, object], file: Path | None = None) -> list[Finding]:
@@ -53,21 +59,69 @@ async def test_users_that_can_not_be_made_are_an_error(tmp_path: Path) -> None:
 
 
 async def test_declared_queues_that_can_not_be_made_are_an_error(tmp_path: Path) -> None:
-    (told,) = await errors_of_queues(
-        tmp_path, '[[queue]]\nname = "a"\nattributes = { VisibilityTimeout = 99999 }\ndead_letter = "elsewhere"'
-    )
+    (told,) = await errors_of_queues(tmp_path, '[[queue]]\nname = "a"\nattributes = { VisibilityTimeout = 99999 }')
 
     assert told.startswith("queue 'a': ")
     assert "VisibilityTimeout" in told
 
 
-async def test_dead_letter_queues_that_are_not_declared_may_be_in_the_store(tmp_path: Path) -> None:
-    old = "arn:aws:sqs:us-east-1:000000000000:old"
-    policy = f'{{ RedrivePolicy = \'{{"deadLetterTargetArn": "{old}", "maxReceiveCount": 3}}\' }}'
-    text = f'[[queue]]\nname = "a"\ndead_letter = "new"\n[[queue]]\nname = "b"\nattributes = {policy}\n'
+async def store_queues(folder: Path, *names: str) -> None:
+    store = SqliteStore(folder, SystemClock(), has_writer_process=False)
+    await store.open()
+    bench = await make_bench()
+    for name in names:
+        await store.create(await bench.create(name))
+    await store.close()
 
-    assert await errors_of_queues(tmp_path, text) == []
-    assert await errors_of_queues(tmp_path, '[[queue]]\nname = "a.fifo"\ndead_letter = "dead.fifo"') == []
+
+@pytest.mark.parametrize(
+    "reference",
+    [
+        'dead_letter = "old"',
+        "attributes = { RedrivePolicy = '"
+        f'{{"deadLetterTargetArn": "arn:aws:sqs:us-east-1:{ACCOUNT}:old", "maxReceiveCount": 3}}'
+        "' }",
+    ],
+)
+async def test_dead_letter_queue_must_be_declared_or_stored(tmp_path: Path, reference: str) -> None:
+    file, flags = tmp_path / "cqs.toml", {"data_dir": str(tmp_path / "data"), "account": ACCOUNT}
+    file.write_text(f'[[queue]]\nname = "a"\n{reference}')
+
+    (found,) = await errors_of(flags, file)
+    assert found.text.startswith("queue 'a': ")
+
+    await store_queues(tmp_path / "data", "old")
+    assert await errors_of(flags, file) == []
+    assert [queue.key.name for queue in probe.read_definitions(tmp_path / "data")[0]] == ["old"]
+
+
+async def test_declared_user_that_is_stored_in_another_account_is_an_error(tmp_path: Path) -> None:
+    file, flags = tmp_path / "users.toml", {"data_dir": str(tmp_path / "data")}
+    file.write_text('[[user]]\nname = "a"\naccount = "444455556666"')
+    file.chmod(0o600)
+    async with open_accounts(load(flags, {}).config, SystemClock()) as accounts:
+        await accounts.add_user("a", "111122223333", Role.OPERATOR, "", "")
+
+    (found,) = await errors_of({**flags, "users_file": str(file)})
+
+    assert "it belongs to account 111122223333" in found.text
+
+
+async def test_master_key_that_a_server_refuses_is_an_error_even_without_access_keys(tmp_path: Path) -> None:
+    read_or_make_master_key(tmp_path / "master.key")
+    (tmp_path / "master.key").chmod(0o644)
+
+    (found,) = await errors_of({"data_dir": str(tmp_path)})
+
+    assert "chmod 600" in found.text
+
+
+async def test_what_a_file_of_another_server_has_in_vain_is_a_warning(tmp_path: Path) -> None:
+    (tmp_path / "goaws.yaml").write_text("Local:\n  Host: goaws")
+
+    found = await examine(load({"port": 0, "in_memory": True}, {}, str(tmp_path / "goaws.yaml")), SystemClock())
+
+    assert (found[0].level, found[0].text.endswith("ignored: Local.Host")) == (Level.WARNING, True)
 
 
 @pytest.mark.parametrize("setting", ["data_dir", "journal_dir"])
@@ -83,6 +137,7 @@ async def test_a_folder_that_is_a_link_to_nothing_is_an_error(tmp_path: Path, se
 
 @pytest.mark.parametrize("name", ["", "lock", FILE_NAME, "master.key"])
 async def test_files_of_another_user_are_an_error(tmp_path: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    read_or_make_master_key(tmp_path / "master.key")
     (tmp_path / name).touch()
     real = os.access
     monkeypatch.setattr(os, "access", lambda path, mode: Path(path) != tmp_path / name and real(path, mode))

@@ -1,0 +1,127 @@
+"""Translates ElasticMQ's configuration (HOCON), in the spellings of its versions 1 and 2.
+
+Where it listens is not taken over: ElasticMQ's files say 0.0.0.0 as a matter of course, which here is a decision.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import hocon
+
+from cqs.config.foreign import Section, to_dead_letter, to_table
+from cqs.util.text import read_text
+
+_NON_FILE_INCLUDE = re.compile(
+    r"""^[ \t]*include[ \t]+(required\([ \t]*)?
+        (?: (?:classpath|url)\([ \t]*"(?P<resource>[^"\n]*)"[ \t]*\) | "\w+://[^"\n]*" )
+        (?(1)[ \t]*\)),?""",
+    re.MULTILINE | re.VERBOSE,
+)
+_OWN_DEFAULTS = ("application.conf", "application", "reference.conf")
+_DURATIONS = {
+    "defaultVisibilityTimeout": "VisibilityTimeout",
+    "delay": "DelaySeconds",
+    "receiveMessageWait": "ReceiveMessageWaitTimeSeconds",
+    "messageRetentionPeriod": "MessageRetentionPeriod",
+}
+_FIFO = ".fifo"
+
+
+def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
+    """Our table, and the names of what is ignored. Raises ValueError; UnreadableText for an included file."""
+    ignored: list[str] = []
+    root = Section(_parse(text, path, environ, ignored))
+    rest, aws = root.section("rest-sqs"), root.section("aws")
+    settings = {"port": rest.text("bind-port"), "region": aws.text("region"), "account": aws.text("accountId")}
+    if rest.peek("enabled") == "true":
+        rest.text("enabled")
+    if host := rest.text("bind-hostname"):
+        ignored.append(f"rest-sqs.bind-hostname (to listen there, pass --host {host})")
+    declared = root.section("queues")
+    queues = [_translate_queue(name, declared.section(name)) for name in declared.names()]
+    names = {queue["name"] for queue in queues}
+    for queue in queues:
+        target = queue.get("dead_letter")
+        if target and queue["name"].endswith(_FIFO) and target + _FIFO in names:
+            queue["dead_letter"] = target + _FIFO
+    return to_table(settings, queues), [*ignored, *root.ignored()]
+
+
+def _parse(text: str, path: Path, environ: Mapping[str, str], ignored: list[str]) -> dict[str, object]:
+    """Includes only files; the parser has no access to the network. Adds the other includes to `ignored`."""
+
+    def drop_include(match: re.Match[str]) -> str:
+        if match["resource"] not in _OWN_DEFAULTS:
+            ignored.append(f"{match[0].strip()} (only files are included)")
+        return ""
+
+    def read_included(name: str) -> str:
+        try:
+            return _NON_FILE_INCLUDE.sub(drop_include, read_text(Path(name)))
+        except FileNotFoundError:
+            if name.endswith(".conf") and Path(name).name not in _OWN_DEFAULTS:
+                ignored.append(f"include {name} (no such file)")
+            raise
+
+    try:
+        local = _NON_FILE_INCLUDE.sub(drop_include, text)
+        config = hocon.parse(local, base_dir=str(path.parent), env=dict(environ), read_file=read_included)
+    except (hocon.ParseError, hocon.ResolveError) as error:
+        raise ValueError(f"{error} (at line {error.line})" if error.line else str(error)) from error
+    except (hocon.ConfigError, OSError) as error:
+        raise ValueError(str(error)) from error
+    return {key: _as_written(config.get_value(json.dumps(key, ensure_ascii=False))) for key in config}
+
+
+def _as_written(value: hocon.HoconValue | None) -> object:
+    """With scalars as text, so that an account keeps its leading zeros."""
+    if isinstance(value, hocon.HoconObject):
+        return {key: _as_written(field) for key, field in value.fields.items()}
+    if isinstance(value, hocon.HoconArray):
+        return [_as_written(item) for item in value.items]
+    return None if value is None or hocon.is_null(value) else value.raw
+
+
+def _translate_queue(name: str, queue: Section) -> dict[str, Any]:
+    if isinstance(queue.peek("fifo"), dict):
+        raise ValueError(f'{queue.path}.fifo: a name with a dot needs quotes: "{name}.fifo"')
+    if _convert(queue, "fifo", "switch") == "true" and not name.endswith(_FIFO):
+        name += _FIFO
+    attributes = {ours: _convert(queue, theirs, "duration") for theirs, ours in _DURATIONS.items()}
+    attributes["MaximumMessageSize"] = _convert(queue, "maximumMessageSize", "size")
+    if name.endswith(_FIFO):
+        attributes["ContentBasedDeduplication"] = _convert(queue, "contentBasedDeduplication", "switch")
+    tags = queue.section("tags")
+    entry: dict[str, Any] = {
+        "name": name,
+        "attributes": {key: value for key, value in attributes.items() if value},
+        "tags": {key: tags.text(key) for key in tags.names()},
+    }
+    dead = queue.section("deadLettersQueue")
+    if dead.names():
+        target, count = dead.text("name"), dead.text("maxReceiveCount")
+        if not (target and count):
+            raise ValueError(f"{dead.path} needs name and maxReceiveCount")
+        entry |= to_dead_letter(target, count)
+    return entry
+
+
+def _convert(queue: Section, key: str, kind: str) -> str:
+    """Takes a duration, size or switch of HOCON and writes it as SQS does; "" if it is absent. Like ElasticMQ, drops
+    fractions of a second."""
+    written = queue.text(key)
+    if not written:
+        return ""
+    holder = hocon.from_map({key: written})
+    try:
+        if kind == "switch":
+            return str(holder.get_boolean(key)).lower()
+        return str(int(holder.get_duration(key, "s") if kind == "duration" else holder.get_bytes(key)))
+    except (hocon.ConfigError, OverflowError) as error:
+        example = {"switch": "true or false", "duration": "a time such as 10 seconds", "size": "a size such as 256 KiB"}
+        raise ValueError(f"{queue.path}.{key} = {written!r} can't be used; expected {example[kind]}") from error

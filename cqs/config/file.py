@@ -1,0 +1,48 @@
+"""Reads the file that `--config` names: ours (TOML, under any name), ElasticMQ's or goaws's. The parsers of the other
+two are imported only for such a file."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from cqs.config import stray
+from cqs.config.values import with_home
+from cqs.errors import ConfigError, UnreadableText
+from cqs.util.text import read_text
+from cqs.util.toml import parse_toml
+
+_ELASTICMQ_SECTION = r"(queues|aws|node-address|rest-sqs|rest-stats|(queues|messages)-storage|auto-create-queues)"
+_ELASTICMQ = re.compile(rf'^[ \t{{]*(include[ \t]+[\w(]*"|"?{_ELASTICMQ_SECTION}"?(\.|\s*[=:]?\s*\{{))', re.MULTILINE)
+"""Its files are known by their content, since TOML with a mistake is often valid HOCON, and would be ignored."""
+
+
+def read_file(path: str, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
+    """The settings and queues, as our TOML has them, and the names of what is ignored. Raises ConfigError."""
+    try:
+        text = read_text(with_home(path))
+    except UnreadableText as error:
+        raise ConfigError(f"config: file {error}") from error
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise ConfigError(f"config: file {path} can't be read: {reason}") from error
+    is_yaml = path.lower().endswith((".yaml", ".yml"))
+    is_hocon = not path.lower().endswith(".toml") and _ELASTICMQ.search(text) is not None
+    try:
+        table = parse_toml(text)
+        if not (is_hocon and any(isinstance(value, dict) for value in table.values())):
+            return table, []
+    except ValueError as error:
+        if not (is_yaml or is_hocon):
+            raise ConfigError(f"config: file {path} is not valid TOML: {error}") from error
+    try:
+        if is_yaml:
+            from cqs.config import goaws
+
+            return goaws.translate(text)
+        from cqs.config import elasticmq
+
+        return elasticmq.translate(text, with_home(path), {name: stray.strip(one) for name, one in environ.items()})
+    except (ValueError, UnreadableText) as error:
+        raise ConfigError(f"config: file {path}, read as {'goaws' if is_yaml else 'ElasticMQ'}'s: {error}") from error

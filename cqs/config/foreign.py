@@ -1,0 +1,82 @@
+"""What the readers of other servers' configuration files share: each translates its file into the table that a TOML
+file of ours would have, and whatever it did not take is named as ignored."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+
+class Section:
+    """A mapping of such a file, whose scalars are text as written. Keys match in any case, with or without hyphens.
+    Methods raise ValueError, with the key's path, for a value of the wrong shape."""
+
+    def __init__(self, content: object, path: str = "") -> None:
+        if content is not None and not isinstance(content, dict):
+            raise ValueError(f"{path or 'the file'} must hold names and values")
+        self.path = path
+        self._left = {str(key): value for key, value in (content or {}).items() if value is not None}
+        self._children: list[Section] = []
+
+    def names(self) -> list[str]:
+        """The keys that have not been taken."""
+        return list(self._left)
+
+    def peek(self, name: str) -> object:
+        """The value, which is not taken; None if it is absent."""
+        return self._left.get(self._spell(name))
+
+    def text(self, name: str) -> str:
+        """Takes a scalar; "" if it is absent."""
+        path, value = self._take(name)
+        if not isinstance(value, str | None):
+            raise ValueError(f"{path} must be a single value")
+        return value or ""
+
+    def section(self, name: str) -> Section:
+        """Takes a mapping; an empty one if it is absent."""
+        path, value = self._take(name)
+        self._children.append(Section(value, path))
+        return self._children[-1]
+
+    def sections(self, name: str) -> list[Section]:
+        """Takes a list of mappings."""
+        path, value = self._take(name)
+        if not isinstance(value, list | None):
+            raise ValueError(f"{path} must be a list")
+        found = [Section(one, f"{path}[{place}]") for place, one in enumerate(value or [])]
+        self._children += found
+        return found
+
+    def ignored(self) -> Iterator[str]:
+        """The paths of all that has not been taken."""
+        yield from map(self._path_of, self._left)
+        for child in self._children:
+            yield from child.ignored()
+
+    def _take(self, name: str) -> tuple[str, object]:
+        key = self._spell(name)
+        return self._path_of(key), self._left.pop(key, None)
+
+    def _spell(self, name: str) -> str:
+        return name if name in self._left else next((key for key in self._left if _fold(key) == _fold(name)), name)
+
+    def _path_of(self, key: str) -> str:
+        return f"{self.path}.{key}" if self.path else key
+
+
+def _fold(key: str) -> str:
+    return key.replace("-", "").lower()
+
+
+def to_dead_letter(name: str, count: str) -> dict[str, object]:
+    """The keys of `[[queue]]` for a dead-letter queue. A count that is no number is left for `read_queues` to name."""
+    return {"dead_letter": name, "max_receive_count": int(count) if count.isdecimal() else count}
+
+
+def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> dict[str, Any]:
+    """The settings that are given, and the queues with the dead-letter queues that are only referred to."""
+    names = {queue["name"] for queue in queues}
+    implied = dict.fromkeys(queue["dead_letter"] for queue in queues if "dead_letter" in queue)
+    given = {name: value for name, value in settings.items() if value}
+    return {**given, "queue": [*queues, *({"name": name} for name in implied if name not in names)]}

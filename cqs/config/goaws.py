@@ -1,0 +1,74 @@
+"""Translates goaws's configuration (YAML): the environment `Local`, as goaws does by default, or the only one."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any
+
+import yaml
+
+from cqs.config.foreign import Section, to_dead_letter, to_table
+
+_PORT_DEFAULT = "4100"
+_ATTRIBUTES = ("VisibilityTimeout", "ReceiveMessageWaitTimeSeconds", "MaximumMessageSize", "MessageRetentionPeriod")
+
+
+class _Loader(yaml.SafeLoader):  # type: ignore[misc]
+    """Keeps scalars as written, so that an account keeps its leading zeros and a queue may be named `no`."""
+
+
+for _tag in ("bool", "int", "float", "timestamp"):
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Loader.construct_scalar)
+
+
+def translate(text: str) -> tuple[dict[str, Any], list[str]]:
+    """Our table, and the names of what is ignored. Raises ValueError."""
+    try:
+        root = Section(yaml.load(text, _Loader))
+    except (yaml.YAMLError, RecursionError) as error:
+        raise ValueError(" ".join(re.sub(r'in "<unicode string>",|:\n.*\n *\^', "", str(error)).split())) from error
+    environment = _choose_environment(root)
+    settings = {
+        "port": environment.text("Port") or environment.text("SqsPort") or _PORT_DEFAULT,
+        "region": environment.text("Region"),
+    }
+    if re.fullmatch(r"[0-9]{12}", str(environment.peek("AccountId"))):  # goaws takes any word
+        settings["account"] = environment.text("AccountId")
+    defaults = _take_attributes(environment.section("QueueAttributeDefaults"))
+    queues = [_translate_queue(queue, defaults) for queue in environment.sections("Queues")]
+    topics = Section({"Topics": environment.peek("Topics")}, environment.path)  # a copy: topics count as ignored
+    for topic in topics.sections("Topics"):
+        for subscription in topic.sections("Subscriptions"):
+            name = subscription.text("QueueName")
+            if name and all(queue["name"] != name for queue in queues):
+                queues.append({"name": name, "attributes": defaults})
+    return to_table(settings, queues), list(root.ignored())
+
+
+def _choose_environment(root: Section) -> Section:
+    names = root.names()
+    if not names or not all(isinstance(root.peek(name), dict) for name in names):
+        raise ValueError("expected environments such as Local; the settings of CQS itself are written in TOML")
+    if len(names) > 1 and root.peek("Local") is None:
+        raise ValueError(f"of the environments {', '.join(names)}, name the one to use Local")
+    return root.section("Local" if len(names) > 1 else names[0])
+
+
+def _take_attributes(section: Section) -> dict[str, str]:
+    """To goaws, 0 means the default."""
+    return {name: value for name in _ATTRIBUTES if (value := section.text(name)) not in ("", "0")}
+
+
+def _translate_queue(queue: Section, defaults: dict[str, str]) -> dict[str, Any]:
+    entry: dict[str, Any] = {"name": queue.text("Name"), "attributes": defaults | _take_attributes(queue)}
+    if written := queue.text("RedrivePolicy"):
+        try:
+            policy = Section(json.loads(written, parse_int=str))
+            target, count = policy.text("deadLetterTargetArn"), policy.text("maxReceiveCount")
+        except (ValueError, RecursionError):
+            target = count = ""
+        if not (target and count):
+            raise ValueError(f"{queue.path}.RedrivePolicy must be JSON with deadLetterTargetArn and maxReceiveCount")
+        entry |= to_dead_letter(target.rpartition(":")[2], count)  # goaws, too, reads only the name in the ARN
+    return entry

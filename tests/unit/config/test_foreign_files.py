@@ -1,0 +1,199 @@
+"""The files of ElasticMQ and goaws declare the same queues here, and what has no effect is named."""
+
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from cqs.config import load
+from cqs.errors import ConfigError
+from cqs.queue import QueueName
+from cqs.runtime import declared_queues
+from tests.engine import make_bench
+
+ELASTICMQ = """\
+include classpath("application.conf")
+
+node-address { host = "*" }
+rest-sqs {
+  enabled = true
+  bind-port = 9400
+  bind-port = ${?SQS_PORT}
+  bind-hostname = "0.0.0.0"
+}
+messages-storage.password = sesame
+aws { region = eu-west-1, accountId = 000011112222 }
+
+queues {
+  orders {
+    defaultVisibilityTimeout = 2 minutes
+    delay = 5000 // milliseconds
+    receiveMessageWait = 0 seconds
+    deadLettersQueue { name = "orders-dead", maxReceiveCount = 3 }
+    copyTo = audit
+    tags { team = Müller, "app.version" = 1.10 }
+  }
+  payments {
+    fifo = true
+    content-based-deduplication = on
+    message-retention-period = 1 day
+    maximum-message-size = 64 KiB
+    dead-letters-queue { name = failed, max-receive-count = 2 }
+  }
+  failed { fifo = true }
+  "quoted.fifo" { }
+}
+"""
+
+GOAWS = """\
+Dev:
+  Port: 1
+Local:
+  Host: goaws
+  SqsPort: 9400
+  Region: eu-west-1
+  AccountId: 000011112222
+  QueueAttributeDefaults:
+    VisibilityTimeout: 40
+    ReceiveMessageWaitTimeSeconds: 0
+  Queues:
+    - Name: orders
+      VisibilityTimeout: 120
+      RedrivePolicy: '{"maxReceiveCount": 3, "deadLetterTargetArn": "arn:aws:sqs:local:queue:no"}'
+    - Name: no
+      Colour: red
+  Topics:
+    - Name: events
+      Subscriptions:
+        - QueueName: orders
+        - QueueName: mail.fifo
+        - Protocol: https
+"""
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(name, text, encoding="utf-8", **environ):
+        (tmp_path / name).write_bytes(text.encode(encoding))
+        return load({}, environ, str(tmp_path / name))
+
+    return read
+
+
+def summarize(loaded):
+    return {q.name: (q.attributes, q.dead_letter and (q.dead_letter, q.receive_count_max)) for q in loaded.queues}
+
+
+def ignored(loaded):
+    (warning,) = loaded.warnings
+    return warning.partition(": ignored: ")[2]
+
+
+def test_elasticmq_file_declares_its_queues(read):
+    loaded = read("elasticmq.conf", ELASTICMQ)
+
+    times = {"VisibilityTimeout": "120", "DelaySeconds": "5", "ReceiveMessageWaitTimeSeconds": "0"}
+    fifo = {"MessageRetentionPeriod": "86400", "MaximumMessageSize": "65536", "ContentBasedDeduplication": "true"}
+    assert summarize(loaded) == {
+        "orders": (times, ("orders-dead", 3)),
+        "orders-dead": ({}, ""),
+        "payments.fifo": (fifo, ("failed.fifo", 2)),
+        "failed.fifo": ({}, ""),
+        "quoted.fifo": ({}, ""),
+    }
+    assert loaded.queues[1].tags == {"team": "Müller", "app.version": "1.10"}
+    assert ignored(loaded) == (
+        "rest-sqs.bind-hostname (to listen there, pass --host 0.0.0.0), node-address, messages-storage, "
+        "queues.orders.copyTo"
+    )
+
+
+def test_goaws_file_declares_its_queues(read):
+    loaded = read("goaws.yaml", GOAWS)
+
+    assert summarize(loaded) == {
+        "orders": ({"VisibilityTimeout": "120"}, ("no", 3)),
+        "no": ({"VisibilityTimeout": "40"}, ""),
+        "mail.fifo": ({"VisibilityTimeout": "40"}, ""),
+    }
+    assert ignored(loaded) == "Dev, Local.Host, Local.Topics, Local.Queues[1].Colour"
+
+
+@pytest.mark.parametrize(("name", "text"), [("CUSTOM.CONF", ELASTICMQ), ("GOAWS.YML", GOAWS)], ids=["hocon", "yaml"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+async def test_server_starts_with_it_on_loopback_however_it_was_saved(read, name, text, encoding):
+    loaded = read(name, text.replace("\n", "\r\n"), encoding)
+    bench = await make_bench()
+
+    await declared_queues.declare(bench.engine, loaded.queues)
+
+    listening, behaviour = loaded.config.listening, loaded.config.behaviour
+    assert (listening.host, listening.is_open_to_network, listening.port) == ("127.0.0.1", False, 9400)
+    assert (behaviour.region, behaviour.account) == ("eu-west-1", "000011112222")
+    assert bench.engine.registry.find(QueueName("000011112222", "orders")).settings.visibility_ms == 120_000
+
+
+def test_hocon_substitutes_variables_and_our_own_take_precedence(read):
+    assert read("e.conf", ELASTICMQ, SQS_PORT="9500\r").config.listening.port == 9500
+    assert read("e.conf", ELASTICMQ, CQS_PORT="9600").config.listening.port == 9600
+
+
+@pytest.mark.parametrize("form", ['url("{}")', '"{}"', 'required(url("{}"))'])
+def test_files_are_included_and_urls_are_not_fetched(read, tmp_path, form):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        include = "include " + form.format(f"http://127.0.0.1:{listener.getsockname()[1]}/q.conf")
+        (tmp_path / "more.conf").write_text(f"{include}\nqueues.a {{}}", encoding="utf-16")
+
+        loaded = read("e.conf", 'include "more.conf"\ninclude "absent.conf"')
+
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+    assert summarize(loaded) == {"a": ({}, "")}
+    assert ignored(loaded) == f"{include} (only files are included), include {tmp_path / 'absent.conf'} (no such file)"
+
+
+def test_goaws_has_its_own_port_and_any_word_as_account(read):
+    loaded = read("g.yaml", "Test:\n  AccountId: queue")
+
+    assert (loaded.config.listening.port, loaded.origins["account"]) == (4100, "default")
+    assert ignored(loaded) == "Test.AccountId"
+
+
+@pytest.mark.parametrize("name", ["cqs.conf", "cqs.yaml"])
+def test_toml_is_read_under_any_name(read, name):
+    assert read(name, 'auth = "signed"\nqueues = ["a"]').config.security.auth == "signed"
+
+
+def test_hocon_that_is_also_toml_is_read_as_elasticmqs(read):
+    assert read("e.conf", "rest-sqs.bind-port = 9400").config.listening.port == 9400
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "words"),
+    [
+        ("cqs.conf", "auth = signed", "is not valid TOML: .*put the value of auth in quotes"),
+        ("e.conf", "queues {\n a {", r"read as ElasticMQ's: .*\(at line 2\)"),
+        ("e.conf", "queues { a.delay = soon }", "queues.a.delay = 'soon' can't be used; expected a time"),
+        ("e.conf", "queues { a.fifo {} }", 'needs quotes: "a.fifo"'),
+        ("e.conf", "queues { a = 1 }", "queues.a must hold names and values"),
+        ("e.conf", "queues { a.deadLettersQueue.name = b }", "needs name and maxReceiveCount"),
+        ("e.conf", "rest-sqs { bind-port = ${PORT} }", r"\$\{PORT\}"),
+        ("e.conf", 'include required("absent.conf")', "absent.conf"),
+        ("g.yaml", "Local:\n  Queues: [", "read as goaws's: [^\n]*line 2"),
+        ("g.yaml", "port: 1\nauth: signed", "written in TOML"),
+        ("g.yaml", "A: {}\nB: {}", "of the environments A, B"),
+        ("g.yaml", "Local: {Queues: a}", "Local.Queues must be a list"),
+        ("g.yaml", "Local: {Queues: [{Name: a, RedrivePolicy: b}]}", r"Queues\[0\].RedrivePolicy must be JSON"),
+    ],
+)
+def test_mistakes_are_named(read, name, text, words):
+    with pytest.raises(ConfigError, match=f"^config: file .*{words}"):
+        read(name, text)
+
+
+def test_parsers_are_not_imported_without_such_a_file():
+    code = "import sys, cqs.config; cqs.config.load({}, {}); print({'yaml', 'hocon'} & set(sys.modules))"
+
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"
