@@ -1,9 +1,9 @@
 """Finds the server that a command talks to, and the credentials for it.
 
-The endpoint is `--endpoint`, else AWS_ENDPOINT_URL_SQS, else AWS_ENDPOINT_URL, else where `cqs serve` would listen
-according to its own settings (CQS_PUBLIC_URL, CQS_HOST, CQS_PORT, CQS_CONFIG). Requests are signed if AWS_ACCESS_KEY_ID
-and AWS_SECRET_ACCESS_KEY are set. An https server's certificate is verified against AWS_CA_BUNDLE (which `aws` uses,
-too), else against the system's authorities.
+The endpoint is `--endpoint`, else AWS_ENDPOINT_URL_SQS, AWS_ENDPOINT_URL or CQS_ENDPOINT, else where `cqs serve` would
+listen according to its own settings (CQS_PUBLIC_URL, CQS_HOST, CQS_PORT, CQS_CONFIG). Requests are signed if
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set. An https server's certificate is verified against AWS_CA_BUNDLE
+(which `aws` uses, too), else against the system's authorities.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ _IN_HEADERS = ("AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFA
 
 def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> str:
     """The server's endpoint, as described above. Raises ConfigError for wrong settings."""
-    for value in (given, environ.get("AWS_ENDPOINT_URL_SQS"), environ.get("AWS_ENDPOINT_URL")):
+    own = environ.get("CQS_ENDPOINT")
+    for value in (given, environ.get("AWS_ENDPOINT_URL_SQS"), environ.get("AWS_ENDPOINT_URL"), own):
         if value:
             return value
     from cqs.config.load import load

@@ -11,15 +11,18 @@ _UNQUOTED = re.compile(r"\s*([\w-]+)\s*=\s*[^\s\"'\[{=#]")
 
 
 def parse_toml(text: str) -> dict[str, Any]:
-    """Raises ValueError with the place, and the cause if that is a value without quotes. The error repeats no value,
-    which may be a secret."""
+    """Raises ValueError with the place, and with the cause if it is a usual one. The error repeats no value, which may
+    be a secret."""
     try:
         return tomllib.loads(text)
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
     except tomllib.TOMLDecodeError as error:
         place = _LINE.search(str(error))
-        unquoted = _UNQUOTED.match(text.split("\n")[int(place[1]) - 1 if place else -1])
+        line = text.split("\n")[int(place[1]) - 1 if place else -1]
+        if "\xa0" in line:
+            raise ValueError(f"{error}; the line has a no-break space") from error
+        unquoted = _UNQUOTED.match(line)
         if unquoted and str(error).startswith(("Invalid value", "Expected newline")):
             raise ValueError(f'{error}; put the value of {unquoted[1]} in quotes ("...")') from error
         raise

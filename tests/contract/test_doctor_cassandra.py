@@ -8,9 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cqs.store.cassandra import Options
+from cqs.clock import SystemClock
+from cqs.store.cassandra import CassandraStore, Options
 from tests.cassandra_server import Ring, options_of
 from tests.contract.cassandra_home import ask, make_keyspace
+from tests.engine import ACCOUNT, make_bench
 from tests.integration.doctor_case import Told, doctor
 from tests.integration.process import refused
 from tests.needs import needs
@@ -57,6 +59,25 @@ def test_schema_of_another_version(options: Options, tmp_path: Path) -> None:
     assert code == 1
     assert "has schema version 99, this cqs-server needs version" in line
     assert line.count("\n") == 1
+
+
+async def store_queue(options: Options, name: str) -> None:
+    store = CassandraStore(options, SystemClock())
+    await store.open()
+    await store.create(await (await make_bench()).create(name))
+    await store.close()
+
+
+def test_dead_letter_queue_is_looked_for_in_the_keyspace(options: Options, tmp_path: Path) -> None:
+    asyncio.run(make_keyspace(options))
+    file = tmp_path / "cqs.toml"
+    file.write_text(f'port = 0\naccount = "{ACCOUNT}"\n[[queue]]\nname = "a"\ndead_letter = "old"')
+    ((level, text),) = told(options, tmp_path, "--config", str(file)).about("settings")
+    assert (level, "names no queue" in text) == ("error", True)
+
+    asyncio.run(store_queue(options, "old"))
+
+    assert told(options, tmp_path, "--config", str(file)).code == 0
 
 
 def test_one_copy_and_the_name_of_a_data_centre(options: Options, tmp_path: Path) -> None:

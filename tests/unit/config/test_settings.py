@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from cqs.cli import main
+from cqs.commands.endpoint import endpoint_of
 from cqs.config import load, report, values
 from cqs.config.load import load_schema
 from cqs.config.settings import Config, settings
@@ -173,9 +174,10 @@ def test_key_written_twice_in_two_spellings_is_refused(file: Path) -> None:
         ("port = = 1", "not valid TOML"),
         ("port = " + "9" * 5_000, "not valid TOML"),
         ("port = " + "[" * 5_000, "not valid TOML"),
+        ("port =\xa01", "no-break space"),
         (None, "can't be read"),
     ],
-    ids=["syntax", "5,000 digits", "5,000 deep", "missing"],
+    ids=["syntax", "5,000 digits", "5,000 deep", "pasted", "missing"],
 )
 def test_broken_or_missing_file_is_named(file: Path, text: str | None, words: str) -> None:
     if text is not None:
@@ -325,7 +327,10 @@ def test_missing_quotes_are_named_as_the_cause(file: Path, line: str) -> None:
 
 
 def test_endpoint_of_the_client_commands_is_no_setting() -> None:
-    assert load({}, {"CQS_ENDPOINT": "http://127.0.0.1:1"}) == load({}, {})
+    environ = {"CQS_ENDPOINT": "http://127.0.0.1:1"}
+
+    assert load({}, environ) == load({}, {})
+    assert endpoint_of(None, environ) == "http://127.0.0.1:1"
 
 
 def test_queues_are_declared_by_name_besides_those_of_the_file(file: Path) -> None:
