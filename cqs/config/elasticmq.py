@@ -38,6 +38,7 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
     root = Section(_parse(text, path, environ, ignored))
     rest, aws = root.section("rest-sqs"), root.section("aws")
     settings = {"port": rest.text("bind-port"), "region": aws.text("region"), "account": aws.text("accountId")}
+    settings["auto_create"] = _convert(root.section("auto-create-queues"), "enabled", "switch")
     if rest.peek("enabled") == "true":
         rest.text("enabled")
     if host := rest.text("bind-hostname"):
@@ -111,10 +112,10 @@ def _translate_queue(name: str, queue: Section) -> dict[str, Any]:
     return entry
 
 
-def _convert(queue: Section, key: str, kind: str) -> str:
+def _convert(section: Section, key: str, kind: str) -> str:
     """Takes a duration, size or switch of HOCON and writes it as SQS does; "" if it is absent. Like ElasticMQ, drops
     fractions of a second."""
-    written = queue.text(key)
+    written = section.text(key)
     if not written:
         return ""
     holder = hocon.from_map({key: written})
@@ -124,4 +125,4 @@ def _convert(queue: Section, key: str, kind: str) -> str:
         return str(int(holder.get_duration(key, "s") if kind == "duration" else holder.get_bytes(key)))
     except (hocon.ConfigError, OverflowError) as error:
         example = {"switch": "true or false", "duration": "a time such as 10 seconds", "size": "a size such as 256 KiB"}
-        raise ValueError(f"{queue.path}.{key} = {written!r} can't be used; expected {example[kind]}") from error
+        raise ValueError(f"{section.path}.{key} = {written!r} can't be used; expected {example[kind]}") from error

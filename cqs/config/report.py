@@ -120,8 +120,8 @@ as do `cqs config` and `cqs doctor`. Where to listen is never taken over: that s
 
 | file | known by | settings | queues |
 |---|---|---|---|
-| ElasticMQ | its sections | `rest-sqs.bind-port`, `aws.region`, `aws.accountId` | `queues`, with times, size, FIFO, \
-deduplication, dead-letter queue and tags |
+| ElasticMQ | its sections | `rest-sqs.bind-port`, `aws.region`, `aws.accountId`, `auto-create-queues.enabled` | \
+`queues`, with times, size, FIFO, deduplication, dead-letter queue and tags |
 | goaws | `.yaml`, `.yml` | `Port` or `SqsPort` (else 4100), `Region`, a twelve-digit `AccountId` | `Queues` with \
 `QueueAttributeDefaults` and `RedrivePolicy`; the queues that subscribe to `Topics` |
 

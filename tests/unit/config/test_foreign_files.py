@@ -134,6 +134,12 @@ async def test_server_starts_with_it_on_loopback_however_it_was_saved(read, name
     assert bench.engine.registry.find(QueueName("000011112222", "orders")).settings.visibility_ms == 120_000
 
 
+def test_elasticmq_file_turns_on_auto_create(read):
+    loaded = read("e.conf", "auto-create-queues { enabled = true, template.delay = 1s }")
+
+    assert (loaded.config.behaviour.is_auto_create, ignored(loaded)) == (True, "auto-create-queues.template")
+
+
 def test_hocon_substitutes_variables_and_our_own_take_precedence(read):
     assert read("e.conf", ELASTICMQ, SQS_PORT="9500\r").config.listening.port == 9500
     assert read("e.conf", ELASTICMQ, CQS_PORT="9600").config.listening.port == 9600
