@@ -16,6 +16,7 @@ from cqs.commands.copying import peek_all
 from cqs.commands.export_format import VERSION, End, Header, MessageLine, QueueLine, encode_line
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, server_command
+from cqs.util import system
 from cqs.util.plural import counted
 
 
@@ -93,5 +94,5 @@ def _writing(name: str) -> Iterator[BinaryIO]:
         with open(partial, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
             yield file
             file.flush()
-            os.fsync(file.fileno())
+            system.sync(file.fileno())
         partial.replace(path)

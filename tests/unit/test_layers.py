@@ -48,6 +48,11 @@ def test_the_console_does_not_use_the_name_admin() -> None:
     assert not wrong, "\n".join(wrong)
 
 
+def test_files_are_synced_in_one_place() -> None:
+    """`os.fsync` exists on macOS, but is not durable there."""
+    assert [source.module for source in OURS if any(source.calls("fsync", "fdatasync"))] == ["cqs.util.system"]
+
+
 def test_wire_names_stay_in_the_front_ends() -> None:
     wrong = [
         f"{source.path}:{getattr(node, 'lineno', 0)}: {word}"
