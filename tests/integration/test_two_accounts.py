@@ -181,10 +181,10 @@ def test_conditions_see_the_connection(enforced: Served, lane: str, condition: d
     assert said(bob.send_message, QueueUrl=url, MessageBody="x") == ((200, "") if is_open else (403, "AccessDenied"))
 
 
-def test_policy_that_means_nothing_is_refused_when_it_is_set(enforced: Served) -> None:
+def test_policy_that_breaks_the_grammar_is_refused_when_it_is_set(enforced: Served) -> None:
     alice = client(enforced)
     url = alice.create_queue(QueueName="strict")["QueueUrl"]
-    bad = policy_of(url, {"Effect": "Allow", "Action": "sqs:SendMassage"})
+    bad = policy_of(url, {"Effect": "Allow", "Action": "SendMessage"})
 
     assert said(alice.set_queue_attributes, QueueUrl=url, Attributes=bad)[1] == "InvalidAttributeValue"
 
