@@ -29,6 +29,7 @@ from .actions import (
 from .context import ActionResult, RequestContext
 from .forms.message import FORM_BYTES_MAX
 from .forms.parse import SMALL_BYTES_MAX, Form
+from .forms.queue import SETTINGS_BYTES_MAX
 from .security.roles import MANAGE, VIEW
 from .views import (
     changes,
@@ -112,7 +113,9 @@ ROUTES: tuple[Page | Action, ...] = (
     Page(_QUEUE + "/chart", chart.show_queue),
     Page("/chart", chart.show_node),
     Page(_QUEUE + "/settings", settings.show),
-    Action(_QUEUE + "/settings", change_settings.act, "SetQueueAttributes", settings.retry),
+    Action(
+        _QUEUE + "/settings", change_settings.act, "SetQueueAttributes", settings.retry, bytes_max=SETTINGS_BYTES_MAX
+    ),
     Page(_QUEUE + "/policy", policy.show),
     Page(_QUEUE + "/policy/try", policy.check_access),
     Action(_QUEUE + "/policy/check", policy.check, "CheckPolicy", permission=VIEW, is_logged=False),

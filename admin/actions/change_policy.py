@@ -8,8 +8,9 @@ from cqs.auth.policy import parser
 from cqs.service import permissions, queues
 
 from ..context import ActionResult, RequestContext
+from ..forms.edits import read_edit
 from ..forms.parse import Form
-from ..forms.queue import read_version
+from ..views.policy import write_policy
 from .undo import offer
 
 
@@ -17,12 +18,13 @@ async def save(context: RequestContext, form: Form) -> ActionResult:
     """The text becomes the policy. Raises BadInput, InvalidAttributeValue with the reason, and what
     `queues.change_settings` raises."""
     queue = context.queue("SetQueueAttributes")
-    text = form.text("policy").strip()
+    text = read_edit(form, "policy", write_policy(queue.settings.policy), "this queue", queue)
+    if text is None:
+        return ActionResult("Nothing had changed.", context.links.queue(queue, "policy"), target=queue.arn)
     if text:
         parser.read(text)
         text = json.dumps(json.loads(text), ensure_ascii=False)
-    version = read_version(form) if form.has("version") else None
-    await queues.change_settings(context.console.engine, queue, {"policy": text}, version)
+    await queues.change_settings(context.console.engine, queue, {"policy": text}, queue.version)
     offer(context, queue, f"The policy of {queue.name} was changed")
     outcome = "The policy is in effect." if text else "The queue has no policy now."
     return ActionResult(outcome, context.links.queue(queue, "policy"), target=queue.arn, detail=text)
@@ -42,7 +44,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
 async def remove(context: RequestContext, form: Form) -> ActionResult:
     """Removes a statement by its label. Raises what `permissions.remove` raises."""
     queue = context.queue("RemovePermission")
-    label = form.word("label")
+    label = form.text("label")
     await permissions.remove(context.console.engine, queue, label)
     offer(context, queue, f"{label} was removed from the policy of {queue.name}")
     return ActionResult(f"{label} was removed.", context.links.queue(queue, "policy"), target=queue.arn, detail=label)

@@ -1,14 +1,14 @@
-"""Changes a queue's settings and tags: only differences are written and logged."""
+"""Changes a queue's settings and tags: only what the user edited is written and logged."""
 
 from __future__ import annotations
 
 from cqs.queue import Queue
 from cqs.service import queues, tags
-from cqs.service.queue_update import check_version
 
 from ..context import ActionResult, RequestContext
+from ..forms.edits import find_edits, read_shown
 from ..forms.parse import Form
-from ..forms.queue import only_changes, read_settings, read_tags, read_version
+from ..forms.queue import only_changes, read_settings, read_tags, write_editable
 from ..render.attributes import to_attributes
 from .undo import offer
 
@@ -17,32 +17,39 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, and what `queues.change_settings` and `tags.tag` raise."""
     queue = context.queue("SetQueueAttributes")
     engine = context.console.engine
-    wanted = read_settings(form, queue.key, queue.region, is_fifo=queue.settings.is_fifo)
-    if not form.has("policy"):
-        del wanted["policy"]
-    changes = only_changes(queue.settings, wanted)
-    new_tags = read_tags(form.text("tags"))
-    tags.check_new_tags(engine, new_tags)
-    version = read_version(form)
-    check_version(queue, version)
-    changed = await queues.change_settings(engine, queue, changes, version) if changes else queue
+    now = write_editable(queue)
+    shown = read_shown(form, now, queue)
+    changes = _read_changes(form, queue, shown, now)
+    gone, new = _read_tag_changes(form, queue, shown["tags"])
+    tags.check_new_tags(engine, new)
+    tags.check_tags({key: value for key, value in queue.tags.items() if key not in gone} | new)
+    changed = await queues.change_settings(engine, queue, changes, queue.version) if changes else queue
+    if gone:
+        context.queue("UntagQueue")
+        await tags.untag(engine, changed, gone)
+    if new:
+        context.queue("TagQueue")
+        await tags.tag(engine, changed, new)
     details = [f"{name}={text}" for name, text in to_attributes(changed.settings, frozenset(changes)).items()]
-    gone, new = await _tag(context, changed, new_tags)
     details += [f"-tag {key}" for key in gone] + [f"tag {key}={value}" for key, value in new.items()]
     offer(context, queue, f"{queue.name} was changed: {', '.join(details)}", bool(changes) + bool(gone) + bool(new))
     text = "Saved." if details else "Nothing had changed."
     return ActionResult(text, context.links.queue(queue, "settings"), target=queue.arn, detail=", ".join(details))
 
 
-async def _tag(context: RequestContext, queue: Queue, wanted: dict[str, str]) -> tuple[list[str], dict[str, str]]:
-    """Which tags were removed, and which were added or changed."""
-    engine = context.console.engine
-    gone = [key for key in queue.tags if key not in wanted]
-    new = {key: value for key, value in wanted.items() if queue.tags.get(key) != value}
-    if gone:
-        context.queue("UntagQueue")
-        await tags.untag(engine, queue, gone)
-    if new:
-        context.queue("TagQueue")
-        await tags.tag(engine, queue, new)
-    return gone, new
+def _read_changes(form: Form, queue: Queue, shown: dict[str, str], now: dict[str, str]) -> dict[str, object]:
+    """A setting of several fields takes those that were not edited from the queue as it is now."""
+    entered = {name: form.text(name, value) for name, value in shown.items()} | {"tags": shown["tags"]}
+    if queue.settings.is_fifo:
+        entered["is_content_dedup"] = form.text("is_content_dedup")  # a box that is not ticked is not sent
+    edited = find_edits(shown, entered, now, "this queue")
+    merged = Form([*now.items(), *((name, entered[name]) for name in edited)])
+    wanted = read_settings(merged, queue.key, queue.region, is_fifo=queue.settings.is_fifo, only=edited)
+    return only_changes(queue.settings, wanted)
+
+
+def _read_tag_changes(form: Form, queue: Queue, shown: str) -> tuple[list[str], dict[str, str]]:
+    """The tags to remove, and those to add or change."""
+    entered = read_tags(form.text("tags", shown))
+    edited = find_edits(read_tags(shown), entered, queue.tags, "this queue")
+    return [key for key in edited if key not in entered], {key: entered[key] for key in edited if key in entered}

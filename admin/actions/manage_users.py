@@ -6,6 +6,7 @@ from __future__ import annotations
 from cqs.identity import Role
 
 from ..context import ActionResult, RequestContext
+from ..forms.edits import read_edit
 from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
 from ..views.users import find_user
@@ -42,6 +43,8 @@ async def set_role(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
     person = await find_user(context, context.parts["user"])
     role = Role(form.chosen("role", "Role", _ROLES))
+    if read_edit(form, "role", person.user.role.value, "this user") is None:
+        return _done(context, person.user.name, "Nothing had changed.", "")
     await context.console.accounts.set_role(person.user.name, role)
     return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.", role.value)
 

@@ -8,7 +8,7 @@ from cqs.service.by_id import Edits, resend
 from cqs.service.peek import find
 
 from ..context import ActionResult, RequestContext
-from ..forms.message import read_draft, restore_line_endings
+from ..forms.message import read_draft, restore_unedited
 from ..forms.parse import BadInput, Form
 
 
@@ -24,7 +24,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
         context.queue("DeleteMessage")
     message_id = context.parts["message"]
     original = (await find(context.console.engine, source, message_id)).message
-    draft = restore_line_endings(read_draft(form, target.settings), original)
+    draft = restore_unedited(read_draft(form, target.settings), original)
     edits = Edits(
         body=draft.body,
         attributes=draft.attributes,

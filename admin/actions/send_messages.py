@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-from cqs import limits
 from cqs.errors import CqsError, SqsError
 from cqs.queue import Queue
-from cqs.service.message_rules import MessageInput, size_of
+from cqs.service.message_lines import batch_lines
+from cqs.service.message_rules import MessageInput
 from cqs.service.send import send, send_batch
 
 from ..context import ActionResult, RequestContext
-from ..forms.message import PartlySent, numbered_lines, read_draft, read_lines
+from ..forms.message import PartlySent, read_draft, read_many
 from ..forms.parse import Form
 from ..render.formats import counted
 
@@ -28,15 +26,13 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def _many(context: RequestContext, form: Form, queue: Queue) -> ActionResult:
-    drafts = read_lines(form.text("lines"), queue.settings)
-    lines = [line for _, line in numbered_lines(form.text("lines"))]
+    lines = read_many(form, queue.settings)
     seen = 0
-    for batch in _batches(drafts):
-        own = lines[seen : seen + len(batch)]
+    for batch in batch_lines(lines):
         seen += len(batch)
-        unsent, why = await _send(context, queue, batch)
+        unsent, why = await _send(context, queue, [line.message for line in batch])
         if why is not None:
-            rest = [*(own[place] for place in unsent), *lines[seen:]]
+            rest = [line.text for line in (*(batch[place] for place in unsent), *lines[seen:])]
             raise why if len(rest) == len(lines) else PartlySent(len(lines) - len(rest), rest, why)
     text = f"{counted(seen, 'message')} sent."
     return ActionResult(text, context.links.queue(queue, "messages"), target=queue.arn, detail=f"{seen}")
@@ -50,18 +46,3 @@ async def _send(context: RequestContext, queue: Queue, batch: list[MessageInput]
         return list(range(len(batch))), error
     refused = {place: answer for place, answer in enumerate(answers) if isinstance(answer, SqsError)}
     return list(refused), next(iter(refused.values()), None)
-
-
-def _batches(drafts: list[MessageInput]) -> Iterator[list[MessageInput]]:
-    """As many at a time as SQS accepts, by number and by size."""
-    batch: list[MessageInput] = []
-    size = 0
-    for draft in drafts:
-        own = size_of(draft)
-        if batch and (len(batch) == limits.BATCH_ENTRIES_MAX or size + own > limits.BATCH_SIZE_MAX):
-            yield batch
-            batch, size = [], 0
-        batch.append(draft)
-        size += own
-    if batch:
-        yield batch

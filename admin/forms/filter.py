@@ -11,6 +11,7 @@ import msgspec
 from cqs.cache.interface import Entry
 from cqs.message import Message
 from cqs.service.peek import Filter
+from cqs.util.search import compose
 
 from ..context import RequestContext
 
@@ -38,7 +39,7 @@ class MessageFilter(Filter, frozen=True, kw_only=True):
         found = at_path(body, self.json_path or "")
         if self.json_value is None:
             return found is not None
-        return found is not None and _as_text(found[0]) == self.json_value
+        return found is not None and compose(_as_text(found[0])) == compose(self.json_value)
 
 
 def read_filter(context: RequestContext) -> MessageFilter:

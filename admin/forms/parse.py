@@ -47,7 +47,8 @@ class Form:
         return self.text(name, default).strip()
 
     def all(self, name: str) -> list[str]:
-        return [value for key, value in self._pairs if key == name]
+        """Every value of that name, as `text` returns it."""
+        return [value.replace("\r\n", "\n") for key, value in self._pairs if key == name]
 
     def has(self, name: str) -> bool:
         return name in self._last

@@ -9,7 +9,9 @@ that the settings are consistent with each other, with the queue's type and with
 
 from __future__ import annotations
 
+import json
 import re
+from collections.abc import Collection
 
 import msgspec
 
@@ -17,13 +19,13 @@ from cqs import limits
 from cqs.auth.policy import parser
 from cqs.queue import (
     DedupScope,
+    Queue,
     QueueName,
     Redrive,
     RedriveAllow,
     RedrivePermission,
     Settings,
     ThroughputLimit,
-    name_of_arn,
 )
 
 from ..security.roles import Viewer
@@ -39,6 +41,10 @@ _UNITS = {"s": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400}
 _DURATION = re.compile(r"([0-9]{1,9})\s*(s|m|min|h|d)?", re.IGNORECASE)
 _KMS_KEY_MAX = 2_048
 TAG_LINES_MAX = 200
+SETTINGS_BYTES_MAX = 1_000_000
+"""The largest tags, twice (as shown and as entered), with every byte escaped."""
+_QUOTED = r'"(?:[^"\\]|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*"'
+_TAG = re.compile(rf"({_QUOTED}\s*(?==|$)|[^=]*)=?(.*)")
 
 
 class Limit(msgspec.Struct, frozen=True):
@@ -77,19 +83,19 @@ SCOPES = ((DedupScope.QUEUE.value, "Queue"), (DedupScope.GROUP.value, "Message g
 THROUGHPUTS = ((ThroughputLimit.QUEUE.value, "Queue"), (ThroughputLimit.GROUP.value, "Message group"))
 
 
-def write_settings(settings: Settings) -> dict[str, str]:
+def write_settings(settings: Settings, owner: Queue | None = None) -> dict[str, str]:
     """What the form shows for these settings, by field name."""
     values = {one.field: _written(one, getattr(settings, one.field)) for one in LIMITS}
     encryption = "kms" if settings.kms_key_id else "managed" if settings.is_sse_managed else "none"
     return (
         values
-        | write_redrive(settings.redrive)
-        | write_allow(settings.redrive_allow)
+        | write_redrive(settings.redrive, owner)
+        | write_allow(settings.redrive_allow, owner)
         | {
             "is_fifo": "1" if settings.is_fifo else "",
             "policy": settings.policy,
             "encryption": encryption,
-            "kms_key_id": settings.kms_key_id,
+            "kms_key_id": "".join(settings.kms_key_id.splitlines()),
             "kms_reuse_s": _shown(settings.kms_reuse_s),
             "is_content_dedup": "1" if settings.is_content_dedup else "",
             "dedup_scope": settings.dedup_scope.value,
@@ -98,30 +104,42 @@ def write_settings(settings: Settings) -> dict[str, str]:
     )
 
 
-def read_settings(form: Form, owner: QueueName, region: str, *, is_fifo: bool) -> dict[str, object]:
-    """The fields of Settings that the form sets. Raises BadInput, InvalidAttributeValue (the policy)."""
-    changes: dict[str, object] = {one.field: _read(form, one) for one in LIMITS}
-    changes["redrive"] = read_redrive(form, owner, region)
-    changes["redrive_allow"] = read_allow(form, owner, region)
-    changes |= _encryption(form)
-    policy = form.text("policy").strip()
-    if policy:
-        parser.read(policy)
-    changes["policy"] = policy
+def read_settings(
+    form: Form, owner: QueueName, region: str, *, is_fifo: bool, only: Collection[str] | None = None
+) -> dict[str, object]:
+    """The fields of Settings that the form sets, or that depend on its fields named in `only`. Raises BadInput,
+    InvalidAttributeValue (the policy)."""
+
+    def is_read(*names: str) -> bool:
+        return only is None or any(name in only for name in names)
+
+    changes: dict[str, object] = {one.field: _read(form, one) for one in LIMITS if is_read(one.field)}
+    if is_read("dead_letter", "receive_count_max"):
+        changes["redrive"] = read_redrive(form, owner, region)
+    if is_read("redrive_allow", "allowed_sources"):
+        changes["redrive_allow"] = read_allow(form, owner, region)
+    if is_read("encryption", "kms_key_id", "kms_reuse_s"):
+        changes |= {field: value for field, value in _encryption(form).items() if is_read("encryption", field)}
+    if is_read("policy"):
+        changes["policy"] = policy = form.word("policy")
+        if policy:
+            parser.read(policy)
     if is_fifo:
-        changes["is_content_dedup"] = form.is_on("is_content_dedup")
-        changes["dedup_scope"] = DedupScope(form.chosen("dedup_scope", "Deduplication", tuple(DedupScope), "queue"))
-        changes["throughput_limit"] = ThroughputLimit(
-            form.chosen("throughput_limit", "Throughput limit", tuple(ThroughputLimit), "perQueue")
-        )
+        changes |= {field: value for field, value in _fifo(form).items() if is_read(field)}
     return changes
 
 
-def write_redrive(redrive: Redrive | None) -> dict[str, str]:
+def write_editable(queue: Queue) -> dict[str, str]:
+    """What the settings page of a queue shows, by field name."""
+    values = write_settings(queue.settings, queue) | {"tags": write_tags(queue.tags)}
+    return {name: value for name, value in values.items() if name not in ("is_fifo", "policy")}
+
+
+def write_redrive(redrive: Redrive | None, owner: Queue | None) -> dict[str, str]:
     """The fields `dead_letter` (a name) and `receive_count_max`."""
-    name = name_of_arn(redrive.target_arn) if redrive is not None else None
+    name = _write_arn(redrive.target_arn, owner) if redrive is not None else ""
     count = redrive.receive_count_max if redrive is not None else limits.REDRIVE_COUNT_DEFAULT
-    return {"dead_letter": name.name if name is not None else "", "receive_count_max": str(count)}
+    return {"dead_letter": name, "receive_count_max": str(count)}
 
 
 def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
@@ -134,12 +152,12 @@ def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
     return Redrive(to_arn(name, owner, region), count)
 
 
-def write_allow(allow: RedriveAllow | None) -> dict[str, str]:
+def write_allow(allow: RedriveAllow | None, owner: Queue | None) -> dict[str, str]:
     """The fields `redrive_allow` and `allowed_sources` (names, one per line)."""
-    names = [name_of_arn(arn) for arn in allow.source_arns] if allow is not None else []
+    names = [_write_arn(arn, owner) for arn in allow.source_arns] if allow is not None else []
     return {
         "redrive_allow": allow.permission.value if allow is not None else "",
-        "allowed_sources": "\n".join(name.name for name in names if name is not None),
+        "allowed_sources": "\n".join(names),
     }
 
 
@@ -166,9 +184,11 @@ def to_arn(name: str, owner: QueueName, region: str) -> str:
     return f"arn:aws:sqs:{region}:{owner.account}:{name}"
 
 
-def read_version(form: Form) -> int:
-    """The queue's version when its page was rendered. Raises BadInput."""
-    return form.number("version", "The page's version", 0, 1 << 40)
+def _write_arn(arn: str, owner: Queue | None) -> str:
+    """The queue's name if `to_arn` makes this ARN of it again, else the ARN."""
+    name = arn.rpartition(":")[2]
+    is_own = owner is not None and limits.QUEUE_NAME.fullmatch(name) and to_arn(name, owner.key, owner.region) == arn
+    return name if is_own else arn
 
 
 def only_changes(settings: Settings, wanted: dict[str, object]) -> dict[str, object]:
@@ -177,21 +197,32 @@ def only_changes(settings: Settings, wanted: dict[str, object]) -> dict[str, obj
 
 
 def read_tags(text: str) -> dict[str, str]:
-    """One `key = value` per line. Raises BadInput."""
+    """One `key = value` per line; either may be a JSON string. Raises BadInput."""
     tags: dict[str, str] = {}
-    lines = [line for line in text.splitlines() if line.strip()]
+    lines = [line.strip() for line in text.split("\n") if line.strip()]
     if len(lines) > TAG_LINES_MAX:
         raise BadInput(f"Tags: at most {limits.TAGS_MAX}.")
     for line in lines:
-        key, _, value = line.partition("=")
-        if key.strip() in tags:
-            raise BadInput(f"Tags: {key.strip()!r} is given twice.")
-        tags[key.strip()] = value.strip()
+        key, value = (_unquote(part.strip()) for part in _TAG.findall(line)[0])
+        if key in tags:
+            raise BadInput(f"Tags: {key!r} is given twice.")
+        tags[key] = value
     return tags
 
 
 def write_tags(tags: dict[str, str]) -> str:
-    return "\n".join(f"{key} = {value}" for key, value in sorted(tags.items()))
+    """A text from which `read_tags` reads exactly these tags, also after a browser has had it."""
+    return "\n".join(f"{_quote(key, is_forced='=' in key)} = {_quote(value)}" for key, value in sorted(tags.items()))
+
+
+def _quote(text: str, *, is_forced: bool = False) -> str:
+    if text.isprintable() and text == text.strip() and not text.startswith('"') and not is_forced:
+        return text
+    return "".join(one if one.isprintable() else json.dumps(one)[1:-1] for one in json.dumps(text, ensure_ascii=False))
+
+
+def _unquote(text: str) -> str:
+    return str(json.loads(text, strict=False)) if re.fullmatch(_QUOTED, text) else text
 
 
 def read_duration(text: str, label: str, low_s: int, high_s: int) -> int:
@@ -223,6 +254,16 @@ def _shown(seconds: int) -> str:
         if seconds >= size and seconds % size == 0:
             return f"{seconds // size} {unit}"
     return f"{seconds} s"
+
+
+def _fifo(form: Form) -> dict[str, object]:
+    return {
+        "is_content_dedup": form.is_on("is_content_dedup"),
+        "dedup_scope": DedupScope(form.chosen("dedup_scope", "Deduplication", tuple(DedupScope), "queue")),
+        "throughput_limit": ThroughputLimit(
+            form.chosen("throughput_limit", "Throughput limit", tuple(ThroughputLimit), "perQueue")
+        ),
+    }
 
 
 def _encryption(form: Form) -> dict[str, object]:

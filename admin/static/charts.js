@@ -1,8 +1,9 @@
 // Draws the charts of a page with uPlot, from the JSON that their figure names; again at each refresh.
 "use strict";
 (() => {
-  const number = value => value == null ? "–" : Math.abs(value) >= 1e6 ? (value / 1e6).toFixed(1) + "M"
-    : Math.abs(value) >= 1e4 ? (value / 1e3).toFixed(1) + "k" : value % 1 && Math.abs(value) < 10 ? String(+value.toFixed(2)) : Math.round(value).toLocaleString("en");
+  const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+  const number = value => value == null ? "–" : Math.abs(value) >= 1e4 ? compact.format(value).replace("K", "k").replace("B", "G")
+    : value % 1 && Math.abs(value) < 10 ? String(+value.toFixed(2)) : Math.round(value).toLocaleString("en");
   const style = (element, name) => getComputedStyle(element)[name];
   const probe = (figure, name) => {
     const node = document.createElement("i");

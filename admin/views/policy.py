@@ -16,6 +16,7 @@ from cqs.queue import Queue
 from cqs.service.permissions import GRANTABLE
 
 from ..context import RequestContext
+from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
 from ..snippets import ELLIPSIS, labelled_snippets, queue_url
 
@@ -41,14 +42,13 @@ class Verdict(msgspec.Struct, frozen=True):
 
 async def show(context: RequestContext) -> web.StreamResponse:
     queue = context.queue("GetQueueAttributes")
-    return _page(context, queue, _pretty(queue.settings.policy))
+    return _page(context, queue, Form([]))
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The page again, with the policy as it was entered, and the version that it was entered for."""
+    """The page again, with the policy as it was entered, and the one that was first shown."""
     queue = context.queue("GetQueueAttributes")
-    text = form.text("policy") if form.has("policy") else _pretty(queue.settings.policy)
-    return _page(context, queue, text, error=str(error), status=422, built=form)
+    return _page(context, queue, form, error=str(error), status=422)
 
 
 async def check(context: RequestContext, form: Form) -> web.StreamResponse:
@@ -69,20 +69,21 @@ async def check_access(context: RequestContext) -> web.StreamResponse:
 
 
 def _page(
-    context: RequestContext, queue: Queue, text: str, *, error: str = "", status: int = 200, built: Form | None = None
+    context: RequestContext, queue: Queue, form: Form, *, error: str = "", status: int = 200
 ) -> web.StreamResponse:
     url = queue_url(context, queue)
     policy = queue.settings.policy
+    text = write_policy(policy)
     return context.page(
         "policy.html",
         status=status,
         queue=queue,
         tab="policy",
-        text=text,
-        version=queue.version if built is None else built.word("version", str(queue.version)),
+        text=form.text("policy", text),
+        hidden=keep_shown(form) if form.has("policy") else write_shown({"policy": text}, queue.version),
         error=error,
         statements=_statements(policy),
-        built=built or Form([]),
+        built=form,
         grantable=[*USED_MOST, *sorted(GRANTABLE - set(USED_MOST))],
         actions=sorted(ALL),
         asked=_asked(context),
@@ -136,7 +137,8 @@ def _describe(statement: dict[str, object]) -> str:
     return " \u00b7 ".join(parts)
 
 
-def _pretty(policy: str) -> str:
+def write_policy(policy: str) -> str:
+    """The text that the form shows."""
     try:
         return json.dumps(json.loads(policy), indent=2, ensure_ascii=False) if policy else ""
     except (ValueError, RecursionError):

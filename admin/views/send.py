@@ -13,7 +13,7 @@ from cqs.queue import Queue, QueueName
 from cqs.service.peek import find
 
 from ..context import RequestContext
-from ..forms.message import KINDS, LINES_MAX, PartlySent, has_mixed_line_endings, typed_attributes, write_attributes
+from ..forms.message import KINDS, LINE_FORMATS, LINES_MAX, PartlySent, typed_attributes, write_attributes
 from ..forms.parse import Form
 from ..snippets import ELLIPSIS, Params, Snippets, named, queue_url, snippets
 from .new_queue import NAMES_MAX
@@ -29,6 +29,7 @@ class Fields(msgspec.Struct, frozen=True, kw_only=True):
     dedup_id: str = ""
     trace_header: str = ""
     lines: str = ""
+    line_format: str = ""
     target: str = ""
     is_original_deleted: bool = True
 
@@ -69,6 +70,7 @@ async def retry(context: RequestContext, form: Form, error: CqsError) -> web.Str
         dedup_id=form.text("dedup_id"),
         trace_header=form.text("trace_header"),
         lines=rest,
+        line_format=form.text("format"),
         target=form.text("target", queue.name),
         is_original_deleted=form.is_on("is_original_deleted"),
     )
@@ -93,7 +95,7 @@ def _page(
         original=original,
         kinds=KINDS,
         names=names,
-        has_mixed_line_endings=has_mixed_line_endings(fields.body),
+        line_formats=LINE_FORMATS,
         error=error,
         size_max=queue.settings.message_size_max,
         delay_max=limits.DELAY_S_MAX,

@@ -9,8 +9,9 @@ from cqs.queue import Queue
 from cqs.service.queue_rules import WIRE_NAMES
 
 from ..context import RequestContext
+from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
-from ..forms.queue import write_settings, write_tags
+from ..forms.queue import write_editable
 from ..render.attributes import to_attributes
 from ..snippets import queue_url, snippets
 from .new_queue import form_parts
@@ -18,24 +19,24 @@ from .new_queue import form_parts
 
 async def show(context: RequestContext) -> web.StreamResponse:
     queue = context.queue("GetQueueAttributes")
-    return _page(context, queue, write_settings(queue.settings), write_tags(queue.tags))
+    values = write_editable(queue)
+    return _page(context, queue, values, write_shown(values, queue.version))
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
-    """The form again, as it was entered, with the version that it was entered for: trying again does not undo what
-    others have changed in the meantime."""
+    """The form again, as it was entered, with the values that it first showed: trying again does not undo what others
+    have changed in the meantime."""
     queue = context.queue("GetQueueAttributes")
-    values = {field: form.text(field) for field in write_settings(queue.settings)}
-    return _page(context, queue, values, form.text("tags"), typed=form, error=str(error), status=422)
+    values = {field: form.text(field) for field in write_editable(queue)}
+    return _page(context, queue, values, keep_shown(form), error=str(error), status=422)
 
 
 def _page(
     context: RequestContext,
     queue: Queue,
     values: dict[str, str],
-    tags: str,
+    hidden: dict[str, str],
     *,
-    typed: Form | None = None,
     error: str = "",
     status: int = 200,
 ) -> web.StreamResponse:
@@ -54,8 +55,7 @@ def _page(
         queue=queue,
         tab="settings",
         values=values,
-        version=queue.version if typed is None else typed.word("version"),
-        tags=tags,
+        hidden=hidden,
         error=error,
         is_fifo=queue.settings.is_fifo,
         snippets=snippets(context, *calls),

@@ -12,6 +12,7 @@ from cqs.errors import CqsError, NoSuchIdentity
 from cqs.identity import AccessKey, Role, User
 
 from ..context import RequestContext
+from ..forms.edits import write_shown
 from ..forms.parse import Form
 from ..security.roles import MANAGE
 from ..snippets import ELLIPSIS, Snippets
@@ -57,6 +58,7 @@ async def render_user(context: RequestContext, name: str, *, error: str = "", st
         "user.html",
         status=status,
         person=person,
+        shown_role=write_shown({"role": person.user.role.value}),
         roles=ROLES,
         new_key=context.flash if context.flash is not None and context.flash.secret else None,
         error=error,

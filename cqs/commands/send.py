@@ -3,21 +3,36 @@
 from __future__ import annotations
 
 import sys
+from base64 import b64encode
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from typing import IO, Any
 
 import click
 
 from cqs.client.http import CallFailed
 from cqs.commands.parameters import STDIN, Seconds, read_attributes
 from cqs.commands.server_command import Session, server_command
-from cqs.limits import BATCH_ENTRIES_MAX, BATCH_SIZE_MAX
+from cqs.errors import CqsError, InvalidParameterValue
+from cqs.message import Attribute
+from cqs.service.message_lines import Line, LineFormat, batch_lines, parse_lines
+from cqs.util.plural import counted
+from cqs.util.text import decode_text, read_lines
+
+_STDIN_NAME = "standard input"
 
 
 @server_command
 @click.argument("queue")
-@click.argument("body", required=False, callback=lambda ctx, param, body: None if body == STDIN else body)
-@click.option("--lines", is_flag=True, help="Send each line of standard input as one message.")
+@click.argument("body", required=False)
+@click.option("--lines", is_flag=True, help="Send each line as one message; BODY then names a file.")
+@click.option(
+    "--format",
+    "line_format",
+    type=click.Choice([one.value for one in LineFormat]),
+    help="With --lines: each line is a body (text), or an object with body, attributes, delay, group and dedup_id, "
+    "which take precedence over the options (json). [default: text]",
+)
 @click.option(
     "-a",
     "--attribute",
@@ -33,26 +48,32 @@ def command(
     queue: str,
     body: str | None,
     lines: bool,
+    line_format: str | None,
     attribute: Sequence[str],
     delay: int | None,
     group: str | None,
     dedup_id: str | None,
 ) -> None:
-    """Send BODY, or standard input if there is none. Prints message ids."""
-    if body is not None and lines:
-        raise click.UsageError("--lines reads standard input; leave BODY out")
+    """Send BODY, or standard input if it is - or missing. Prints message ids."""
+    if line_format and not lines:
+        raise click.UsageError("--format is the format of --lines")
+    is_stdin = body in (None, STDIN)
+    source = sys.stdin.buffer
+    if lines and not is_stdin:
+        source = click.File("rb").convert(body or "", None, click.get_current_context())
     attributes = {
         name: {"DataType": "String", "StringValue": value} for name, value in read_attributes(attribute).items()
     }
     common: dict[str, Any] = {"DelaySeconds": delay, "MessageGroupId": group, "MessageAttributes": attributes or None}
     url = session.client.queue_url(queue)
-    if url.endswith(".fifo") and not group:
+    if url.endswith(".fifo") and not group and line_format != LineFormat.JSON:
         raise click.UsageError(f"{queue} is a FIFO queue: each message needs a --group")
     try:
         if lines:
-            _send_lines(session, url, common, dedup_id)
+            name = _STDIN_NAME if is_stdin else str(body)
+            _send_lines(session, url, _read_lines(source, name, LineFormat(line_format or "text")), common, dedup_id)
             return
-        text = _text(sys.stdin.buffer.read()) if body is None else body
+        text = _read_body(source) if is_stdin else body
         answer = session.client.call(
             "SendMessage", QueueUrl=url, MessageBody=text, MessageDeduplicationId=dedup_id, **common
         )
@@ -63,41 +84,61 @@ def command(
     session.report(answer, answer["MessageId"])
 
 
-def _send_lines(session: Session, url: str, common: Mapping[str, Any], dedup_id: str | None) -> None:
-    """Sends in batches. If a message fails, the command exits with 1 after that message's batch."""
-    for batch in _batches(_text(line).rstrip("\n") for line in sys.stdin.buffer):
-        entries = [
-            {name: value for name, value in common.items() if value is not None}
-            | {"Id": str(number), "MessageBody": line}
-            | ({"MessageDeduplicationId": f"{dedup_id}{number}"} if dedup_id else {})
-            for number, line in batch
-        ]
-        answer = session.client.call("SendMessageBatch", QueueUrl=url, Entries=entries)
-        for sent in answer.get("Successful", []):
-            session.report(sent, sent["MessageId"])
-        for failed in answer.get("Failed", []):
-            raise click.ClickException(f"line {failed['Id']}: {failed['Message']}")
-
-
-def _text(data: bytes) -> str:
-    """The decoded text, unchanged: bodies keep their line endings."""
+def _read_body(source: IO[bytes]) -> str:
+    """A body is a payload: UTF-8 stays byte for byte, with its byte order mark and line ends."""
+    data = source.read()
     try:
         return data.decode()
-    except UnicodeDecodeError as error:
-        raise click.ClickException(f"standard input is not UTF-8: {error}") from error
+    except UnicodeDecodeError:
+        return decode_text(data, _STDIN_NAME)
 
 
-def _batches(lines: Iterator[str]) -> Iterator[list[tuple[int, str]]]:
-    """Numbered lines, in batches that fit one call; empty lines are skipped, since no message may be empty."""
-    batch: list[tuple[int, str]] = []
-    size = 0
-    for number, line in enumerate(lines, 1):
-        length = len(line.encode())
-        if batch and (len(batch) == BATCH_ENTRIES_MAX or size + length > BATCH_SIZE_MAX // 2):
-            yield batch
-            batch, size = [], 0
-        if line:
-            batch.append((number, line))
-            size += length
-    if batch:
-        yield batch
+def _read_lines(source: IO[bytes], name: str, line_format: LineFormat) -> Iterator[Line]:
+    """A file is read through once beforehand, so that it is refused before anything is sent. A pipe can't be."""
+    if source.seekable() and not source.isatty():
+        start = source.tell()
+        deque(parse_lines(read_lines(source, name), line_format), maxlen=0)
+        source.seek(start)
+    return parse_lines(read_lines(source, name), line_format)
+
+
+def _send_lines(
+    session: Session, url: str, lines: Iterator[Line], common: Mapping[str, Any], dedup_id: str | None
+) -> None:
+    """Sends in batches, up to a line that can't be read or to the end of a batch in which the server refused one. A
+    failure says how many messages were sent."""
+    count = 0
+    try:
+        for batch in batch_lines(lines):
+            entries = [_to_entry(line, common, dedup_id) for line in batch]
+            answer = session.client.call("SendMessageBatch", QueueUrl=url, Entries=entries)
+            for sent in answer.get("Successful", []):
+                session.report(sent, sent["MessageId"])
+                count += 1
+            if failed := answer.get("Failed"):
+                raise InvalidParameterValue("\n".join(f"line {one['Id']}: {one['Message']}" for one in failed))
+    except CqsError:
+        click.echo(f"cqs: stopped after {counted(count, 'message was', 'messages were')} sent", err=True)
+        raise
+
+
+def _to_entry(line: Line, common: Mapping[str, Any], dedup_id: str | None) -> dict[str, Any]:
+    """What the line says takes precedence over the options."""
+    message = line.message
+    options = {**common, "MessageDeduplicationId": f"{dedup_id}{line.number}" if dedup_id else None}
+    attributes = (common["MessageAttributes"] or {}) | {one.name: _to_value(one) for one in message.attributes}
+    own = {
+        "Id": str(line.number),
+        "MessageBody": message.body,
+        "MessageAttributes": attributes or None,
+        "DelaySeconds": None if message.delay_ms is None else message.delay_ms // 1_000,
+        "MessageGroupId": message.group,
+        "MessageDeduplicationId": message.dedup_id,
+    }
+    return {name: value for name, value in (*options.items(), *own.items()) if value is not None}
+
+
+def _to_value(attribute: Attribute) -> dict[str, str]:
+    if attribute.is_binary:
+        return {"DataType": attribute.data_type, "BinaryValue": b64encode(attribute.value).decode()}
+    return {"DataType": attribute.data_type, "StringValue": attribute.value.decode()}

@@ -23,6 +23,7 @@ from cqs.queue import Queue
 from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
+from cqs.util.search import compose, contains
 
 COUNT_DEFAULT, COUNT_MAX = 10, 100
 SCAN_DEFAULT, SCAN_MAX = 1_000, 10_000
@@ -35,7 +36,7 @@ SEARCH_PAGE = 1_000
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
-    """All given fields must match; None = any. `text` is a substring of the body, ignoring case."""
+    """All given fields must match; None = any. `text` is a part of the body, as `contains` finds it."""
 
     text: str | None = None
     message_id: str | None = None
@@ -50,13 +51,15 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     def matches(self, message: Message) -> bool:
         if self.message_id is not None and self.message_id not in (message.message_id, ids.text_of(message.address)):
             return False
-        if self.text is not None and self.text.casefold() not in message.body.casefold():
+        if self.text is not None and not contains(message.body, self.text):
             return False
         return self.attribute is None or any(
-            one.name == self.attribute
-            and (self.attribute_value is None or one.value == self.attribute_value.encode(errors="surrogatepass"))
-            for one in message.attributes
+            one.name == self.attribute and self._is_value(one.value) for one in message.attributes
         )
+
+    def _is_value(self, value: bytes) -> bool:
+        wanted = self.attribute_value
+        return wanted is None or compose(value.decode(errors="surrogateescape")) == compose(wanted)
 
     @property
     def is_empty(self) -> bool:

@@ -31,7 +31,7 @@ NAMES = (
     "retention_ms", "role", "shape", "source", "source_ip", "tags", "target",
     "text",
     "throughput_limit", "trace_header", "typed", "user",
-    "version", "visibility_ms", "which",
+    "format", "shown", "version", "visibility_ms", "which",
 )  # fmt: skip
 VALUES = (
     *TEXTS, "", " ", "0", "-1", "1e9", "9" * 40, "\u0661", "\x00", "\ud800".encode("utf-8", "replace").decode(),

@@ -7,7 +7,7 @@ import pytest
 from cqs.cache.interface import State
 from cqs.errors import StoreUnavailable
 from cqs.message import Attribute
-from cqs.queue import Queue
+from cqs.queue import Queue, Redrive
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send, send_batch
 from tests.console.desk import Desk, Seen
@@ -57,8 +57,12 @@ async def test_a_message_is_sent_with_all_it_can_carry(desk: Desk, orders: Queue
         ({"body": "x", "attribute_name": "n", "attribute_type": "Number", "attribute_value": "x"}, "to a number"),
         ({"body": "x", "attribute_name": "n", "attribute_type": "Binary", "attribute_value": "?"}, "must be base64"),
         ({"body": "x", "group": "a b"}, "MessageGroupId"),
-        ({"lines": 'ok\n{"body": ""}'}, "Line 2: The request must contain the parameter MessageBody"),
-        ({"lines": '{"body": "x", "delay": 901}'}, "Line 1: delay: 0 to 900"),
+        (
+            {"lines": '{"body": "ok"}\n{"body": ""}', "format": "json"},
+            "Line 2: The request must contain the parameter MessageBody",
+        ),
+        ({"lines": '{"body": "x", "delay": 901}', "format": "json"}, "Line 1: delay: 0 to 900"),
+        ({"lines": "hello", "format": "json"}, "Line 1: JSON is malformed"),
         ({"lines": "\n\n"}, "MessageBody"),
         ({"lines": "x\n" * 1_001}, "1 to 1,000 lines"),
     ],
@@ -82,10 +86,39 @@ async def test_many_messages_are_sent_as_lines(desk: Desk) -> None:
     lines = [f'{{"body": "m{n}", "group": "g{n % 2}", "dedup_id": "{n}"}}' for n in range(25)]
     await desk.get("/queues")
 
-    page = await desk.post(f"/q/{ACCOUNT}/line.fifo/send", {"lines": "\n".join(lines)})
+    page = await desk.post(f"/q/{ACCOUNT}/line.fifo/send", {"lines": "\n".join(lines), "format": "json"})
 
     assert "25 messages sent." in page.words
     assert sorted(one.message.body for one in await there(desk, queue)) == sorted(f"m{n}" for n in range(25))
+
+
+async def test_a_line_is_a_body_whatever_it_looks_like(desk: Desk, orders: Queue) -> None:
+    line = '{"body":"Hello","group":"admins"}'
+
+    await desk.post(f"{ORDERS}/send", lines=f"\ufeff{line}\r\n\r\n b \r\n")
+
+    assert [one.message.body for one in await there(desk, orders)] == [line, " b "]
+
+
+async def test_refused_lines_keep_their_format(desk: Desk, orders: Queue) -> None:
+    page = await desk.post(f"{ORDERS}/send", lines="hello", format="json")
+
+    assert '<option value="json" selected>' in page.text
+
+
+@pytest.mark.parametrize(
+    "search",
+    ["messages?text=Müller", "messages?json=name=Müller", "messages?attribute=a=ü", "dead-letters?text=Müller"],
+)
+async def test_a_search_finds_letters_however_they_are_written(desk: Desk, orders: Queue, search: str) -> None:
+    await desk.bench.create("source", redrive=Redrive(orders.arn, 1))
+    attributes = (Attribute("a", "String", "u\u0308".encode()),)
+    found = await send(desk.bench.engine, orders, MessageInput(r'{"name": "Mu\u0308ller"}', attributes), "s")
+    other = await send(desk.bench.engine, orders, MessageInput('{"name": "Muller"}'), "s")
+
+    page = await desk.get(f"{ORDERS}/{search}")
+
+    assert (found.message_id in page.text, other.message_id in page.text) == (True, False)
 
 
 async def test_a_message_is_edited_and_sent_again_in_place_of_the_old_one(desk: Desk, orders: Queue) -> None:
@@ -253,7 +286,8 @@ async def test_an_edited_message_takes_the_place_of_the_original_wherever_it_goe
         ("MSH|\rPID|\r", "MSH|\r\nPID|\r\n", "MSH|\rPID|\r"),
         ("MSH|\rPID|\r", "MSH|\r\nPID|x\r\n", "MSH|\rPID|x\r"),
         ("a\r\nb\nc\rd", "a\r\nb\r\nc\r\nd", "a\r\nb\nc\rd"),
-        ("a\r\nb\nc", "a\r\nb", "a\nb"),
+        ("a\r\nb\nc", "a\r\nb", "a\r\nb"),
+        ("a\r\nb\nc", "b\r\nc", "b\nc"),
         ("a\nb", "a\r\nb\r\nc", "a\nb\nc"),
         ("a", "a\r\nb", "a\nb"),
     ],
@@ -262,24 +296,22 @@ async def test_lines_end_as_they_did(desk: Desk, original: str, typed: str, sent
     """Browsers send every line end in a form as CRLF."""
     orders = await desk.bench.create("orders")
     message_id = (await send(desk.bench.engine, orders, MessageInput(original), "s")).message_id
-    form = await desk.get(f"{ORDERS}/messages/{message_id}/edit")
 
     await desk.post(
         f"{ORDERS}/messages/{message_id}/edit", {"body": typed, "target": "orders", "is_original_deleted": "1"}
     )
 
     assert [one.message.body for one in await there(desk, orders)] == [sent]
-    assert ("line endings are mixed" in form.words) == (original.startswith("a\r\nb\nc"))
 
 
-async def test_attributes_keep_lines_that_their_fields_do_not_show(desk: Desk) -> None:
+async def test_attributes_keep_their_line_endings(desk: Desk) -> None:
     orders = await desk.bench.create("orders")
     attributes = (Attribute("trace", "String", b"a\r\n  b\n"), Attribute("other", "String", b"a\nb"))
     message_id = (await send(desk.bench.engine, orders, MessageInput("x", attributes), "s")).message_id
     rows: dict[str, str | list[str]] = {
         "attribute_name": ["trace", "other"],
         "attribute_type": ["String", "String"],
-        "attribute_value": ["a  b", "new"],
+        "attribute_value": ["a\r\n  b\r\n", "new"],
     }
 
     await desk.post(f"{ORDERS}/messages/{message_id}/edit", {"body": "x", "target": "orders", **rows})

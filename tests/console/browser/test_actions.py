@@ -227,3 +227,19 @@ def test_the_log_tells_what_was_done(eye: Eye, sqs: Any) -> None:
     with page.expect_download() as download:
         page.get_by_role("link", name="CSV").click()
     assert download.value.suggested_filename == "changes.csv"
+
+
+def test_saving_settings_leaves_what_was_not_edited(eye: Eye, sqs: Any) -> None:
+    url = make_queue(sqs, "tagged")
+    tags = {"team": " a ", "a=b": "c", "lines": "1\n2\r\n3"}
+    sqs.tag_queue(QueueUrl=url, Tags=tags)
+    page = eye.open(own("tagged", "/settings"))
+    sqs.set_queue_attributes(QueueUrl=url, Attributes={"DelaySeconds": "7"})
+
+    page.get_by_label("Visibility timeout").fill("1 m")
+    page.get_by_role("button", name="Save", exact=True).click()
+
+    expect(page.get_by_text("Saved.")).to_be_visible()
+    assert sqs.list_queue_tags(QueueUrl=url)["Tags"] == tags
+    now = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["DelaySeconds", "VisibilityTimeout"])["Attributes"]
+    assert now == {"DelaySeconds": "7", "VisibilityTimeout": "60"}

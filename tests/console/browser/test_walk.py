@@ -61,6 +61,17 @@ def first_message(eye: Eye) -> str:
     return str(page.locator("input[name=chosen]").first.get_attribute("value"))
 
 
+def list_paths(eye: Eye) -> dict[str, str]:
+    """Returns the paths of all pages, by the names of their screenshots."""
+    message = first_message(eye)
+    paths = {}
+    for path in filter(None, (*(concrete(one, message) for one in PATHS), *MORE)):
+        name = path.split("?")[0].strip("/").replace("/", "-").replace(message, "message").replace(f"q-{ACCOUNT}-", "")
+        variant = path.partition("?")[2].replace("=", "-").replace("&", "-")[:40]
+        paths[f"{name or 'overview'}{'-' + variant if variant else ''}"] = path
+    return paths
+
+
 @pytest.mark.parametrize(
     ("size", "theme"),
     [
@@ -74,16 +85,12 @@ def first_message(eye: Eye) -> str:
 )
 def test_every_page(look: Callable[..., Eye], axe: str, size: tuple[int, int], theme: str) -> None:
     eye = look(size, theme)
-    message = first_message(eye)
-    paths = [path for path in (*(concrete(one, message) for one in PATHS), *MORE) if path]
     wrong: list[str] = []
-    for path in paths:
+    for name, path in list_paths(eye).items():
         page = eye.open(path)
         assert page.locator("h1").count() == 1, path
         wrong += [eye.overflow()] if eye.overflow() else []
-        name = path.split("?")[0].strip("/").replace("/", "-").replace(message, "message").replace(f"q-{ACCOUNT}-", "")
-        variant = path.partition("?")[2].replace("=", "-").replace("&", "-")[:40]
-        eye.picture(f"{theme}-{size[0]}/{name or 'overview'}{'-' + variant if variant else ''}")
+        eye.picture(f"{theme}-{size[0]}/{name}")
         if size is not NARROW:
             wrong += eye.accessibility(axe)
 

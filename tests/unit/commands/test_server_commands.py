@@ -102,7 +102,7 @@ async def test_line_ends_of_a_body_are_kept_and_bad_text_is_refused(shell: Shell
     assert (await shell.json("peek", "orders"))[0]["Body"] == "a\r\nb"
 
     refused = await shell.run("send", "orders", given=b"\xff")
-    assert (refused.exit_code, "not UTF-8" in refused.stderr) == (1, True)
+    assert (refused.exit_code, "standard input, line 1" in str(refused.exception)) == (1, True)
 
 
 async def test_lines_are_messages_and_come_in_order(shell: Shell) -> None:
@@ -120,7 +120,8 @@ async def test_refused_line_is_named(shell: Shell) -> None:
     result = await shell.run("send", "orders", "--lines", given="good\nbad\x01\n")
 
     assert result.exit_code == 1
-    assert "line 2: " in result.stderr
+    assert "line 2: " in str(result.exception)
+    assert "1 message was sent" in result.stderr
 
 
 async def test_peek_goes_on_to_the_count_over_pages(shell: Shell) -> None:

@@ -1,0 +1,66 @@
+"""Finds what the user changed in a form, so that saving it changes nothing else.
+
+A form carries the values that it first showed, in a hidden field. Each value is then known three times:
+
+    shown   entered   now    saved
+    a       a         any    nothing: what others did in the meantime stays
+    a       b         a      b
+    a       b         b      nothing
+    a       b         c      the form is refused
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+import msgspec
+
+from cqs.queue import Queue
+from cqs.service.queue_update import check_version
+
+from .parse import BadInput, Form
+
+_HIDDEN = ("shown", "version")
+
+
+def write_shown(values: Mapping[str, str], version: int | None = None) -> dict[str, str]:
+    """The hidden fields of a form with these values, which must be texts that a browser returns as they are. An older
+    node reads only the queue's `version`."""
+    return {"shown": json.dumps(dict(values))} | ({} if version is None else {"version": str(version)})
+
+
+def keep_shown(form: Form) -> dict[str, str]:
+    """The hidden fields for showing a refused form again."""
+    return {name: form.text(name) for name in _HIDDEN if form.has(name)}
+
+
+def read_shown(form: Form, now: Mapping[str, str], queue: Queue | None = None) -> dict[str, str]:
+    """The values that the form showed, for the fields of `now`. A form that does not say is taken to have shown the
+    present ones, unless it names another version of the queue. Raises BadInput, ServiceUnavailable."""
+    if queue is not None and form.has("version") and not form.has("shown"):
+        check_version(queue, form.number("version", "The page's version", 0, 1 << 40))
+    try:
+        shown = msgspec.json.decode(form.text("shown", "{}"), type=dict[str, str])
+    except ValueError as error:
+        raise BadInput("The form is damaged. Reload the page.") from error
+    return {name: shown.get(name, value) for name, value in now.items()}
+
+
+def find_edits(shown: Mapping[str, str], entered: Mapping[str, str], now: Mapping[str, str], what: str) -> list[str]:
+    """The names whose values are to be saved, or removed if they were not entered. Raises BadInput, which calls the
+    whole `what`, if somebody else has changed one of them too."""
+    edited = [name for name in {**shown, **entered} if entered.get(name) not in (shown.get(name), now.get(name))]
+    if any(now.get(name) != shown.get(name) for name in edited):
+        raise BadInput(
+            f"Somebody else has changed {what} meanwhile, in the same place as you. "
+            "Reload the page and make your change again."
+        )
+    return edited
+
+
+def read_edit(form: Form, name: str, now: str, what: str, queue: Queue | None = None) -> str | None:
+    """The new value of a form with one field; None = there is nothing to save. Raises as `read_shown` and
+    `find_edits`."""
+    entered = form.word(name)
+    return entered if find_edits(read_shown(form, {name: now}, queue), {name: entered}, {name: now}, what) else None
