@@ -33,6 +33,15 @@ async def test_queue_and_its_dead_letter_queue_are_made(bench: Bench) -> None:
     assert source.settings.redrive.receive_count_max == 3
 
 
+@pytest.mark.parametrize("name", ["a", "a.fifo"])
+async def test_queue_may_be_its_own_dead_letter_queue(bench: Bench, name: str) -> None:
+    await declare(bench, f'[[queue]]\nname = "{name}"\ndead_letter = "{name}"')
+
+    queue = bench.engine.registry.find(QueueName(ACCOUNT, name))
+    assert queue.settings.redrive is not None
+    assert queue.settings.redrive.target_arn == queue.arn
+
+
 async def test_name_makes_a_fifo_queue_and_account_its_owner(bench: Bench) -> None:
     await declare(bench, '[[queue]]\nname = "a.fifo"\naccount = "111122223333"')
 
