@@ -57,11 +57,13 @@ class Context(msgspec.Struct, gc=False):
         return QueueName(self.caller.account, own)
 
     async def queue_named(self, name: QueueName) -> Queue:
-        """As `queue`. With `auto_create`, an action that uses a missing queue creates it."""
+        """As `queue`. With `auto_create`, an action that uses a missing queue creates it, unless the request says
+        `X-CQS-Auto-Create: false`, as those of the `cqs` commands do."""
         try:
             queue = await self.engine.coherence.registry_sync.find(name)
         except QueueDoesNotExist:
-            if not self.engine.tuning.is_auto_create_on or self.action not in _CREATING:
+            is_wanted = self.action in _CREATING and self.head.get(b"x-cqs-auto-create") != b"false"
+            if not (is_wanted and self.engine.tuning.is_auto_create_on):
                 raise
             queue = await self._create(name)
         self.access.authorize(self.caller, self.action, queue)

@@ -160,6 +160,7 @@ class Client:
             "Content-Type": "application/x-amz-json-1.0",
             "X-Amz-Target": f"AmazonSQS.{action}",
             "x-amzn-query-mode": "true",
+            "X-CQS-Auto-Create": "false",
         }
         if self._keys is not None:
             headers = sign_headers(self._keys, self._region, self._path, headers, body, datetime.now(UTC))

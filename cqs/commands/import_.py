@@ -88,7 +88,8 @@ class _Importer:
     def describe_state(self) -> str:
         doubt = f", and perhaps the next {self._in_doubt}" if self._in_doubt else ""
         resume = f"; --skip {self.skip + self.imported} continues from there" if self.skip + self.imported else ""
-        return f"{counted(self.imported, 'message')} imported{doubt}{resume}."
+        repeat = ", and may repeat those" if doubt and resume else ""
+        return f"{counted(self.imported, 'message')} imported{doubt}{resume}{repeat}."
 
     def _add(self, number: int, line: MessageLine) -> None:
         self._seen += 1

@@ -45,11 +45,6 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
         ignored.append(f"rest-sqs.bind-hostname (to listen there, pass --host {host})")
     declared = root.section("queues")
     queues = [_translate_queue(name, declared.section(name)) for name in declared.names()]
-    names = {queue["name"] for queue in queues}
-    for queue in queues:
-        target = queue.get("dead_letter")
-        if target and queue["name"].endswith(_FIFO) and target + _FIFO in names:
-            queue["dead_letter"] = target + _FIFO
     return to_table(settings, queues), [*ignored, *root.ignored()]
 
 
@@ -108,7 +103,7 @@ def _translate_queue(name: str, queue: Section) -> dict[str, Any]:
         target, count = dead.text("name"), dead.text("maxReceiveCount")
         if not (target and count):
             raise ValueError(f"{dead.path} needs name and maxReceiveCount")
-        entry |= to_dead_letter(target, count)
+        entry |= to_dead_letter(target.removesuffix(_FIFO) + _FIFO if name.endswith(_FIFO) else target, count)
     return entry
 
 

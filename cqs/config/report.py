@@ -109,7 +109,8 @@ account = "111122223333"
 ```
 
 The server creates these queues at startup, or applies the given attributes and tags to existing ones. Removing a queue
-from the file does not delete it. For names alone, `CQS_QUEUES=orders,payments.fifo` is enough.
+from the file does not delete it. For names alone, `CQS_QUEUES=orders,payments.fifo` is enough; these queues have
+SQS's defaults, so no content-based deduplication.
 """
 
 _FOREIGN = """

@@ -208,7 +208,8 @@ class Storage:
     is_leases: bool = setting(
         True,
         values.switch(),
-        "Store receives durably, so that messages in flight stay hidden, and counted, when the cache is lost.",
+        "Store receives durably, so that messages in flight stay hidden, and counted, when the cache is lost. A crash "
+        "may still repeat the standard receives of the last 20 ms.",
     )
 
 
@@ -245,7 +246,8 @@ class Behaviour:
         False,
         values.switch(),
         "Create a missing queue when a caller who may create it sends, receives, asks for its URL, or reads or sets "
-        "its attributes. A name that ends in .fifo makes a FIFO queue with content-based deduplication.",
+        "its attributes. A name that ends in .fifo makes a FIFO queue with content-based deduplication. The `cqs` "
+        "commands create none this way.",
     )
     is_strict: bool = setting(
         False, values.switch(), "Offer only AWS's actions; PeekMessages and the other extensions are disabled."

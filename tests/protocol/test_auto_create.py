@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from click.testing import CliRunner
 
 from cqs.api.auth.authenticator import Mode
+from cqs.cli import cli
 from cqs.queue import QueueName
 from cqs.service.engine import Tuning
+from cqs.testing import Server
 from tests.engine import make_bench
 from tests.protocol.case import Meaning, by_name
 from tests.protocol.world import BASE, World, make_world
@@ -85,3 +88,13 @@ async def test_only_a_caller_who_may_create_the_queue_does(mode) -> None:
     ]
 
     assert answers == ["QueueDoesNotExist", "QueueDoesNotExist", "", ""]
+
+
+@pytest.mark.slow
+def test_commands_do_not_create_a_mistyped_queue() -> None:
+    with Server(auto_create=True) as server:
+        runs = (["export", "typo"], ["peek", "typo"], ["purge", "typo", "--yes"], ["ls"])
+        results = [CliRunner().invoke(cli, words, env=server.environ) for words in runs]
+
+    assert [result.exit_code for result in results] == [3, 3, 3, 0]
+    assert "typo" not in results[-1].output

@@ -6,7 +6,7 @@ operator, if none does. When the request lacks the key:
     operator           plain   negated (…Not…)   …IfExists   ForAllValues:   ForAnyValue:   Null
     holds              no      yes               yes         yes             no             tests just this
 
-Every request lacks the keys that are not in `KEYS`, such as `aws:SourceVpce`.
+Every request lacks the keys that are not in `KEYS`, such as `aws:SourceVpce`, except the `UNEVALUATED_KEYS`.
 """
 
 from __future__ import annotations
@@ -103,6 +103,8 @@ KEYS = dict(
     )
 )
 """By lower-case name: keys are case-insensitive."""
+UNEVALUATED_KEYS = frozenset({"aws:principaltype", "aws:requestedregion", "aws:resourceaccount"})
+"""On AWS no request lacks these, so taking them for absent would void a Deny."""
 
 
 RESULTS_CACHED_MAX, CACHED_LENGTH_MAX = 64, 256
@@ -158,15 +160,15 @@ class Condition:
 
 
 def condition(operator_text: str, key_text: str, values: list[str]) -> Condition | None:
-    """None if it can't be evaluated: it has no value, or its key or a value does not fit the operator. Raises
-    ValueError for an operator that IAM does not have."""
+    """None if it can't be evaluated: it has no value, its key is not evaluated, or its key or a value does not fit the
+    operator. Raises ValueError for an operator that IAM does not have."""
     quantifier, name, is_if_exists = _split_operator(operator_text)
     operator = OPERATORS.get(name)
     if operator is None and name != "Null":
         raise ValueError(f"unknown condition operator {operator_text!r}; known are {', '.join(OPERATORS)}, Null")
     key = KEYS.get(key_text.lower()) or Key(key_text, frozenset(Kind), lambda _: None)
     is_fit = not quantifier if operator is None else operator.kind in key.kinds
-    if not values or not is_fit:
+    if not values or not is_fit or key_text.lower() in UNEVALUATED_KEYS:
         return None
     try:
         read = tuple(map(_read_bool if operator is None else operator.read_policy, values))

@@ -161,10 +161,10 @@ def _principal(kind: str, text: str) -> Principal | None:
     return Principal(account=arn[2]) if arn[3] == "root" else Principal(arn=text)
 
 
-def _action(text: str) -> Glob:
+def _action(text: str) -> Glob | None:
     if text != "*" and ":" not in text:
         raise ValueError(f"action {text!r} is not of the form sqs:<name>")
-    return Glob(text.lower())
+    return None if "${" in text else Glob(text.lower())
 
 
 def _resource(text: str, is_with_variables: bool) -> Glob | None:

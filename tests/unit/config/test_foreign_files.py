@@ -134,6 +134,12 @@ async def test_server_starts_with_it_on_loopback_however_it_was_saved(read, name
     assert bench.engine.registry.find(QueueName("000011112222", "orders")).settings.visibility_ms == 120_000
 
 
+def test_the_dead_letter_queue_of_an_elasticmq_fifo_queue_is_one_too(read):
+    loaded = read("e.conf", 'queues.jobs { fifo = true, deadLettersQueue { name = "dead", maxReceiveCount = 2 } }')
+
+    assert sorted(summarize(loaded)) == ["dead.fifo", "jobs.fifo"]
+
+
 def test_elasticmq_file_turns_on_auto_create(read):
     loaded = read("e.conf", "auto-create-queues { enabled = true, template.delay = 1s }")
 
