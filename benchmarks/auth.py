@@ -27,8 +27,7 @@ from benchmarks.peers import ACCOUNT, KEY_FLAGS, KEY_ID, SECRET, Peer, checked_f
 from benchmarks.results import Sample
 from benchmarks.running import Running, running, stop_on_signals
 from cqs import __version__
-from cqs.client.http import CallFailed, Client
-from cqs.client.signer import Keys
+from cqs.client import CallFailed, Client, Keys
 
 MODES = ("open", "signed", "enforced")
 _POLICY_WITHIN_S = 30.0

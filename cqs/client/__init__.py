@@ -1,1 +1,28 @@
-"""A client of SQS's JSON protocol, and its request signer."""
+"""A client of CQS and Amazon SQS: `AsyncClient`, and its blocking twin `Client` (docs/clients.md).
+
+    actions, batching      what to call, and when to repeat it: coroutines that do no I/O themselves
+    wire, signer           requests as bytes; responses and errors from bytes
+    asynchronous, blocking connections and waiting, with asyncio or with sockets and threads
+
+`AsyncClient` is imported on first use, because asyncio would slow the start of every `cqs` command.
+"""
+
+from typing import TYPE_CHECKING
+
+from cqs.api.shapes.messages import Message, MessageAttributeValue
+from cqs.client.blocking import Client
+from cqs.client.errors import CallFailed
+from cqs.client.signer import Keys
+
+__all__ = ["AsyncClient", "CallFailed", "Client", "Keys", "Message", "MessageAttributeValue"]
+
+if TYPE_CHECKING:
+    from cqs.client.asynchronous import AsyncClient
+else:
+
+    def __getattr__(name: str) -> type:
+        if name != "AsyncClient":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from cqs.client.asynchronous import AsyncClient
+
+        return AsyncClient

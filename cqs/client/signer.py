@@ -5,6 +5,7 @@ canonical request ─ SHA-256 ─► string to sign ─ HMAC with the day's key 
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import hmac
 from collections.abc import Mapping
@@ -40,9 +41,7 @@ def sign_headers(
     canonical = f"POST\n{path}\n\n{''.join(lines)}\n{names}\n{hashlib.sha256(body).hexdigest()}"
     scope = f"{stamp[:8]}/{region}/{SERVICE}/aws4_request"
     digest = hashlib.sha256(canonical.encode()).hexdigest()
-    key = ("AWS4" + keys.secret).encode()
-    for part in scope.split("/"):
-        key = _hmac(key, part)
+    key = _derive_key(keys.secret, scope)
     signature = _hmac(key, f"AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{digest}").hex()
     every["Authorization"] = (
         f"AWS4-HMAC-SHA256 Credential={keys.key_id}/{scope}, SignedHeaders={names}, Signature={signature}"
@@ -50,5 +49,13 @@ def sign_headers(
     return every
 
 
+@functools.lru_cache(maxsize=16)
+def _derive_key(secret: str, scope: str) -> bytes:
+    key = ("AWS4" + secret).encode()
+    for part in scope.split("/"):
+        key = _hmac(key, part)
+    return key
+
+
 def _hmac(key: bytes, text: str) -> bytes:
-    return hmac.new(key, text.encode(), hashlib.sha256).digest()
+    return hmac.digest(key, text.encode(), "sha256")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import click
 
-from cqs.client.http import CallFailed
+from cqs.client import CallFailed
 from cqs.commands.parameters import Seconds, read_words
 from cqs.commands.server_command import Session, server_command
 

@@ -1,6 +1,17 @@
-"""The released name of `cqs.client.http` and `cqs.commands.endpoint`."""
+"""The released names of `cqs.client` and `cqs.commands.endpoint`."""
 
-from cqs.client.http import TIMEOUT_S, CallFailed, Client
+from cqs import client
+from cqs.client import CallFailed, Keys
+from cqs.client.wire import TIMEOUT_S
 from cqs.commands.endpoint import client_of, endpoint_of
 
 __all__ = ["TIMEOUT_S", "CallFailed", "Client", "client_of", "endpoint_of"]
+
+
+class Client(client.Client):
+    """As released: it reads no environment and repeats no call."""
+
+    def __init__(
+        self, endpoint: str, *, region: str = "us-east-1", keys: Keys | None = None, ca_file: str = ""
+    ) -> None:
+        super().__init__(endpoint, region=region, keys=keys, ca_file=ca_file, attempts=1, environ={})

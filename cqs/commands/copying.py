@@ -9,7 +9,7 @@ from contextlib import closing
 import msgspec
 
 from cqs.api.shapes.extensions import ImportEntry, PeekedMessage, PeekMessagesResult
-from cqs.client.http import Client
+from cqs.client import Client
 from cqs.errors import CqsError
 
 PAGE = 100

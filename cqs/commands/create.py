@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import click
 
-from cqs.client.http import Client
+from cqs.client import Client
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN

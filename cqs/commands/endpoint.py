@@ -9,22 +9,16 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set. An https server's certifica
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Mapping
 
-from cqs.client.http import Client
-from cqs.client.signer import Keys
-from cqs.errors import ConfigError
-
-_IN_HEADERS = ("AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION")
+from cqs.client import Client
+from cqs.client.options import find_endpoint
 
 
 def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> str:
     """The server's endpoint, as described above. Raises ConfigError for wrong settings."""
-    own = environ.get("CQS_ENDPOINT")
-    for value in (given, environ.get("AWS_ENDPOINT_URL_SQS"), environ.get("AWS_ENDPOINT_URL"), own):
-        if value:
-            return value
+    if endpoint := given or find_endpoint(environ):
+        return endpoint
     from cqs.config.load import load
     from cqs.runtime.sockets import local_url
 
@@ -33,11 +27,6 @@ def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> s
 
 
 def client_of(given: str | None, environ: Mapping[str, str] = os.environ) -> Client:
-    """A client for the server that flag and environment select. Raises ConfigError for unusable values."""
-    for name in _IN_HEADERS:
-        if not re.fullmatch(r"[!-~]*", environ.get(name, "")):
-            raise ConfigError(f"{name}: can't be used; expected letters, digits and signs, without spaces")
-    region = environ.get("AWS_REGION") or environ.get("AWS_DEFAULT_REGION") or "us-east-1"
-    key_id, secret = environ.get("AWS_ACCESS_KEY_ID", ""), environ.get("AWS_SECRET_ACCESS_KEY", "")
-    keys = Keys(key_id, secret, environ.get("AWS_SESSION_TOKEN", "")) if key_id and secret else None
-    return Client(endpoint_of(given, environ), region=region, keys=keys, ca_file=environ.get("AWS_CA_BUNDLE", ""))
+    """A client for the server that flag and environment select. It repeats no call, so that a command fails at once,
+    and creates no mistyped queue. Raises ConfigError for unusable values."""
+    return Client(endpoint_of(given, environ), attempts=1, auto_create=False, environ=environ)

@@ -9,7 +9,7 @@ from contextlib import closing
 
 import click
 
-from cqs.client.http import CallFailed
+from cqs.client import CallFailed
 from cqs.commands.endpoint import client_of
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.identity import DEFAULT_ACCOUNT

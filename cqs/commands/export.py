@@ -11,7 +11,7 @@ from typing import BinaryIO
 
 import click
 
-from cqs.client.http import CallFailed, Client
+from cqs.client import CallFailed, Client
 from cqs.commands.copying import peek_all
 from cqs.commands.export_format import VERSION, End, Header, MessageLine, QueueLine, encode_line
 from cqs.commands.progress import showing_progress

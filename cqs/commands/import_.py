@@ -10,7 +10,7 @@ import msgspec
 
 from cqs import limits
 from cqs.api.shapes.extensions import ImportEntry
-from cqs.client.http import CallFailed, Client
+from cqs.client import CallFailed, Client
 from cqs.commands.copying import to_import_entry
 from cqs.commands.export_format import BadLine, End, MessageLine, QueueLine, decode_lines
 from cqs.commands.import_queues import Target, create_queues, translate_arns, warn

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import click
 
-from cqs.client.http import CallFailed, Client
+from cqs.client import CallFailed, Client
 from cqs.commands.export_format import BadLine, QueueLine
 from cqs.limits import QUEUE_NAME
 from cqs.util.terminal import escape_cell

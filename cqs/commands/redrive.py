@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from cqs.client.http import CallFailed
+from cqs.client import CallFailed
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import MOVE_RATE_MAX

@@ -10,7 +10,7 @@ from typing import IO, Any
 
 import click
 
-from cqs.client.http import CallFailed
+from cqs.client import CallFailed
 from cqs.commands.parameters import STDIN, Seconds, read_attributes
 from cqs.commands.server_command import Session, server_command
 from cqs.errors import CqsError, InvalidParameterValue

@@ -12,7 +12,7 @@ from functools import wraps
 
 import click
 
-from cqs.client.http import CallFailed, Client
+from cqs.client import CallFailed, Client
 from cqs.commands.endpoint import client_of
 from cqs.util.terminal import escape_cell, escape_json, escape_text
 

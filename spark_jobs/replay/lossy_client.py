@@ -12,8 +12,7 @@ import random
 from dataclasses import dataclass
 from typing import Any
 
-from cqs.client.http import CallFailed, Client
-from cqs.client.signer import Keys
+from cqs.client import CallFailed, Client, Keys
 from cqs.errors import ConfigError
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE
 
@@ -81,7 +80,7 @@ class LossyClient:
     def __init__(self, endpoint: str, name: str, rng: random.Random, drop_probability: float = 0.0) -> None:
         """Raises CallRejected for an invalid endpoint."""
         try:
-            self._client = Client(endpoint, keys=Keys(name, "unchecked"))
+            self._client = Client(endpoint, keys=Keys(name, "unchecked"), attempts=1, auto_create=False, environ={})
         except ConfigError as error:
             raise CallRejected(str(error)) from error
         self._rng = rng

@@ -10,8 +10,7 @@ from typing import Any
 import pytest
 from botocore import xform_name
 
-from cqs.client.http import CallFailed, Client
-from cqs.client.signer import Keys
+from cqs.client import CallFailed, Client, Keys
 from tests.integration.process import Served
 from tests.integration.signed import KEYS, LANES, OURS, THEIRS, client, said, signed_server
 

@@ -9,6 +9,7 @@ CQS = Path(__file__).parents[2] / "cqs"
 NEEDS_A_TASK = re.compile(r"async with asyncio\.(timeout|timeout_at|TaskGroup)\(")
 IN_TASKS = {
     "api/http/body.py",
+    "client/asynchronous.py",
     "cluster/worker_rpc.py",
     "cache/redis/connection.py",
     "server.py",

@@ -1,4 +1,4 @@
-"""The commands' client and signer: the signatures equal botocore's, and failures are one clear line."""
+"""The client's options and signer: the signatures equal botocore's, and failures are one clear line."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from cqs.cli import main
-from cqs.client.http import CallFailed, Client
+from cqs.client import CallFailed, Client
 from cqs.client.signer import Keys, sign_headers
 from cqs.commands.endpoint import client_of, endpoint_of
 from cqs.errors import ConfigError
+from tests.unit.client.scripted import ScriptedServer, refuse
 
 NOW = datetime(2026, 3, 4, 5, 6, 7, tzinfo=UTC)
 RESET = b"reset"
@@ -92,19 +93,19 @@ def test_endpoint_that_is_no_url_is_refused(endpoint: str) -> None:
 def test_keys_come_from_the_environment_only_as_a_pair() -> None:
     environ = {"AWS_ENDPOINT_URL": "http://a", "AWS_ACCESS_KEY_ID": "id"}
 
-    assert client_of(None, environ)._keys is None
-    assert client_of(None, environ | {"AWS_SECRET_ACCESS_KEY": "s"})._keys == Keys("id", "s")
+    assert client_of(None, environ)._settings.keys is None
+    assert client_of(None, environ | {"AWS_SECRET_ACCESS_KEY": "s"})._settings.keys == Keys("id", "s")
+
+
+def call_refused(keys: Keys | None, code: str, text: str) -> None:
+    with ScriptedServer(refuse(403, code, text)) as server, Client(server.url, keys=keys, environ={}) as client:
+        client.call("ListQueues")
 
 
 @pytest.mark.parametrize(("keys", "is_told"), [(None, True), (Keys("AKID", "s"), False)])
-def test_who_has_no_key_is_told_where_it_is_looked_for(
-    monkeypatch: pytest.MonkeyPatch, keys: Keys | None, is_told: bool
-) -> None:
-    answer = (403, "MissingAuthenticationToken", b'{"message": "Request is missing Authentication Token"}')
-    monkeypatch.setattr(Client, "_exchange", lambda *_: answer)
-
+def test_who_has_no_key_is_told_where_it_is_looked_for(keys: Keys | None, is_told: bool) -> None:
     with pytest.raises(CallFailed) as failed:
-        Client("http://a", keys=keys).call("ListQueues")
+        call_refused(keys, "MissingAuthenticationToken", "Request is missing Authentication Token")
 
     assert ("AWS_ACCESS_KEY_ID" in str(failed.value)) is is_told
 
@@ -120,14 +121,9 @@ def test_who_has_no_key_is_told_where_it_is_looked_for(
         (Keys("AKID", "s", "token"), "Sign with a key.", "^Sign with a key, and without AWS_SESSION_TOKEN$"),
     ],
 )
-def test_who_has_another_servers_key_or_a_session_is_told_which(
-    monkeypatch: pytest.MonkeyPatch, keys: Keys, text: str, told: str
-) -> None:
-    answer = (403, "InvalidClientTokenId", json.dumps({"message": text}).encode())
-    monkeypatch.setattr(Client, "_exchange", lambda *_: answer)
-
+def test_who_has_another_servers_key_or_a_session_is_told_which(keys: Keys, text: str, told: str) -> None:
     with pytest.raises(CallFailed, match=told):
-        Client("http://a", keys=keys).call("ListQueues")
+        call_refused(keys, "InvalidClientTokenId", text)
 
 
 @pytest.mark.parametrize(
@@ -141,7 +137,7 @@ def test_who_has_another_servers_key_or_a_session_is_told_which(
 def test_who_speaks_to_a_port_that_has_or_lacks_tls_is_told(scheme: str, answer: bytes, told: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def refuse() -> None:
+        def turn_away() -> None:
             peer, _ = listener.accept()
             with peer:
                 peer.recv(65_536)
@@ -150,9 +146,9 @@ def test_who_speaks_to_a_port_that_has_or_lacks_tls_is_told(scheme: str, answer:
                 else:
                     peer.sendall(answer)
 
-        refusing = threading.Thread(target=refuse)
+        refusing = threading.Thread(target=turn_away)
         refusing.start()
-        client = Client(f"{scheme}://127.0.0.1:{listener.getsockname()[1]}")
+        client = Client(f"{scheme}://127.0.0.1:{listener.getsockname()[1]}", attempts=1)
         with pytest.raises(CallFailed, match=f"perhaps .*{told}"):
             client.call("ListQueues")
         refusing.join()
@@ -205,12 +201,12 @@ def test_answer_that_is_not_of_the_protocol_is_told() -> None:
 
 def test_call_after_the_server_has_closed_the_idle_connection_opens_another() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        client = Client(f"http://127.0.0.1:{listener.getsockname()[1]}")
+        client = Client(f"http://127.0.0.1:{listener.getsockname()[1]}", attempts=1)
         for body in (b'{"QueueUrls": ["first"]}', b'{"QueueUrls": ["second"]}'):
             serving = answer_one(listener, body)
 
             assert client.call("ListQueues") == json.loads(body)
 
             serving.join()
-            assert select.select([client._connection.sock], [], [], 60)[0], "the server's end of it did not arrive"
+            assert select.select([client._actions._idle[0][0]], [], [], 60)[0], "the server's end of it did not arrive"
         client.close()

@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cqs.cli import cli
-from cqs.client.http import CallFailed
+from cqs.client import CallFailed
 from cqs.commands import receive, redrive
 from cqs.commands.server_command import table
 from cqs.store.interface import StoreHost, StoreReport

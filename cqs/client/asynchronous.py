@@ -1,0 +1,164 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Self, TypeVar, Unpack, cast
+
+from cqs.client.actions import Actions
+from cqs.client.batching import Backlog, BatchAction, Entry
+from cqs.client.options import Options, Settings
+from cqs.client.wire import IDLE_S_MAX, TIMEOUT_S, Response, build_failure, is_closed
+
+T = TypeVar("T")
+
+
+class AsyncClient(Actions):
+    """Calls one server, from one event loop at a time; close it before that loop ends. Each call under way has its own
+    connection. A cancelled call that was waiting for its batch is not made; otherwise it may have had its effect."""
+
+    def __init__(self, endpoint: str | None = None, **options: Unpack[Options]) -> None:
+        """Raises ConfigError for an option that can't be used."""
+        super().__init__(Settings(endpoint, options))
+        self.endpoint = self._settings.endpoint
+        self._idle: list[_Connection] = []
+        self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Finishes the gathered calls that somebody waits for, and closes the connections; that of another call under
+        way is closed when it ends. A later call connects again."""
+        try:
+            while self._tasks:
+                await asyncio.wait(self._tasks)
+        finally:
+            idle, self._idle = self._idle, []
+            for connection in idle:
+                connection.close()
+        await asyncio.sleep(0)  # Transports close their sockets in the loop's next turn.
+
+    async def _sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def _exchange(self, request: bytes, timeout_s: float) -> Response:
+        idle = self._idle
+        connection = await self._connect()
+        try:
+            response = await connection.exchange(request, timeout_s)
+        except BaseException as error:
+            connection.close()
+            if isinstance(error, OSError):
+                raise build_failure(self._settings, error, was_sent=True) from error
+            raise
+        if response.keeps_alive and idle is self._idle:
+            idle.append(connection)
+        else:
+            connection.close()
+        return response
+
+    async def _connect(self) -> _Connection:
+        while self._idle:
+            connection = self._idle.pop()
+            if connection.is_usable:
+                return connection
+            connection.close()
+        settings, loop = self._settings, asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                _, connection = await loop.create_connection(
+                    _Connection, settings.host, settings.port, ssl=settings.tls
+                )
+        except OSError as error:
+            raise build_failure(settings, error, was_sent=False) from error
+        return connection
+
+    async def _gather(self, action: BatchAction[T], queue_url: str, members: bytes, *, may_repeat: bool) -> T:
+        loop, key = asyncio.get_running_loop(), (action, queue_url)
+        backlog = self._backlogs.get(key)
+        if backlog is None:
+            backlog = self._backlogs[key] = Backlog(action, queue_url)
+        outcome: asyncio.Future[T] = loop.create_future()
+        backlog.waiting.append(Entry(members, may_repeat, outcome))
+        if backlog.needs_call:
+            backlog.calls += 1
+            task = loop.create_task(self._drain(backlog, queue_url))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        return await outcome
+
+    async def _drain(self, backlog: Backlog, queue_url: str) -> None:
+        """A task of its own, so that no caller's cancellation reaches the call."""
+        try:
+            while batch := backlog.take():
+                await self._deliver(backlog, batch)
+        finally:
+            backlog.calls -= 1
+            if not backlog.calls:
+                del self._backlogs[backlog.action, queue_url]
+                for entry in backlog.waiting:  # Only if this task was cancelled, as when the loop shuts down.
+                    cast("asyncio.Future[object]", entry.outcome).cancel()
+
+
+class _Connection(asyncio.Protocol):
+    """Carries one call at a time."""
+
+    _transport: asyncio.Transport
+    _response: Response
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._answered: asyncio.Future[None] | None = None
+        self._used_s = 0.0
+        self._fd = -1
+
+    @property
+    def is_usable(self) -> bool:
+        """Asks the socket too, as a busy loop may not have noticed yet that the server has closed it."""
+        if self._loop is not asyncio.get_running_loop() or self._transport.is_closing():
+            return False
+        return self._loop.time() - self._used_s < IDLE_S_MAX and not is_closed(self._fd)
+
+    async def exchange(self, request: bytes, timeout_s: float) -> Response:
+        """Raises OSError."""
+        if self._transport.is_closing():
+            raise ConnectionResetError
+        self._response = Response()
+        self._answered = self._loop.create_future()
+        self._transport.write(request)
+        async with asyncio.timeout(timeout_s):
+            await self._answered
+        self._used_s = self._loop.time()
+        return self._response
+
+    def close(self) -> None:
+        if not self._loop.is_closed():
+            self._transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        self._fd = transport.get_extra_info("socket").fileno()
+
+    def data_received(self, data: bytes) -> None:
+        if self._answered is None or self._answered.done():
+            self.close()
+            return
+        try:
+            self._response.feed(data)
+        except OSError as error:
+            self._answered.set_exception(error)
+        else:
+            if self._response.is_complete:
+                self._answered.set_result(None)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self._answered is not None and not self._answered.done():
+            if isinstance(exc, OSError):
+                self._answered.set_exception(exc)
+            else:
+                self.data_received(b"")

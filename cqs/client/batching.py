@@ -1,0 +1,139 @@
+"""Gathers concurrent calls to one queue into batch calls, without a timer: what waits while a call is under way goes
+into the next. Where order does not matter, a full batch does not wait for that call."""
+
+from __future__ import annotations
+
+import copy
+from abc import abstractmethod
+from collections import deque
+from typing import Any, Generic, Protocol, TypeVar
+
+import msgspec
+
+from cqs.api.shapes.batches import BatchResultErrorEntry
+from cqs.client.caller import Caller
+from cqs.client.errors import CallFailed
+from cqs.client.wire import encode_members
+from cqs.limits import BATCH_SIZE_MAX
+
+CALLS_MAX = 8
+"""Under way at once, for one action and queue."""
+_ENTRY_ERRORS = ("InvalidParameterValue", "MissingParameter", "SerializationException")
+"""With these, one bad entry can fail a whole call: a FIFO message without a group, a member of the wrong type."""
+T = TypeVar("T")
+
+
+class BatchResult(msgspec.Struct, Generic[T], rename="pascal"):
+    """The response of any batch action. `T` has an `id`."""
+
+    successful: list[T] = []
+    failed: list[BatchResultErrorEntry] = []
+
+
+class BatchAction(Generic[T]):
+    """An action that takes `QueueUrl` and `Entries`. `calls_max` 1 keeps the entries in order."""
+
+    def __init__(self, name: str, result: type[BatchResult[T]], entries_max: int, calls_max: int) -> None:
+        self.name = name
+        self.result = result
+        self.entries_max = entries_max
+        self.calls_max = calls_max
+
+
+class Outcome(Protocol):
+    """Where a caller gets its result: a future. It is done early if the caller has left."""
+
+    def done(self) -> bool: ...
+    def set_result(self, result: Any, /) -> None: ...
+    def set_exception(self, error: BaseException, /) -> None: ...
+
+
+class Entry(msgspec.Struct):
+    """`members` is a JSON object without the Id, and never shorter than the size that SQS counts."""
+
+    members: bytes
+    may_repeat: bool
+    outcome: Outcome
+
+
+class Backlog:
+    """The entries that wait for one action on one queue, and the number of its calls under way."""
+
+    def __init__(self, action: BatchAction[Any], queue_url: str) -> None:
+        self.action = action
+        self.head = encode_members({"QueueUrl": queue_url, "Entries": []}).rpartition(b"[")[0]
+        self.waiting: deque[Entry] = deque()
+        self.calls = 0
+
+    @property
+    def needs_call(self) -> bool:
+        if not self.calls:
+            return bool(self.waiting)
+        return self.calls < self.action.calls_max and len(self.waiting) >= self.action.entries_max
+
+    def take(self) -> list[Entry]:
+        """The oldest entries that fit into one call, without those whose callers have left."""
+        batch: list[Entry] = []
+        size = 0
+        while self.waiting and len(batch) < self.action.entries_max:
+            entry = self.waiting[0]
+            if not entry.outcome.done():
+                size += len(entry.members)
+                if batch and size > BATCH_SIZE_MAX:
+                    break
+                batch.append(entry)
+            self.waiting.popleft()
+        return batch
+
+
+class BatchCaller(Caller):
+    """Subclasses keep the backlogs, and decide who makes the next call."""
+
+    @abstractmethod
+    async def _gather(self, action: BatchAction[T], queue_url: str, members: bytes, *, may_repeat: bool) -> T:
+        """The result of one entry. Raises CallFailed."""
+
+    async def _deliver(self, backlog: Backlog, batch: list[Entry]) -> None:
+        """Gives every entry its outcome, even if it is interrupted."""
+        try:
+            await self._call_batch(backlog, batch)
+        finally:
+            if unanswered := [entry for entry in batch if not entry.outcome.done()]:
+                error = CallFailed(f"{backlog.action.name} ended without a result for this entry")
+                error.is_in_doubt = True
+                _fail(unanswered, error)
+
+    async def _call_batch(self, backlog: Backlog, batch: list[Entry]) -> None:
+        action = backlog.action
+        entries = b",".join([b'{"Id":"%d",%b' % (index, entry.members[1:]) for index, entry in enumerate(batch)])
+        body = b"%b[%b]}" % (backlog.head, entries)
+        repeatable = [entry for entry in batch if entry.may_repeat]
+        try:
+            answer = await self._request(action.name, body, action.result, may_repeat=len(repeatable) == len(batch))
+        except CallFailed as error:
+            if error.code in _ENTRY_ERRORS and len(batch) > 1:
+                for entry in batch:
+                    await self._call_batch(backlog, [entry])
+            elif error.is_in_doubt and self._settings.attempts > 1 and 0 < len(repeatable) < len(batch):
+                _fail([entry for entry in batch if not entry.may_repeat], error)
+                await self._call_batch(backlog, repeatable)
+            else:
+                _fail(batch, error)
+            return
+        waiting = {str(index): entry.outcome for index, entry in enumerate(batch) if not entry.outcome.done()}
+        for result in answer.successful:
+            if outcome := waiting.pop(result.id, None):
+                outcome.set_result(result)
+        for failed in answer.failed:
+            if outcome := waiting.pop(failed.id, None):
+                status = 400 if failed.sender_fault else 500
+                outcome.set_exception(CallFailed(failed.message or failed.code, failed.code, status))
+
+
+def _fail(entries: list[Entry], error: CallFailed) -> None:
+    """Each caller gets a copy, because raising an exception changes it."""
+    for entry in entries:
+        if not entry.outcome.done():
+            own = copy.copy(error)
+            own.__cause__ = error.__cause__
+            entry.outcome.set_exception(own)

@@ -1,0 +1,223 @@
+"""The blocking client. It runs the coroutines of `Actions` in the calling thread, over I/O that blocks instead of
+suspending them, so it needs neither an event loop nor a thread of its own."""
+
+from __future__ import annotations
+
+import functools
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Coroutine
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast
+
+from cqs.client.actions import Actions
+from cqs.client.batching import Backlog, BatchAction, Entry
+from cqs.client.options import Options, Settings
+from cqs.client.wire import (
+    IDLE_S_MAX,
+    TIMEOUT_S,
+    Response,
+    build_failure,
+    build_request,
+    encode_members,
+    is_closed,
+)
+
+_READ_BYTES = 65_536
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def _block(method: Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Client, P], T]:
+    @functools.wraps(method)
+    def run(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            method(self._get_actions(), *args, **kwargs).send(None)
+        except StopIteration as stop:
+            return cast("T", stop.value)
+        raise AssertionError("a blocking call was suspended")
+
+    return run
+
+
+class Client:
+    """Calls one server, from any number of threads, whose calls are gathered. Each call under way has its own
+    connection. A forked process opens its own."""
+
+    def __init__(self, endpoint: str | None = None, **options: Unpack[Options]) -> None:
+        """Raises ConfigError for an option that can't be used."""
+        self._settings = Settings(endpoint, options)
+        self._actions = _BlockingActions(self._settings)
+        self.endpoint = self._settings.endpoint
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections; that of a call under way is closed when it ends. A later call connects again."""
+        self._actions.close()
+
+    def call_and_disconnect(self, action: str, **members: object) -> None:
+        """Sends the request and closes the connection without reading the response. Raises CallFailed."""
+        request = build_request(self._settings, action, encode_members(members))
+        with self._get_actions().connect() as connection:
+            try:
+                connection.sendall(request)
+            except OSError as error:
+                raise build_failure(self._settings, error, was_sent=True) from error
+
+    def _get_actions(self) -> _BlockingActions:
+        if self._actions.pid != os.getpid():
+            self._actions.close()
+            self._actions = _BlockingActions(self._settings)
+        return self._actions
+
+    call = _block(Actions.call)
+    send_message = _block(Actions.send_message)
+    receive_message = _block(Actions.receive_message)
+    delete_message = _block(Actions.delete_message)
+    change_message_visibility = _block(Actions.change_message_visibility)
+    change_lease = _block(Actions.change_lease)
+    cancel_message = _block(Actions.cancel_message)
+    create_queue = _block(Actions.create_queue)
+    get_queue_url = _block(Actions.get_queue_url)
+    queue_url = _block(Actions.queue_url)
+    find_queue = _block(Actions.find_queue)
+    queue_arn = _block(Actions.queue_arn)
+    list_queues = _block(Actions.list_queues)
+    get_queue_attributes = _block(Actions.get_queue_attributes)
+    set_queue_attributes = _block(Actions.set_queue_attributes)
+    list_queue_tags = _block(Actions.list_queue_tags)
+    tag_queue = _block(Actions.tag_queue)
+    untag_queue = _block(Actions.untag_queue)
+    purge_queue = _block(Actions.purge_queue)
+    delete_queue = _block(Actions.delete_queue)
+    send_message_batch = _block(Actions.send_message_batch)
+    delete_message_batch = _block(Actions.delete_message_batch)
+    change_message_visibility_batch = _block(Actions.change_message_visibility_batch)
+    list_dead_letter_source_queues = _block(Actions.list_dead_letter_source_queues)
+    add_permission = _block(Actions.add_permission)
+    remove_permission = _block(Actions.remove_permission)
+    start_message_move_task = _block(Actions.start_message_move_task)
+    cancel_message_move_task = _block(Actions.cancel_message_move_task)
+    list_message_move_tasks = _block(Actions.list_message_move_tasks)
+    peek_messages = _block(Actions.peek_messages)
+    get_message = _block(Actions.get_message)
+    resend_message = _block(Actions.resend_message)
+    change_messages = _block(Actions.change_messages)
+    import_messages = _block(Actions.import_messages)
+    health_check = _block(Actions.health_check)
+    get_node_statistics = _block(Actions.get_node_statistics)
+    drain_node = _block(Actions.drain_node)
+
+
+class _BlockingActions(Actions):
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(settings)
+        self.pid = os.getpid()
+        self._idle: list[tuple[socket.socket, float]] = []
+        self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
+        self._call_ended = threading.Condition()
+
+    def connect(self) -> socket.socket:
+        """An idle connection, else a new one. Raises CallFailed."""
+        while idle := _pop(self._idle):
+            connection, used_s = idle
+            if time.monotonic() - used_s < IDLE_S_MAX and not is_closed(connection.fileno()):
+                return connection
+            connection.close()
+        settings = self._settings
+        try:
+            connection = socket.create_connection((settings.host, settings.port), TIMEOUT_S)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return settings.tls.wrap_socket(connection, server_hostname=settings.host) if settings.tls else connection
+        except OSError as error:
+            raise build_failure(settings, error, was_sent=False) from error
+
+    def close(self) -> None:
+        connections, self._idle = self._idle, []
+        while idle := _pop(connections):
+            idle[0].close()
+
+    async def _sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+    async def _exchange(self, request: bytes, timeout_s: float) -> Response:
+        idle, connection, response = self._idle, self.connect(), Response()
+        try:
+            connection.settimeout(timeout_s)
+            connection.sendall(request)
+            while not response.is_complete:
+                response.feed(connection.recv(_READ_BYTES))
+        except OSError as error:
+            raise build_failure(self._settings, error, was_sent=True) from error
+        finally:
+            if response.is_complete and response.keeps_alive and idle is self._idle:
+                idle.append((connection, time.monotonic()))
+            else:
+                connection.close()
+        return response
+
+    async def _gather(self, action: BatchAction[T], queue_url: str, members: bytes, *, may_repeat: bool) -> T:
+        """The waiting threads take turns to make the calls. If one is interrupted in a call (KeyboardInterrupt), the
+        entries of that call are in doubt."""
+        key, outcome = (action, queue_url), _Outcome()
+        with self._call_ended:
+            backlog = self._backlogs.get(key)
+            if backlog is None:
+                backlog = self._backlogs[key] = Backlog(action, queue_url)
+            backlog.waiting.append(Entry(members, may_repeat, outcome))
+        try:
+            while batch := self._wait_for_turn(backlog, outcome):
+                try:
+                    await self._deliver(backlog, batch)
+                finally:
+                    with self._call_ended:
+                        backlog.calls -= 1
+                        if not backlog.calls and not backlog.waiting:
+                            del self._backlogs[key]
+                        self._call_ended.notify_all()
+        finally:
+            outcome.is_done = True
+        if outcome.error is not None:
+            raise outcome.error
+        return cast("T", outcome.result)
+
+    def _wait_for_turn(self, backlog: Backlog, outcome: _Outcome) -> list[Entry]:
+        """The batch that this thread is to deliver; empty once it has its outcome."""
+        with self._call_ended:
+            while not outcome.is_done:
+                if backlog.needs_call and (batch := backlog.take()):
+                    backlog.calls += 1
+                    return batch
+                self._call_ended.wait()
+        return []
+
+
+class _Outcome:
+    """As much of a future as a batch needs."""
+
+    is_done = False
+    result: object = None
+    error: BaseException | None = None
+
+    def done(self) -> bool:
+        return self.is_done
+
+    def set_result(self, result: object) -> None:
+        self.result, self.is_done = result, True
+
+    def set_exception(self, error: BaseException) -> None:
+        self.error, self.is_done = error, True
+
+
+def _pop(items: list[T]) -> T | None:
+    """Atomic, unlike a test and a pop."""
+    try:
+        return items.pop()
+    except IndexError:
+        return None

@@ -1,0 +1,39 @@
+"""The one error of a call."""
+
+from __future__ import annotations
+
+import copy
+
+from cqs.errors import CqsError
+
+_NOT_FOUND = ("NonExistentQueue", "QueueDoesNotExist", "ResourceNotFoundException")
+_THROTTLED = ("RequestThrottled", "ThrottlingException")
+
+
+class CallFailed(CqsError):
+    """The server refused the call or could not be reached.
+
+    `code` is SQS's error code and `status` the HTTP status; "" and 0 without a response. `is_in_doubt`: the call may
+    have had its effect. `is_transient`: the same call may succeed later.
+    """
+
+    def __init__(self, text: str, code: str = "", status: int = 0) -> None:
+        super().__init__(text)
+        self.code = code
+        self.status = status
+        self.is_in_doubt = status >= 500 or status == 200
+        self.is_transient = status >= 500 or status in (408, 429) or code in _THROTTLED
+
+    @property
+    def is_not_found(self) -> bool:
+        return self.code.endswith(_NOT_FOUND)
+
+    @property
+    def is_unknown_action(self) -> bool:
+        return self.code == "UnknownOperationException"
+
+    def hinted(self, hint: str) -> CallFailed:
+        """The same failure, with what to do."""
+        hinted = copy.copy(self)
+        hinted.args = (f"{str(self).removesuffix('.')}: {hint}",)
+        return hinted

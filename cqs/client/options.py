@@ -1,0 +1,111 @@
+"""Which server a client calls and how: its arguments, else the environment."""
+
+from __future__ import annotations
+
+import os
+import re
+import ssl
+from collections.abc import Mapping
+from typing import TypedDict
+from urllib.parse import urlsplit
+
+from cqs.client.signer import Keys
+from cqs.errors import ConfigError
+
+_ENDPOINT_DEFAULT = "http://127.0.0.1:9324"
+_ATTEMPTS_DEFAULT = 5
+
+
+class Options(TypedDict, total=False):
+    """The keywords of a client. What is absent or None comes from `environ`, by default the process's."""
+
+    region: str | None
+    """AWS_REGION, AWS_DEFAULT_REGION, else us-east-1."""
+    keys: Keys | None
+    """AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; without them, requests are not signed."""
+    ca_file: str | None
+    """AWS_CA_BUNDLE, else the system's authorities."""
+    attempts: int | None
+    """Of one call; 1 = no retries. AWS_MAX_ATTEMPTS, else 5."""
+    auto_create: bool
+    """False keeps a server that creates queues on first use from doing so."""
+    environ: Mapping[str, str]
+
+
+def find_endpoint(environ: Mapping[str, str]) -> str | None:
+    return environ.get("AWS_ENDPOINT_URL_SQS") or environ.get("AWS_ENDPOINT_URL") or environ.get("CQS_ENDPOINT")
+
+
+class Settings:
+    """Options, completed and checked."""
+
+    def __init__(self, endpoint: str | None, options: Options) -> None:
+        """Raises ConfigError for a value that can't be used, and TypeError for an unknown keyword."""
+        if unknown := options.keys() - Options.__optional_keys__:
+            raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
+        environ = options.get("environ", os.environ)
+        if endpoint is None:
+            endpoint = find_endpoint(environ) or _ENDPOINT_DEFAULT
+        wrong = ConfigError(f"endpoint: {endpoint!r} can't be used; expected a URL such as {_ENDPOINT_DEFAULT}")
+        try:
+            parts = urlsplit(endpoint)
+            host, port = parts.hostname, parts.port
+            (host or "").encode("idna")
+        except ValueError as error:
+            raise wrong from error
+        if parts.scheme not in ("http", "https") or not host or not _fits_header(parts.netloc + parts.path):
+            raise wrong
+        is_tls = parts.scheme == "https"
+        self.endpoint = endpoint.rstrip("/")
+        self.host = host
+        self.port = (443 if is_tls else 80) if port is None else port
+        self.authority = parts.netloc.rpartition("@")[2]
+        self.path = parts.path.rstrip("/") + "/"
+        self.region = (
+            _check("region", options.get("region") or "")
+            or _read(environ, "AWS_REGION")
+            or _read(environ, "AWS_DEFAULT_REGION")
+            or "us-east-1"
+        )
+        self.keys = options.get("keys") or _read_keys(environ)
+        if self.keys is not None:
+            _check("keys", self.keys.key_id + self.keys.token)
+        self.tls = _build_tls_context(options.get("ca_file") or environ.get("AWS_CA_BUNDLE")) if is_tls else None
+        self.attempts = _read_attempts(options.get("attempts"), environ)
+        self.auto_create = options.get("auto_create", True)
+
+
+def _fits_header(value: str) -> bool:
+    return re.fullmatch(r"[!-~]*", value) is not None
+
+
+def _check(name: str, value: str) -> str:
+    if not _fits_header(value):
+        raise ConfigError(f"{name}: can't be used; expected letters, digits and signs, without spaces")
+    return value
+
+
+def _read(environ: Mapping[str, str], name: str) -> str:
+    return _check(name, environ.get(name, ""))
+
+
+def _read_keys(environ: Mapping[str, str]) -> Keys | None:
+    key_id, token = _read(environ, "AWS_ACCESS_KEY_ID"), _read(environ, "AWS_SESSION_TOKEN")
+    secret = environ.get("AWS_SECRET_ACCESS_KEY")
+    return Keys(key_id, secret, token) if key_id and secret else None
+
+
+def _read_attempts(given: int | None, environ: Mapping[str, str]) -> int:
+    name, text = "attempts", str(given)
+    if given is None:
+        name, text = "AWS_MAX_ATTEMPTS", environ.get("AWS_MAX_ATTEMPTS") or str(_ATTEMPTS_DEFAULT)
+    if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
+        raise ConfigError(f"{name}: {text!r} can't be used; expected a whole number from 1 to 999")
+    return int(text)
+
+
+def _build_tls_context(ca_file: str | None) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=ca_file or None)
+    except OSError as error:
+        raise ConfigError(f"AWS_CA_BUNDLE: {ca_file} has no certificates that can be used: {error}") from error

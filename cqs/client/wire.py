@@ -1,0 +1,157 @@
+"""SQS's JSON protocol over HTTP/1.1, without I/O: builds requests, parses responses, and words failures."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import select
+import ssl
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any, TypeVar
+
+import httptools
+import msgspec
+
+from cqs.client.errors import CallFailed
+from cqs.client.options import Settings
+from cqs.client.signer import Keys, sign_headers
+
+TIMEOUT_S = 30.0
+"""For a response, in addition to the time that the call itself waits."""
+IDLE_S_MAX = 20.0
+"""A connection is not used after a longer pause: a request that crosses the server's closing it would be in doubt."""
+_HINTS = {
+    "MissingAuthenticationToken": ": set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to a key of this server",
+    "InvalidClientTokenId": ": AWS_ACCESS_KEY_ID is {}, which is no key of this server, or a disabled one",
+}
+T = TypeVar("T")
+
+
+def encode_members(members: Mapping[str, object]) -> bytes:
+    """A JSON object of those that are not None."""
+    present = {name: value for name, value in members.items() if value is not None}
+    try:
+        return msgspec.json.encode(present)
+    except UnicodeEncodeError:  # A lone surrogate: escaped, it gets the server's own error.
+        return json.dumps(present, default=msgspec.to_builtins).encode()
+
+
+def build_request(settings: Settings, action: str, body: bytes) -> bytes:
+    if not (action.isascii() and action.isalnum()):
+        raise ValueError(f"{action!r} is not the name of an action")
+    headers = {
+        "Host": settings.authority,
+        "Content-Type": "application/x-amz-json-1.0",
+        "X-Amz-Target": f"AmazonSQS.{action}",
+        "x-amzn-query-mode": "true",
+    }
+    if not settings.auto_create:
+        headers["X-CQS-Auto-Create"] = "false"
+    if settings.keys is not None:
+        headers = sign_headers(settings.keys, settings.region, settings.path, headers, body, datetime.now(UTC))
+    fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+    return f"POST {settings.path} HTTP/1.1\r\n{fields}Content-Length: {len(body)}\r\n\r\n".encode() + body
+
+
+class Response:
+    """One response, parsed as it arrives. The `on_` methods are httptools' callbacks."""
+
+    def __init__(self) -> None:
+        self.status = 0
+        self.code = ""
+        self.body = b""
+        self.is_complete = False
+        self.keeps_alive = False
+        self._has_length = False
+        self._chunks: list[bytes] = []
+        self._parser = httptools.HttpResponseParser(self)
+
+    def feed(self, data: bytes) -> None:
+        """b"" is the end of the connection. Raises OSError if that is too early, or if the data is not HTTP."""
+        if data:
+            try:
+                self._parser.feed_data(data)
+            except (httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+                raise OSError(errno.EPROTO, "it does not speak HTTP") from error
+        elif not self.status:
+            raise ConnectionResetError("it closed the connection")
+        elif self._has_length:
+            raise OSError(errno.EPROTO, "it closed the connection in the middle of its response")
+        else:
+            self.on_message_complete()
+        if self.is_complete:
+            del self._parser  # They refer to each other, which would keep the body until a garbage collection.
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        name = name.lower()
+        if name == b"x-amzn-query-error":
+            self.code = value.partition(b";")[0].decode("latin-1")
+        elif name in (b"content-length", b"transfer-encoding"):
+            self._has_length = True
+
+    def on_headers_complete(self) -> None:
+        self.status = self._parser.get_status_code()
+        self.keeps_alive = self._parser.should_keep_alive()
+
+    def on_body(self, chunk: bytes) -> None:
+        self._chunks.append(chunk)
+
+    def on_message_complete(self) -> None:
+        self.body = b"".join(self._chunks)
+        self.is_complete = self.status >= 200
+
+
+def decode_result(settings: Settings, response: Response, result: type[T]) -> T:
+    """Raises CallFailed for an error response, and for one that is not of the protocol."""
+    status, code, body = response.status, response.code, response.body or b"{}"
+    try:
+        if status == 200:
+            return msgspec.json.decode(body, type=result)
+        refusal: dict[str, Any] = {**json.loads(body)}
+    except (ValueError, TypeError) as error:
+        text = f"{settings.endpoint} does not speak SQS's JSON protocol (status {status})"
+        raise CallFailed(text, status=status) from error
+    message, hint = str(refusal.get("message", f"status {status}")), _find_hint(code, settings.keys)
+    raise CallFailed(message.removesuffix(".") + hint if hint else message, code, status)
+
+
+def build_failure(settings: Settings, error: OSError, *, was_sent: bool) -> CallFailed:
+    """The failure of a call that got no response."""
+    failure = CallFailed(f"no answer from {settings.endpoint}: {_explain(error)}")
+    failure.is_in_doubt = was_sent
+    failure.is_transient = was_sent or not isinstance(error, ssl.SSLError) or isinstance(error, ssl.SSLEOFError)
+    return failure
+
+
+def is_closed(fd: int) -> bool:
+    """Whether the server has closed an idle connection: it sends nothing else between two calls."""
+    poll = select.poll()
+    poll.register(fd, select.POLLIN)
+    return bool(poll.poll(0))
+
+
+def _find_hint(code: str, keys: Keys | None) -> str:
+    """What to do about an error, where SQS's text does not say."""
+    if code == "InvalidClientTokenId" and keys is not None and keys.token:
+        return ", and without AWS_SESSION_TOKEN"
+    if (code == "MissingAuthenticationToken") is (keys is None):
+        return _HINTS.get(code, "").format(keys and keys.key_id)
+    return ""
+
+
+def _explain(error: OSError) -> str:
+    match error:
+        case ssl.SSLCertVerificationError():
+            return f"{error.verify_message}; AWS_CA_BUNDLE may name a file with its authority"
+        case ssl.SSLError(reason="WRONG_VERSION_NUMBER"):
+            return "it does not speak HTTPS; perhaps HTTP (http://…)"
+        case ConnectionRefusedError():
+            refused = os.strerror(errno.ECONNREFUSED)
+            return f"{refused}; `cqs serve` starts a server, --endpoint or AWS_ENDPOINT_URL_SQS names another"
+        case ConnectionResetError() | BrokenPipeError():
+            return "it closed the connection; perhaps it speaks HTTPS (https://…)"
+        case TimeoutError():
+            return "timed out"
+    return error.strerror or str(error) or type(error).__name__
