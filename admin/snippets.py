@@ -26,14 +26,20 @@ ELLIPSIS = "\u2026"
 """A placeholder that the user has to fill in."""
 EXTENSION_ACTIONS = frozenset(
     {
+        "CancelMessages",
+        "ChangeLeases",
         "ChangeMessages",
         "DrainNode",
         "GetMessage",
         "GetNodeStatistics",
         "HealthCheck",
         "ImportMessages",
+        "ListTenants",
+        "ListZones",
         "PeekMessages",
+        "PurgeZone",
         "ResendMessage",
+        "SetTenant",
     }
 )
 _WORD = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")

@@ -13,6 +13,8 @@ from enum import StrEnum
 
 import msgspec
 
+from cqs.pool import Pool
+
 GENERATION_BITS = 15
 UID_BITS = 48
 
@@ -90,6 +92,8 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True):
     purged_ms: int = 0
     settings: Settings = Settings()
     tags: dict[str, str] = {}
+    pool: Pool | None = None
+    """Set if the queue is a pool."""
 
     @property
     def key(self) -> QueueName:
@@ -99,6 +103,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True):
     def storage_id(self) -> int:
         """63 bits; messages are stored and cached under it."""
         return self.uid << GENERATION_BITS | self.generation
+
+    @property
+    def pool_version(self) -> int:
+        """0 = it is no pool."""
+        return 0 if self.pool is None else self.pool.version
 
     @property
     def arn(self) -> str:

@@ -92,7 +92,8 @@ class FailingCache(Failing, MemoryCache):
     """`cut` makes it unreachable, with its contents, until `mend`."""
 
     CALLS = ("state", "begin_fill", "fill", "put", "take", "hide", "fence", "give_back", "remove", "reveal", "redelay",
-              "peek", "browse", "lookup", "counts", "survey", "drop", "vesting", "next_vesting_ms")  # fmt: skip
+              "peek", "browse", "lookup", "counts", "survey", "drop", "vesting", "next_vesting_ms", "configure",
+              "reserve_keys", "postpone", "list_backlogs", "scan_zones")  # fmt: skip
 
     def cut(self) -> None:
         for name in self.CALLS:

@@ -11,7 +11,7 @@ from typing import Any, get_type_hints
 
 import msgspec
 
-from cqs.api.actions import batches, extensions, imports, messages, move_tasks, permissions, queues, tags
+from cqs.api.actions import batches, extensions, imports, messages, move_tasks, permissions, pools, queues, tags
 from cqs.api.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
@@ -79,6 +79,12 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(extensions.resend_message),
     define(extensions.change_messages),
     define(imports.import_messages),
+    define(pools.change_leases),
+    define(pools.cancel_messages),
+    define(pools.list_tenants),
+    define(pools.list_zones),
+    define(pools.set_tenant),
+    define(pools.purge_zone),
     define(extensions.health_check, is_on_queue=False),
     define(extensions.get_node_statistics, is_on_queue=False),
     define(extensions.drain_node, is_on_queue=False),

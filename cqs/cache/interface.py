@@ -14,7 +14,8 @@ released) goes to the front again or, once received RECEIVES_BEFORE_BACK times, 
 join the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps
 each group in sequence number order and delivers only a group's ready messages that precede its first one in flight: as
 many of one group as it can, then of the next; a group that has had its turn goes to the end, and groups whose
-messages return in one step do so in the order of these.
+messages return in one step do so in the order of these. A pool is a standard shard that serves its tenants
+and their zones in turns (`cqs.cache.memory.pointers`), and a zone's messages by priority, vesting time and address.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.message import Message
+from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard as Shard
 
 
@@ -40,6 +42,10 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     times or more do not count, nor do in-flight and delayed ones."""
     groups_in_flight: int = 0
     noisy_groups: int = 0
+    ready_tenants: int = 0
+    """Of a pool: the tenants that wait for their turn."""
+    ready_zones: int = 0
+    """Of a pool: the zones that have a ready message and are below their own limit."""
 
 
 class State(StrEnum):
@@ -123,6 +129,8 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     is_waiting: bool = False
     """The receive is long polling: if nothing is taken, its node is notified of messages that become ready from then on
     (`cqs.cache.wakeups`)."""
+    pool_version: int = 0
+    """Of the pool's settings, as the caller knows them; 0 = the queue is no pool."""
 
 
 class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -157,6 +165,8 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
     """If not READY, nothing was taken and the store has to answer."""
     is_over_limit: bool = False
     """`in_flight_max` messages are in flight; nothing was taken."""
+    is_outdated: bool = False
+    """The shard has older settings than `pool_version`, or disagrees on whether it is a pool; nothing was taken."""
 
 
 DEAD_LEASE_MS = 30_000
@@ -180,6 +190,29 @@ class Revealed(msgspec.Struct, frozen=True):
     visible: int
     expired: list[int]
     next_ms: int | None
+    unblocked: int = 0
+    """How many messages of a pool a rate no longer holds back, at most."""
+
+
+class KeyClaim(msgspec.Struct, frozen=True):
+    """The key that `sequence` stands for (`cqs.pool`), in a zone. `address` wants it, and takes it away from
+    `replaced`; 0 = nobody."""
+
+    zone: str | None
+    sequence: int
+    address: int = 0
+    replaced: int = 0
+
+
+class Backlog(msgspec.Struct, frozen=True):
+    """The messages of a pool's tenant or zone. `oldest_ms` is the earliest vesting time of a ready one; for a tenant,
+    in its first zone by name and the SAMPLED_ZONES_MAX that have waited longest for their turn."""
+
+    name: str
+    ready: int = 0
+    in_flight: int = 0
+    delayed: int = 0
+    oldest_ms: int | None = None
 
 
 class Sight(msgspec.Struct, frozen=True):
@@ -198,9 +231,9 @@ class QueueCache(Protocol):
     async def state(self, shard: Shard) -> ShardState:
         """Residency and epoch of the shard."""
 
-    async def begin_fill(self, shard: Shard, retention_ms: int) -> int | None:
+    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
         """absent → Initializing, with this retention and a new epoch, which is returned; None when another caller is
-        filling or has filled the shard."""
+        filling or has filled the shard. With `pool` the shard is one until it is dropped."""
 
     async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
         """Adds entries read from the store (ready, delayed or, with a lease, in flight); the last page makes the shard
@@ -220,7 +253,7 @@ class QueueCache(Protocol):
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         """Changes when an in-flight message becomes visible; `until_ms` ≤ now makes it ready at once. On a standard
         shard the newest lease may do so even after it has expired (SQS); STALE for an older lease, and on a FIFO shard
-        for any expired one. Voids the replay of the take that gave the ticket."""
+        for any expired one, and in a pool for a delayed message. Voids the replay of the take that gave the ticket."""
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """For each ticket: DONE when it is the current lease, which is then extended to at least `hold_ms` from now, so
@@ -270,7 +303,37 @@ class QueueCache(Protocol):
     async def next_vesting_ms(self) -> int | None:
         """When the next shard will have work; None = never, as far as the cache knows."""
 
+    async def configure(self, shard: Shard, pool: Pool | None) -> bool:
+        """Gives a pool these settings, unless it has newer ones. New default limits reach REOFFERED_MAX zones with
+        messages in flight at once, and the others at their next change. False: the shard is a pool and `pool` is None,
+        or the reverse; it must be dropped."""
 
+    async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
+        """Grants each claim (at least one) whose key is free, in order, and returns the address that has each key then;
+        0 = none. A key is taken while its message is in the shard, and before that for RESERVATION_MS. None: the shard
+        is not a ready pool."""
+
+    async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
+        """Makes a message of a pool delayed until then. With a current lease: that ends, the time of the first receive
+        is cleared, and the receive is taken off the count unless `is_counted`. With receive number 0: a message that is
+        not in flight, for at least as long as it was. Else STALE; GONE also if the shard is no pool."""
+
+    async def list_backlogs(
+        self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
+    ) -> list[Backlog]:
+        """The selected zones of a pool that have messages, or their tenants, by tenant and name from above `after`.
+        The cost depends on `limit` alone."""
+
+    async def scan_zones(
+        self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
+    ) -> list[bytes]:
+        """The positions of a pool's messages in the selected zones, state by state and zone by zone, from above the
+        position `after`. A position ends with its message's address, in 16 bytes."""
+
+
+REOFFERED_MAX = 2_000
+RESERVATION_MS = 300_000
+SAMPLED_ZONES_MAX = 16
 SURVEYED_MAX = 50
 BROWSED_MAX = 500
 TOMBSTONE_MS = 60_000

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
+import msgspec
+
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.announcements import Announcements
 from cqs.cluster.homes import Homes
@@ -18,7 +20,7 @@ from cqs.cluster.server_lists import ServerListUser
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard
-from cqs.store.coordination import Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
+from cqs.store.coordination import FEATURES, Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
 from cqs.store.interface import Stored
 
 _LEADER, _BOOTSTRAP, _MAINTENANCE = "cluster", "opening", "caches"
@@ -94,6 +96,14 @@ class Cluster:
         """The live nodes of each other data centre, as far as replicated to here. Raises StoreUnavailable."""
         return {name: keep_newest(await self.coordination.nodes(name)) for name in self.remote_datacenters}
 
+    async def find_nodes_without(self, feature: str) -> list[str]:
+        """The names of the live nodes, in any data centre, whose version lacks it. Raises StoreUnavailable."""
+        if self.is_standalone:
+            return []
+        await self.membership.refresh()
+        everywhere = [self.membership.others, *(await self.read_remote_nodes()).values()]
+        return [node.name for nodes in everywhere for node in nodes if feature not in node.features]
+
     async def leave(self) -> None:
         """This node stops: it gives up its leases and its membership. Raises StoreUnavailable, OutcomeUnknown."""
         if not self.is_standalone:
@@ -150,7 +160,7 @@ def build_clustered(
     local = Leadership(coordination, clock, f"{_MAINTENANCE} {datacenter}", holder)
     return Cluster(
         coordination,
-        Membership(coordination, clock, me, unreachable, server_list),
+        Membership(coordination, clock, msgspec.structs.replace(me, features=FEATURES), unreachable, server_list),
         Announcements(coordination),
         leadership=leadership,
         bootstrap=Leadership(coordination, clock, f"{_BOOTSTRAP} {datacenter}".strip(), holder),

@@ -20,6 +20,7 @@ from cqs.coherence.fallback import Fallback
 from cqs.coherence.fallback_leases import FallbackLeases
 from cqs.coherence.fill import Filler
 from cqs.coherence.handoff import Handoff
+from cqs.coherence.pools import Pools
 from cqs.coherence.read_path import ReadPath
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
@@ -192,6 +193,17 @@ class Coherence:
             fallback_leases=self.fallback_leases,
             write_path=self.write_path,
             is_leases_on=is_leases_on,
+        )
+        self.pools = Pools(
+            clock=clock,
+            store=store,
+            cache=cache,
+            waiters=waiters,
+            listener=listener,
+            filler=self.filler,
+            fallback=self.fallback,
+            fallback_leases=self.fallback_leases,
+            write_path=self.write_path,
         )
         self.transfer = Transfer(
             clock=clock,

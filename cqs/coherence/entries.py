@@ -64,12 +64,15 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
     """An entry without content, in flight until its lease expires. An expired lease still counts as a receive."""
     entry = Entry(address=stored.address, sent_ms=stored.sent_ms, group=stored.group, sequence=stored.sequence)
     lease = stored.lease
+    if queue.pool is not None:
+        entry.visible_ms = stored.visible_ms if lease is None else lease.hidden_until_ms  # when it vested
     if lease is not None:
         entry.receive_count = lease.receive_count
         entry.first_receive_ms = lease.first_receive_ms
         entry.receive_number = lease.receive_number
         if lease.hidden_until_ms > now_ms:
-            entry.state, entry.visible_ms = State.IN_FLIGHT, lease.hidden_until_ms
+            is_requeued = queue.pool is not None and not lease.first_receive_ms
+            entry.state, entry.visible_ms = State.DELAYED if is_requeued else State.IN_FLIGHT, lease.hidden_until_ms
             return entry
     delayed_until_ms = _delayed_until_ms(queue, stored.sent_ms, stored.visible_ms)
     if lease is None and delayed_until_ms > now_ms:
@@ -99,6 +102,12 @@ def to_released_lease(received: Received) -> Lease:
     counts."""
     count = received.receive_count - 1
     return Lease(received.address, 0, count, received.first_receive_ms if count else 0, received.receive_number)
+
+
+def to_requeued_lease(lease: Lease, is_counted: bool) -> Lease:
+    """In a pool, a lease without a first receive keeps its message delayed, not in flight."""
+    count = max(0, lease.receive_count - (not is_counted))
+    return Lease(lease.address, lease.hidden_until_ms, count, 0, lease.receive_number)
 
 
 def to_changed_lease(entry: Entry, until_ms: int) -> Lease:

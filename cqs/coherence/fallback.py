@@ -45,7 +45,7 @@ ready in the cache, and undoes its lease in the store, which would otherwise hid
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Ticket
@@ -116,8 +116,11 @@ class Fallback:
                 self.hints.record_collision(shard, others, self.clock.now_ms())
         return kept
 
-    async def hide(self, queue: Queue, ticket: Ticket, until_ms: int) -> Outcome:
-        """Changes the end of a lease, if the store's leases say that it is current. Durable when it returns."""
+    async def hide(
+        self, queue: Queue, ticket: Ticket, until_ms: int, amend: Callable[[Lease], Lease] | None = None
+    ) -> Outcome:
+        """Changes the end of a lease, if the store's leases say that it is current; `amend` changes more of it.
+        Durable when it returns."""
         lease = (await self.store.leases(queue, [ticket.address]))[0]
         if lease is None:
             return Outcome.GONE if not await self.store.read(queue, [ticket.address]) else Outcome.STALE
@@ -126,6 +129,7 @@ class Fallback:
             return Outcome.STALE
         shard = shard_of(queue)
         changed = Lease(lease.address, until_ms, lease.receive_count, lease.first_receive_ms, lease.receive_number)
+        changed = changed if amend is None else amend(changed)
         self.leases.add(shard, changed)
         await self.store.lease(queue, [changed])
         await self.marks.record_unconfirmed(shard, [ticket.address])
@@ -250,6 +254,7 @@ def _to_entry(message: Message, received: Received) -> Entry:
         address=message.address,
         sent_ms=message.sent_ms,
         group=message.group,
+        sequence=message.sequence,
         message=message,
         state=State.IN_FLIGHT,
         visible_ms=received.hidden_until_ms,

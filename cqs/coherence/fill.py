@@ -20,9 +20,10 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from time import perf_counter_ns
 
+import msgspec
 import structlog
 
-from cqs.cache.interface import Entry, QueueCache, Residency, State
+from cqs.cache.interface import Entry, QueueCache, Residency, State, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
@@ -74,7 +75,7 @@ class Filler:
         """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
         CacheUnavailable, StoreUnavailable; the shard is absent then, and the next access starts over."""
         shard = shard_of(queue)
-        epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms)
+        epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms, queue.pool)
         if epoch is None:
             return
         self.epochs.record(shard, epoch)
@@ -97,12 +98,28 @@ class Filler:
                 return
         await self.fill(queue)
 
+    async def reconfigure(self, queue: Queue) -> Queue:
+        """Gives the shard its pool's newest settings. If the queue has become a pool or ceased to be one, the shard is
+        dropped, to be filled as what it is now. Returns the queue as it is now. Raises CacheUnavailable,
+        StoreUnavailable, QueueDoesNotExist."""
+        queue = await self.registry_sync.reread(queue)
+        if not await self.cache.configure(shard_of(queue), queue.pool):
+            await self.cache.drop(shard_of(queue))
+        return queue
+
+    async def reconfigure_and_take(self, queue: Queue, request: TakeRequest) -> Taken:
+        """The cache's take, for a request that was found outdated; the shard counts as being filled if it is again.
+        Raises as `reconfigure`."""
+        version = (await self.reconfigure(queue)).pool_version
+        taken = await self.cache.take(shard_of(queue), msgspec.structs.replace(request, pool_version=version))
+        return Taken(received=[], residency=Residency.INITIALIZING) if taken.is_outdated else taken
+
     async def create_empty(self, queue: Queue) -> None:
         """Creates an empty, ready shard; only for a storage id that has never been used. A cache that fails now is
         filled later."""
         shard = shard_of(queue)
         with contextlib.suppress(CacheUnavailable):
-            epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms)
+            epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms, queue.pool)
             if epoch is not None:
                 self.epochs.record(shard, epoch)
                 await self.cache.fill(shard, epoch, [], is_last=True)

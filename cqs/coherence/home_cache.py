@@ -13,8 +13,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cqs.cache.interface import (
+    Backlog,
     Counts,
     Entry,
+    KeyClaim,
     Outcome,
     Page,
     QueueCache,
@@ -29,6 +31,7 @@ from cqs.cache.interface import (
 )
 from cqs.cluster.homes import Homes
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
+from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 
 
@@ -44,14 +47,14 @@ class HomeCache:
             return await self._cache.state(shard)
         return ShardState(Residency.ABSENT, 0)
 
-    async def begin_fill(self, shard: Shard, retention_ms: int) -> int | None:
+    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
         """Moves the home here if it may move, since this data centre has traffic. Also raises StoreUnavailable,
         OutcomeUnknown."""
         homes = self._homes
         if not await homes.is_here(shard) and await homes.may_take(shard):
             await self._cache.drop(shard)
             await homes.take(shard)
-        return await self._cache.begin_fill(shard, retention_ms) if await homes.is_here(shard) else None
+        return await self._cache.begin_fill(shard, retention_ms, pool) if await homes.is_here(shard) else None
 
     async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
         return await self._is_here(shard) and await self._cache.fill(shard, epoch, entries, is_last=is_last)
@@ -126,6 +129,28 @@ class HomeCache:
 
     async def next_vesting_ms(self) -> int | None:
         return await self._cache.next_vesting_ms()
+
+    async def configure(self, shard: Shard, pool: Pool | None) -> bool:
+        return await self._cache.configure(shard, pool)
+
+    async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
+        return await self._cache.reserve_keys(shard, claims) if await self._is_here(shard) else None
+
+    async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
+        if await self._is_here(shard):
+            return await self._cache.postpone(shard, ticket, until_ms, is_counted)
+        await self._mark(shard)
+        raise CacheUnavailable("The queue's home is elsewhere.")
+
+    async def list_backlogs(
+        self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
+    ) -> list[Backlog]:
+        return await self._cache.list_backlogs(shard, selection, after, limit, is_zone)
+
+    async def scan_zones(
+        self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
+    ) -> list[bytes]:
+        return await self._cache.scan_zones(shard, selection, states, after, limit)
 
     async def _is_here(self, shard: Shard) -> bool:
         try:

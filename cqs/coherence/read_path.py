@@ -76,6 +76,8 @@ class ReadPath:
         if is_usable and not (queue.settings.is_fifo and self.marks.is_suspect(shard)):
             try:
                 taken = await self.cache.take(shard, request)
+                if taken.is_outdated:
+                    taken = await self.filler.reconfigure_and_take(queue, request)
             except CacheUnavailable:
                 is_usable = False
             else:

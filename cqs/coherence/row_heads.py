@@ -20,6 +20,7 @@ from cqs.clock import Clock
 from cqs.coherence.fallback_leases import FallbackLeases
 from cqs.coherence.registry import Registry
 from cqs.message import Message
+from cqs.pool import tenant_of
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store
@@ -61,6 +62,8 @@ class RowHeads:
         now_ms, retention_ms = self.clock.now_ms(), queue.settings.retention_ms
         head = await self.store.head(queue, row, limit)
         due = [one for one in head if one.visible_ms <= now_ms < one.sent_ms + retention_ms]
+        if (pool := queue.pool) is not None:
+            due = [one for one in due if not pool.get_limits(tenant_of(one.group)).is_paused]
         stored = await self.store.leases(queue, [one.address for one in due]) if due else []
         ours = self.leases.get_active(shard_of(queue), now_ms)
         receives_max = self.registry.get_receives_max(queue) or sys.maxsize

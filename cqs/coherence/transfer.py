@@ -76,7 +76,11 @@ class Transfer:
     async def take(self, source: Queue, request: TakeRequest) -> Taken:
         """Takes messages to be moved, only from a ready cache and without storing their leases. Expired ones are being
         deleted."""
-        taken = await self.cache.take(shard_of(source), request)
+        taken = await self.cache.take(
+            shard_of(source), msgspec.structs.replace(request, pool_version=source.pool_version)
+        )
+        if taken.is_outdated:
+            taken = await self.filler.reconfigure_and_take(source, request)
         if taken.residency is not Residency.READY:
             self.filler.start(source)
             raise CacheUnavailable(f"{source.name} is being filled")

@@ -128,7 +128,7 @@ class WritePath:
         duplicates = [claim.address for claim in claims if not claim.is_new]
         if duplicates:
             with after_a_write(_STORED) if fresh else nullcontext():
-                await self._complete_originals(queue, duplicates)
+                await self.complete_originals(queue, duplicates)
             self.listener.deduplicated(queue, duplicates)
         with after_a_write(_STORED):
             if shard not in self.marks.own and self.dirty.has_any(shard, [claim.address for claim in claims]):
@@ -152,7 +152,7 @@ class WritePath:
 
     async def _append_claimed(self, queue: Queue, messages: Sequence[Message]) -> None:
         """Appends, or releases the claims, so that no retry is answered with a message that does not exist. A message
-        that may exist in only one data centre keeps its claim: the retry stores it again (`_complete_originals`)."""
+        that may exist in only one data centre keeps its claim: the retry stores it again (`complete_originals`)."""
         addresses = [message.address for message in messages]
         try:
             await self.store.append(queue, messages)
@@ -171,7 +171,7 @@ class WritePath:
             if not self.store.reads_confirm:
                 raise
 
-    async def _complete_originals(self, queue: Queue, addresses: Sequence[int]) -> None:
+    async def complete_originals(self, queue: Queue, addresses: Sequence[int]) -> None:
         """A duplicate may be the retry of a send whose node died between append and put, so the original is put again.
         Where sends must reach every data centre it is stored again too, or the other one could deliver later messages
         without it. Idempotent; a concurrent delete wins."""
@@ -327,7 +327,7 @@ class WritePath:
         except CacheUnavailable:
             await self.marks.record_unconfirmed(shard, addresses)
         finally:
-            if queue.settings.is_fifo:
+            if queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
                 self.waiters.wake(queue.uid, len(addresses))
         self.fallback_leases.discard(shard, addresses)
         return removed

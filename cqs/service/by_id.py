@@ -29,7 +29,7 @@ from cqs.errors import (
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.service import visibility
+from cqs.service import pool_rules, visibility
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.peek import Peeked, find
@@ -92,9 +92,13 @@ def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits) -
     is_fifo = target.settings.is_fifo
     group = message.group if edits.group is None else edits.group
     own_id = f"resent-{engine.rng.getrandbits(_DEDUP_BITS):016x}" if is_fifo else None
+    kept = message.attributes
+    if target.pool is not None:  # with the original's key the copy would be a repeat, and with its time not hastened
+        dropped = {pool_rules.KEY, *([] if edits.delay_ms is None else [pool_rules.DELIVER_AT])}
+        kept = tuple(one for one in kept if one.name not in dropped)
     return MessageInput(
         body=message.body if edits.body is None else edits.body,
-        attributes=message.attributes if edits.attributes is None else edits.attributes,
+        attributes=kept if edits.attributes is None else edits.attributes,
         delay_ms=edits.delay_ms,
         trace_header=message.trace_header,
         group=group,

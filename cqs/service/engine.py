@@ -42,6 +42,8 @@ class Tuning:
     """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""
     is_hint_on: bool = True
     """The tag `cqs:consistency-hint` is honoured; off in strict mode."""
+    is_pools_on: bool = True
+    """The tags and attributes of pools are honoured; off in strict mode."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,9 +12,10 @@ from collections.abc import Sequence
 import msgspec
 
 from cqs import digests, limits
+from cqs.errors import InvalidParameterValue, OutcomeUnknown
 from cqs.message import Message
 from cqs.queue import Queue, Settings
-from cqs.service import message_rules
+from cqs.service import message_rules, pool_rules, pool_send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.store.interface import Wanted
@@ -32,7 +33,15 @@ class Imported(msgspec.Struct, frozen=True, kw_only=True):
 
 def check(given: MessageInput, settings: Settings) -> None:
     """As `message_rules.check`, without the rules that a queue may have got after it took the message."""
-    message_rules.check(given, _relax(settings))
+    own = tuple(one for one in given.attributes if one.name != pool_rules.REASON)
+    is_too_many = len(given.attributes) == limits.ATTRIBUTES_MAX + 1  # a dead letter's reason is added to any
+    message_rules.check(msgspec.structs.replace(given, attributes=own) if is_too_many else given, _relax(settings))
+
+
+def check_time(queue: Queue, visible_ms: int, now_ms: int) -> None:
+    """A pool keeps a far vesting time, so it refuses one that its retention does not reach."""
+    if queue.pool is not None and visible_ms >= now_ms + queue.settings.retention_ms:
+        raise InvalidParameterValue.of(visible_ms, "VisibleAt", "Must be within the queue's MessageRetentionPeriod.")
 
 
 async def store(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[str]:
@@ -41,11 +50,15 @@ async def store(engine: Engine, queue: Queue, imports: Sequence[Imported], sende
     write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
     addresses = write_path.allocate_addresses(queue, len(imports))
     messages = [
-        _build_message(queue.settings, one, address, sender_id, now_ms)
-        for one, address in zip(imports, addresses, strict=True)
+        _build_message(queue, one, address, sender_id, now_ms) for one, address in zip(imports, addresses, strict=True)
     ]
     if queue.settings.is_fifo:
         await write_path.append_deduplicated(queue, messages, [Wanted("", "", address) for address in addresses], 0)
+    elif queue.pool is not None:
+        results = await pool_send.append(engine, queue, messages)
+        if errors := [one for one in results if not isinstance(one, str)]:
+            raise OutcomeUnknown(f"Only some of the messages were stored. {errors[0]}")
+        return [one for one in results if isinstance(one, str)]
     else:
         await write_path.append(queue, messages)
     return [message.message_id for message in messages]
@@ -55,11 +68,11 @@ def _relax(settings: Settings) -> Settings:
     return msgspec.structs.replace(settings, message_size_max=limits.MESSAGE_SIZE_MAX, is_content_dedup=True)
 
 
-def _build_message(settings: Settings, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:
+def _build_message(queue: Queue, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:
     """A FIFO queue delays every message from its sent time, so that is set back by the part of the delay that is
     over."""
-    given, is_fifo = one.given, settings.is_fifo
-    delay_max_ms = settings.delay_ms if is_fifo else limits.DELAY_S_MAX * 1_000
+    given, settings, is_fifo = one.given, queue.settings, queue.settings.is_fifo
+    delay_max_ms = settings.delay_ms if is_fifo else settings.retention_ms if queue.pool else limits.DELAY_S_MAX * 1_000
     delay_ms = min(max(one.visible_ms - now_ms, 0), delay_max_ms)
     return Message(
         address=address,

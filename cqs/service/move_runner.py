@@ -26,7 +26,7 @@ from cqs.cache.interface import Received, TakeRequest
 from cqs.errors import CqsError
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.service import move_tasks, revisibility
+from cqs.service import move_tasks, pool_rules, revisibility
 from cqs.service.engine import Engine
 from cqs.service.move_table import ACTIVE, source_of
 from cqs.sharding.shard import shard_of
@@ -220,7 +220,7 @@ def _as_new_message(engine: Engine, target: Queue, message: Message) -> Message:
         address=engine.addresses.next(engine.store.rows),
         sent_ms=now_ms,
         visible_ms=now_ms + delay_ms if delay_ms else 0,
-        sequence=0,
+        sequence=pool_rules.read_sequence(message.attributes) if target.pool else 0,
         moved_id=None,
         source_arn=None,
         earlier_receives=0,

@@ -19,7 +19,9 @@ from cqs import ids, limits
 from cqs.cache.interface import Entry, State
 from cqs.errors import InvalidParameterValue, ResourceNotFound
 from cqs.message import Message
+from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue
+from cqs.service import zones
 from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
@@ -41,12 +43,13 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
     text: str | None = None
     message_id: str | None = None
     group: str | None = None
+    tenant: str | None = None
     attribute: str | None = None
     attribute_value: str | None = None
 
     def admits(self, entry: Entry) -> bool:
         """The part of the filter that needs no content."""
-        return self.group is None or entry.group == self.group
+        return self.group in (None, entry.group) and (self.tenant is None or self.tenant == tenant_of(entry.group))
 
     def matches(self, message: Message) -> bool:
         if self.message_id is not None and self.message_id not in (message.message_id, ids.text_of(message.address)):
@@ -87,6 +90,11 @@ class PeekPage(msgspec.Struct, frozen=True):
     after: int | None
 
 
+def is_by_zone(queue: Queue, wanted: Filter) -> bool:
+    """Whether `peek` reads a pool's own index: zone by zone, with cursors that are no addresses."""
+    return queue.pool is not None and (wanted.group is not None or wanted.tenant is not None)
+
+
 async def peek(
     engine: Engine,
     queue: Queue,
@@ -106,8 +114,13 @@ async def peek(
     _check("ScanLimit", scan_max, SCAN_MAX)
     await engine.coherence.filler.fill_for_peek(queue)
     limit = count_max if wanted.is_empty and not is_browsing else scan_max
-    look = engine.cache.browse if is_browsing else engine.cache.peek
-    page = await look(shard_of(queue), state, after, limit)
+    if is_by_zone(queue, wanted):
+        is_whole = msgspec.structs.replace(wanted, group=None, tenant=None).is_empty
+        selection = Selection(tenant=wanted.tenant, zone=wanted.group)
+        page = await zones.read_page(engine, queue, selection, state, after, count_max if is_whole else limit)
+    else:
+        look = engine.cache.browse if is_browsing else engine.cache.peek
+        page = await look(shard_of(queue), state, after, limit)
     found: list[Peeked] = []
     scanned = size = 0
     for start in range(0, len(page.entries), BODIES_A_READ):

@@ -20,6 +20,7 @@ import msgspec
 
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
+from cqs.service import pool_update
 from cqs.service.engine import Engine
 
 RACES_MAX = 100
@@ -44,13 +45,14 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
         if current is None or current.uid != queue.uid:
             await engine.coherence.registry_sync.forget(queue)
             raise QueueDoesNotExist
-        changed = change(current)
+        changed = await pool_update.derive(engine, current, change(current))
         if changed == current:
             return current
         saved = msgspec.structs.replace(changed, version=current.version + 1)
         if await _save(engine, saved):
             engine.registry.put(saved)
             await engine.coherence.registry_sync.announce_changed(saved)
+            await pool_update.apply(engine, current, saved)
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable

@@ -153,6 +153,7 @@ async def _poll(engine: Engine, queue: Queue, request: ReceiveRequest) -> _Polle
         request_id=request.attempt_id,
         replay_ms=limits.ATTEMPT_WINDOW_MS,
         is_waiting=request.is_waiting,
+        pool_version=queue.pool_version,
     )
     for _ in range(_TAKES_MAX):
         taken = await read_path.take(queue, take)

@@ -10,15 +10,16 @@ address, since an address is never reused.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 import structlog
 
-from cqs.cache.interface import Received
+from cqs.cache.interface import Entry, Received
 from cqs.errors import CqsError
-from cqs.message import Message
+from cqs.message import Attribute, Message
 from cqs.queue import Queue
+from cqs.service import pool_rules
 from cqs.service.engine import Engine
 from cqs.store.interface import Move
 
@@ -39,18 +40,33 @@ async def _move(engine: Engine, queue: Queue, target: Queue, dead: Sequence[Rece
         now_ms = engine.clock.now_ms()
         messages = await engine.coherence.transfer.read_contents(queue, dead)
         last = {one.address: one for one in dead}
-        moves = [
-            Move(one.address, _build_dead_letter(engine, queue, one, last[one.address], now_ms)) for one in messages
-        ]
+        moves = [_build_move(engine, queue, target, one, last[one.address], now_ms) for one in messages]
         await engine.coherence.transfer.move(queue, target, moves)
     except CqsError as error:
         _log.warning("redrive_failed", queue=queue.name, count=len(dead), reason=str(error))
 
 
-def _build_dead_letter(engine: Engine, queue: Queue, message: Message, last: Received, now_ms: int) -> Message:
+async def reject(engine: Engine, queue: Queue, target: Queue, reasons: Mapping[int, str]) -> None:
+    """Moves the messages with these addresses, whose leases the caller holds and has stored, each with its reason as an
+    attribute. Raises as `Transfer.move`."""
+    messages = await engine.store.read(queue, list(reasons)) if reasons else []
+    moves = []
+    for message, last in zip(messages, await engine.coherence.entries.load(queue, messages), strict=True):
+        reason = Attribute(pool_rules.REASON, "String", (reasons[message.address] or "none given").encode())
+        attributes = (*(one for one in message.attributes if one.name != reason.name), reason)
+        rejected = msgspec.structs.replace(message, attributes=attributes)
+        moves.append(_build_move(engine, queue, target, rejected, last, engine.clock.now_ms()))
+    if moves:
+        await engine.coherence.transfer.move(queue, target, moves)
+
+
+def _build_move(
+    engine: Engine, queue: Queue, target: Queue, message: Message, last: Received | Entry, now_ms: int
+) -> Move:
     is_fifo = queue.settings.is_fifo
-    return msgspec.structs.replace(
+    dead = msgspec.structs.replace(
         message,
+        sequence=pool_rules.read_sequence(message.attributes) if target.pool else 0,
         address=engine.addresses.next(engine.store.rows),
         moved_id=message.message_id,
         source_arn=queue.arn,
@@ -60,3 +76,4 @@ def _build_dead_letter(engine: Engine, queue: Queue, message: Message, last: Rec
         earlier_receives=message.earlier_receives + last.receive_count,
         earlier_first_ms=message.earlier_first_ms or last.first_receive_ms,
     )
+    return Move(message.address, dead)

@@ -90,7 +90,9 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
             await engine.cache.drop(shard)
         return False
     revealed = await engine.cache.reveal(shard, queue.settings.retention_ms, MESSAGES_MAX)
-    freed = revealed.visible + (len(revealed.expired) if queue.settings.is_fifo else 0)
+    freed = (
+        revealed.visible + revealed.unblocked + (len(revealed.expired) if queue.settings.is_fifo or queue.pool else 0)
+    )
     if freed:
         engine.waiters.wake(queue.uid, freed)
     if revealed.visible:

@@ -29,7 +29,7 @@ from cqs.errors import (
 from cqs.ids import texts_of
 from cqs.message import Attribute, Message
 from cqs.queue import DedupScope, Queue, Settings
-from cqs.service import message_rules
+from cqs.service import message_rules, pool_rules, pool_send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.store.interface import Wanted
@@ -49,7 +49,12 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
     """Durable when it returns. Raises the SqsError of the rule that the message violates; StoreUnavailable if nothing
     was stored; OutcomeUnknown if that is not known."""
     message_rules.check(given, queue.settings)
-    return (await _send_checked(engine, queue, [given], sender_id))[0]
+    if queue.pool is not None and engine.tuning.is_pools_on:
+        given = _check_for_pool(engine, queue, given)
+    (sent,) = await _send_checked(engine, queue, [given], sender_id)
+    if isinstance(sent, SqsError):
+        raise sent
+    return sent
 
 
 async def send_batch(
@@ -69,6 +74,8 @@ async def send_batch(
     for given in inputs:
         try:
             message_rules.check(given, queue.settings)
+            if queue.pool is not None and engine.tuning.is_pools_on:
+                given = _check_for_pool(engine, queue, given)
         except SqsError as error:
             results.append(error)
         else:
@@ -87,16 +94,33 @@ def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
         raise InvalidParameterValue(message_rules.NO_DEDUP_ID)
 
 
-async def _send_checked(engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str) -> list[Sent]:
+def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
+    """Returns the message, delayed until its vesting time at least."""
+    now_ms = engine.clock.now_ms()
+    pool_rules.check_message(given.attributes, queue.settings.retention_ms, now_ms)
+    at_ms = pool_rules.read_deliver_at(given.attributes)
+    return msgspec.structs.replace(given, delay_ms=max(at_ms - now_ms, given.delay_ms or 0)) if at_ms else given
+
+
+async def _send_checked(
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
+) -> Sequence[Sent | SqsError]:
     started_ns = perf_counter_ns()
     write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
     addresses = write_path.allocate_addresses(queue, len(inputs))
     messages = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
+    sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
         by_group = queue.settings.dedup_scope is DedupScope.GROUP
         requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
         claims = await write_path.append_deduplicated(queue, messages, requests, limits.DEDUP_WINDOW_MS)
         sent = _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
+    elif queue.pool is not None and engine.tuning.is_pools_on:
+        stored = await pool_send.append(engine, queue, messages)
+        sent = [
+            one if isinstance(one, SqsError) else msgspec.structs.replace(own, message_id=one)
+            for one, own in zip(stored, _build_results(messages, addresses, [0] * len(messages)), strict=True)
+        ]
     else:
         await write_path.append(queue, messages)
         sent = _build_results(messages, addresses, [0] * len(messages))

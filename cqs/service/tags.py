@@ -1,5 +1,6 @@
-"""Tags of a queue: up to 50 names and values that mean something only to its owner, except `cqs:consistency-hint`,
-which affects receives unless the server is strict (`cqs.coherence.consistency_hint`)."""
+"""Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
+exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`) and those of pools
+(`cqs.service.pool_rules`)."""
 
 from __future__ import annotations
 
@@ -11,6 +12,7 @@ from cqs import limits
 from cqs.coherence import consistency_hint
 from cqs.errors import InvalidParameterValue
 from cqs.queue import Queue
+from cqs.service import pool_rules
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 
@@ -33,8 +35,10 @@ def check_tags(tags: Mapping[str, str]) -> None:
 
 
 def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
-    """As `check_tags`, and rejects an invalid consistency hint."""
+    """As `check_tags`, and rejects invalid values of our own tags."""
     check_tags(tags)
+    if engine.tuning.is_pools_on:
+        pool_rules.parse_tags(tags)
     value = tags.get(consistency_hint.TAG)
     if value is not None and engine.tuning.is_hint_on and consistency_hint.parse(value) is None:
         raise _invalid(

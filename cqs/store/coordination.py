@@ -19,6 +19,10 @@ import msgspec
 
 from cqs.clock import Clock
 
+POOLS = "pools"
+FEATURES = (POOLS,)
+"""What this version can do, and an older one would get wrong."""
+
 
 class Node(msgspec.Struct, frozen=True, kw_only=True):
     """A node's report on itself."""
@@ -34,6 +38,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     """An operator is draining the node; it still serves requests that arrive."""
     version: str = ""
     """The version of the program."""
+    features: tuple[str, ...] = ()
+    """The FEATURES of its version."""
     lost: tuple[str, ...] = ()
     """The Redis servers that this node can't reach."""
     servers: str = ""

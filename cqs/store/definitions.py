@@ -5,28 +5,47 @@
 
 A row without a definition is dead: its cells are gone (by TTL, or by a delete that left its key). Lists skip such rows
 silently.
+
+A pool's definition is wrapped as `{"format": 2, "queue": …}`. Versions that know no pools can't decode that, so they
+neither serve it in the wrong way nor drop its settings when they save it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Any, Generic, TypeVar
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Generic, Literal, TypeVar
 
 import msgspec
 import structlog
 
+from cqs.queue import Queue
 from cqs.store.interface import Unreadable
 
 T = TypeVar("T")
 _log = structlog.get_logger("cqs.store")
 
 
+class _Wrapped(msgspec.Struct):
+    format: Literal[2]
+    queue: Queue
+
+
+def encode_queue(queue: Queue) -> str:
+    return msgspec.json.encode(queue if queue.pool is None else _Wrapped(2, queue)).decode()
+
+
+def decode_queue(text: str) -> Queue:
+    if text.startswith('{"format"'):
+        return msgspec.json.decode(text, type=_Wrapped).queue
+    return msgspec.json.decode(text, type=Queue)
+
+
 class Definitions(Generic[T]):
     """Reads the definitions of one kind."""
 
-    def __init__(self, kind: type[T]) -> None:
+    def __init__(self, kind: type[T], decode: Callable[[str], T] | None = None) -> None:
         self._kind = kind.__name__
-        self._decode = msgspec.json.Decoder(kind).decode
+        self._decode = decode or msgspec.json.Decoder(kind).decode
         self._told: dict[Sequence[object], str] = {}
 
     def one(self, text: str | None, *key: object) -> T:

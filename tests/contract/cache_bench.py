@@ -26,6 +26,7 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.pool import Pool
 from cqs.sharding.shard import Shard
 
 VISIBILITY_MS = 30_000
@@ -52,6 +53,7 @@ class CacheBench:
     advance: Callable[[int], Awaitable[None]]
     tolerance_ms: int = 0
     retention_ms: int = RETENTION_MS
+    pool: Pool | None = None
 
     def is_near(self, actual_ms: int | None, expected_ms: int) -> bool:
         """Whether a time is right, within the backend's tolerance."""
@@ -78,7 +80,7 @@ class CacheBench:
 
     async def open(self, *entries: Entry) -> None:
         """Fills the shard with these messages: absent → ready."""
-        epoch = await self.cache.begin_fill(self.shard, self.retention_ms)
+        epoch = await self.cache.begin_fill(self.shard, self.retention_ms, self.pool)
         assert epoch is not None
         assert await self.cache.fill(self.shard, epoch, list(entries), is_last=True)
 
@@ -104,6 +106,7 @@ class CacheBench:
             in_flight_max=in_flight_max,
             request_id=request_id,
             replay_ms=replay_ms,
+            pool_version=self.pool.version if self.pool else 0,
         )
         return await self.cache.take(self.shard, request)
 

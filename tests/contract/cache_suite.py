@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 
 from cqs.cache.interface import QueueCache
+from cqs.pool import Pool
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache_bench import CacheBench
@@ -22,6 +23,7 @@ from tests.contract.cache_fill import FillRules
 from tests.contract.cache_inspection import LookRules
 from tests.contract.cache_leases import LeaseRules
 from tests.contract.cache_order import StandardRules
+from tests.contract.cache_pool import PoolRules
 from tests.contract.cache_time import TimeRules
 from tests.contract.cache_vesting import VestingRules
 
@@ -32,6 +34,7 @@ class CacheContract(
     LeaseRules,
     StandardRules,
     FifoRules,
+    PoolRules,
     FairRules,
     FillRules,
     EpochRules,
@@ -91,3 +94,10 @@ class CacheContract(
     async def fifo(self, absent_fifo: CacheBench) -> CacheBench:
         await absent_fifo.open()
         return absent_fifo
+
+    @pytest.fixture
+    async def pool(self, cache: QueueCache, clock: ManualClock) -> CacheBench:
+        bench = self.bench_of(cache, clock, STANDARD)
+        bench.pool = Pool()
+        await bench.open()
+        return bench

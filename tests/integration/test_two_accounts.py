@@ -106,6 +106,12 @@ EXTENSIONS: dict[str, dict[str, Any]] = {
     "ResendMessage": {"QueueUrl": "URL", "MessageId": "00000000-0000-4000-8000-000000000000"},
     "ChangeMessages": {"QueueUrl": "URL", "MessageIds": ["00000000-0000-4000-8000-000000000000"], "Change": "delete"},
     "ImportMessages": {"QueueUrl": "URL", "Entries": [{"MessageBody": "x"}]},
+    "ChangeLeases": {"QueueUrl": "URL", "Entries": [{"Id": "a", "ReceiptHandle": "x", "Change": "complete"}]},
+    "CancelMessages": {"QueueUrl": "URL", "Entries": [{"Id": "a", "Key": "k"}]},
+    "ListTenants": {"QueueUrl": "URL"},
+    "ListZones": {"QueueUrl": "URL"},
+    "SetTenant": {"QueueUrl": "URL", "Tenant": "t", "Paused": True},
+    "PurgeZone": {"QueueUrl": "URL", "Tenant": "t"},
     "GetNodeStatistics": {"QueueUrl": "URL"},
 }
 

@@ -15,9 +15,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from cqs.cache.interface import Entry, QueueCache, Received, State, TakeRequest, Ticket
+from cqs.cache.interface import Entry, KeyClaim, QueueCache, Received, State, TakeRequest, Ticket
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis.cache import RedisCache
+from cqs.pool import Pool, Selection, TenantLimits, pack_sequence
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract import redis_keys
@@ -56,6 +57,7 @@ class TwinMachine(RuleBasedStateMachine):
     scale = 1
     """Multiplies the number of messages in each step."""
     retention_ms = 60_000
+    pool: Pool | None = None
     process: ClassVar[RedisProcess]
 
     def __init__(self) -> None:
@@ -100,7 +102,7 @@ class TwinMachine(RuleBasedStateMachine):
         kinds=st.lists(st.tuples(st.sampled_from(["fill", "lease", "put", "remove"]), TIMES, GROUPS), max_size=9)
     )
     def open(self, kinds: list[tuple[str, int, int]]) -> None:
-        epochs = self.twins.ask(lambda cache: cache.begin_fill(self.shard, self.retention_ms))
+        epochs = self.twins.ask(lambda cache: cache.begin_fill(self.shard, self.retention_ms, self.pool))
         for kind, delay_ms, group in kinds:
             if kind == "remove" and self.addresses:
                 self.drop_out([self.addresses[0]])
@@ -138,6 +140,7 @@ class TwinMachine(RuleBasedStateMachine):
     @rule(request=REQUESTS)
     def take(self, request: TakeRequest) -> None:
         request = replace(request, count_max=request.count_max * self.scale, retention_ms=self.retention_ms)
+        request = replace(request, pool_version=self.pool.version if self.pool else 0)
         self.last = self.twins.take(lambda cache: cache.take(self.shard, request))
         self.handed += [received.ticket for received in self.last]
 
@@ -184,7 +187,7 @@ class TwinMachine(RuleBasedStateMachine):
     @rule(limit=st.sampled_from([1, 2, 1_000]))
     def reveal(self, limit: int) -> None:
         one, two = self.twins.ask(lambda cache: cache.reveal(self.shard, self.retention_ms, limit))
-        assert (one.visible, one.expired) == (two.visible, two.expired)
+        assert (one.visible, one.expired, one.unblocked) == (two.visible, two.expired, two.unblocked)
         assert self.soon(one.next_ms) == self.soon(two.next_ms)
         self.same_work()
 
@@ -241,6 +244,92 @@ class TenantTwins(TwinMachine):
     retention_ms = 10_000_000
 
 
+ZONES = [None, "a", "a/1", "a/2", "a-b", "b/1", "b/1/x", "c"]
+TENANTS = st.sampled_from(["", "a", "a-b", "b"])
+LIMITS = st.integers(0, 2)
+OWN_LIMITS = st.builds(
+    TenantLimits,
+    weight=st.none() | st.integers(1, 3),
+    concurrency=st.none() | LIMITS,
+    rate=st.none() | LIMITS,
+    is_paused=st.sampled_from([None, None, True]),
+)
+POOLS = st.builds(
+    Pool,
+    dequeue_max=st.integers(1, 3),
+    zone_concurrency=LIMITS,
+    tenant_concurrency=st.sampled_from([0, 0, 3]),
+    tenant_rate=st.sampled_from([0, 0, 2]),
+    tenants=st.dictionaries(TENANTS, OWN_LIMITS, max_size=2),
+)
+KEYS = st.sampled_from([None, None, "k", "l"])
+SELECTIONS = st.builds(
+    Selection,
+    tenant=st.none() | TENANTS,
+    zone=st.sampled_from([None, None, "a", "a/1"]),
+    prefix=st.sampled_from(["", "", "a", "a/"]),
+)
+
+
+class PoolTwins(TwinMachine):
+    pool = Pool()
+    scale = 2
+
+    def entry(self, delay_ms: int, age_ms: int, group: int) -> Entry:
+        entry = super().entry(delay_ms, age_ms, group)
+        entry.group = ZONES[(entry.address * (group + 1)) % len(ZONES)]
+        return entry
+
+    @rule(
+        zone=st.sampled_from(ZONES), priority=st.sampled_from([0, 5, 9]), key=KEYS, delay_ms=TIMES, is_put=st.booleans()
+    )
+    def send(self, zone: str | None, priority: int, key: str | None, delay_ms: int, is_put: bool) -> None:
+        entry = self.entry(delay_ms, 0, 0)
+        entry.group, entry.sequence = zone, pack_sequence(priority, key)
+        if key:
+            self.twins.call(
+                lambda cache: cache.reserve_keys(self.shard, [KeyClaim(zone, entry.sequence, entry.address)])
+            )
+        if is_put or not key:
+            self.twins.call(lambda cache: cache.put(self.shard, [copy(entry)]))
+
+    @precondition(lambda self: self.addresses)
+    @rule(data=st.data(), zone=st.sampled_from(ZONES))
+    def release_key(self, data: st.DataObject, zone: str | None) -> None:
+        claim = KeyClaim(zone, pack_sequence(5, "k"), replaced=data.draw(st.sampled_from(self.addresses)))
+        self.twins.call(lambda cache: cache.reserve_keys(self.shard, [claim]))
+
+    @rule(pool=POOLS)
+    def configure(self, pool: Pool) -> None:
+        self.pool = replace(pool, version=self.pool.version + 1)
+        assert self.twins.call(lambda cache: cache.configure(self.shard, self.pool))
+
+    @precondition(lambda self: self.handed)
+    @rule(data=st.data(), for_ms=TIMES, is_counted=st.booleans())
+    def requeue(self, data: st.DataObject, for_ms: int, is_counted: bool) -> None:
+        ticket, until_ms = data.draw(st.sampled_from(self.handed[-8:])), self.clock.now_ms() + for_ms
+        self.twins.tell(lambda cache, tickets: cache.postpone(self.shard, tickets[0], until_ms, is_counted), ticket)
+
+    @precondition(lambda self: self.addresses)
+    @rule(data=st.data(), for_ms=TIMES)
+    def withhold(self, data: st.DataObject, for_ms: int) -> None:
+        ticket = Ticket(data.draw(st.sampled_from(self.addresses)), 0)
+        self.twins.call(lambda cache: cache.postpone(self.shard, ticket, self.clock.now_ms() + for_ms))
+
+    @rule(selection=SELECTIONS, after=st.none() | TENANTS, limit=st.integers(1, 4), is_zone=st.booleans())
+    def list_some(self, selection: Selection, after: str | None, limit: int, is_zone: bool) -> None:
+        self.twins.call(lambda cache: cache.list_backlogs(self.shard, selection, after, limit, True))
+        self.twins.call(lambda cache: cache.list_backlogs(self.shard, Selection(), after, limit, is_zone))
+        one, two = self.twins.ask(lambda cache: cache.scan_zones(self.shard, selection, list(State), b"", limit))
+        assert [item[-16:] for item in one] == [item[-16:] for item in two]
+
+    @invariant()
+    def same_tenants_and_keys(self) -> None:
+        self.twins.call(lambda cache: cache.list_backlogs(self.shard, Selection(), None, 100, False))
+        claims = [KeyClaim(zone, pack_sequence(5, key)) for zone in ZONES for key in "kl"]
+        self.twins.call(lambda cache: cache.reserve_keys(self.shard, claims))
+
+
 _SETTINGS = settings(max_examples=30, stateful_step_count=40, deadline=None, suppress_health_check=list(HealthCheck))
 TestStandardShard = TwinMachine.TestCase
 TestStandardShard.settings = _SETTINGS
@@ -248,3 +337,5 @@ TestFifoShard = FifoTwins.TestCase
 TestFifoShard.settings = _SETTINGS
 TestShardWithTenants = TenantTwins.TestCase
 TestShardWithTenants.settings = settings(_SETTINGS, max_examples=15)
+TestPool = PoolTwins.TestCase
+TestPool.settings = settings(_SETTINGS, max_examples=60, stateful_step_count=60)

@@ -3,6 +3,8 @@ limited to queues that hold messages."""
 
 from __future__ import annotations
 
+import re
+
 from cqs import digests, ids, limits
 from cqs.api.actions import parameters, queues
 from cqs.api.actions.message_attributes import parse_attributes, to_wire
@@ -37,6 +39,7 @@ from cqs.service.peek import Filter, Peeked
 from cqs.service.queues import read_page_token, write_page_token
 
 _STATES = ", ".join(state.value for state in State)
+_CURSOR = re.compile(r"[0-9a-f]{1,400}")
 _CHANGES = ", ".join(by_id.Change)
 
 
@@ -45,25 +48,28 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
     queue = await context.queue(request.queue_url)
     if request.attribute_value is not None and not request.attribute_name:
         raise MissingParameter.named("AttributeName")
+    wanted = Filter(
+        text=request.contains_text or None,
+        message_id=request.message_id or None,
+        group=request.message_group_id or None,
+        tenant=request.tenant,
+        attribute=request.attribute_name or None,
+        attribute_value=request.attribute_value,
+    )
+    is_by_zone = peek.is_by_zone(queue, wanted)
     page = await peek.peek(
         context.engine,
         queue,
         _parse_state(request.state),
-        after=_parse_token(request.next_token),
+        after=_parse_token(request.next_token, is_by_zone),
         count_max=peek.COUNT_DEFAULT if request.max_results is None else request.max_results,
         scan_max=peek.SCAN_DEFAULT if request.scan_limit is None else request.scan_limit,
-        wanted=Filter(
-            text=request.contains_text or None,
-            message_id=request.message_id or None,
-            group=request.message_group_id or None,
-            attribute=request.attribute_name or None,
-            attribute_value=request.attribute_value,
-        ),
+        wanted=wanted,
     )
     return PeekMessagesResult(
         messages=[_shown(one) for one in page.found],
         scanned=page.scanned,
-        next_token="" if page.after is None else ids.text_of(page.after),
+        next_token="" if page.after is None else f"{page.after:x}" if is_by_zone else ids.text_of(page.after),
     )
 
 
@@ -176,10 +182,10 @@ def _hide_ms(timeout_s: int | None) -> int:
     return timeout_s * 1_000
 
 
-def _parse_token(token: str | None) -> int | None:
+def _parse_token(token: str | None, is_by_zone: bool) -> int | None:
     if not token:
         return None
-    address = ids.parse(token)
+    address = (int(token, 16) if _CURSOR.fullmatch(token) else None) if is_by_zone else ids.parse(token)
     if address is None:
         raise InvalidParameterValue.of(token[:100], "NextToken", "It is not a token of this service.")
     return address

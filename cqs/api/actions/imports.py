@@ -44,6 +44,7 @@ def _parse_entry(context: Context, queue: Queue, entry: ImportEntry) -> importin
         dedup_id=entry.message_deduplication_id,
     )
     importing.check(given, queue.settings)
+    importing.check_time(queue, entry.visible_at, context.engine.clock.now_ms())
     if entry.dead_letter_queue_source_arn is not None:
         _check_source(context, queue, entry.dead_letter_queue_source_arn)
     return importing.Imported(

@@ -153,7 +153,7 @@ def system_attributes(message: StoredMessage, receive_count: int, first_receive_
         "SentTimestamp": str(message.sent_ms),
         "ApproximateReceiveCount": str(receive_count),
         "ApproximateFirstReceiveTimestamp": str(message.earlier_first_ms or first_receive_ms) if receive_count else "",
-        "SequenceNumber": sequence_text(message.sequence),
+        "SequenceNumber": sequence_text(message.sequence) if message.dedup_id else "",  # only FIFO messages have both
         "MessageDeduplicationId": message.dedup_id or "",
         "MessageGroupId": message.group or "",
         "AWSTraceHeader": message.trace_header or "",

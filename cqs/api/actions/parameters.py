@@ -75,6 +75,11 @@ def check_entries(batch: Batch) -> list[str]:
         raise EmptyBatchRequest(batch.QUERY_NAMES["Entries"])
     if len(entries) > limits.BATCH_ENTRIES_MAX:
         raise TooManyEntriesInBatchRequest(len(entries))
+    return check_ids(entries)
+
+
+def check_ids(entries: Sequence[Entry]) -> list[str]:
+    """Returns the IDs if they are valid and distinct."""
     ids = [entry.id for entry in entries]
     if not all(map(limits.BATCH_ENTRY_ID.fullmatch, ids)):
         raise InvalidBatchEntryId

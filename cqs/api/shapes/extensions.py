@@ -27,6 +27,7 @@ class PeekMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
     contains_text: str | None = None
     message_id: str | None = None
     message_group_id: str | None = None
+    tenant: str | None = None
     attribute_name: str | None = None
     attribute_value: str | None = None
 

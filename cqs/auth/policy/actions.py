@@ -13,6 +13,7 @@ OWNER_ONLY = frozenset(
     {
         "AddPermission",
         "CancelMessageMoveTask",
+        "CancelMessages",
         "ChangeMessages",
         "CreateQueue",
         "DeleteQueue",
@@ -23,8 +24,12 @@ OWNER_ONLY = frozenset(
         "ListMessageMoveTasks",
         "ListQueueTags",
         "ListQueues",
+        "ListTenants",
+        "ListZones",
+        "PurgeZone",
         "RemovePermission",
         "SetQueueAttributes",
+        "SetTenant",
         "StartMessageMoveTask",
         "TagQueue",
         "UntagQueue",
@@ -35,6 +40,7 @@ SERVER_ACTIONS = frozenset({"DrainNode"})
 """Only for users of the server's own account."""
 GRANTABLE = frozenset(
     {
+        "ChangeLeases",
         "ChangeMessageVisibility",
         "DeleteMessage",
         "GetMessage",
@@ -62,6 +68,8 @@ _READING = frozenset(
         "ListMessageMoveTasks",
         "ListQueueTags",
         "ListQueues",
+        "ListTenants",
+        "ListZones",
         "PeekMessages",
     }
 )

@@ -1,7 +1,7 @@
 """The memory backend: the readable specification of QueueCache, and the hot path of a server without Redis.
 
     MemoryCache ── shards ──► MemoryShard ──► Ledger ──► entries, due index
-         │                                      └──────► StandardReadyQueue or FifoReadyQueue
+         │                                      └──────► StandardReadyQueue, FifoReadyQueue or PoolReadyQueue
          └── for all shards: body budget, tombstones, vesting index
 
 It belongs to one event loop and does not await within a step, so each call is atomic. A message takes its Entry, two
@@ -14,10 +14,13 @@ import asyncio
 import random
 from collections.abc import Sequence
 
+from cqs.cache import paths
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
+    Backlog,
     Counts,
     Entry,
+    KeyClaim,
     Outcome,
     Page,
     Residency,
@@ -29,10 +32,12 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.memory.pool_shard import PoolShard
 from cqs.cache.memory.shard import MemoryShard
 from cqs.cache.memory.tombstones import Tombstones
 from cqs.cache.memory.vesting import VestingIndex
 from cqs.clock import Clock
+from cqs.pool import Pool, Selection
 from cqs.receipt import first_receive_number
 from cqs.sharding.shard import Shard
 
@@ -57,12 +62,13 @@ class MemoryCache:
         held = self._shards.get(shard)
         return _ABSENT if held is None else ShardState(held.residency, held.epoch)
 
-    async def begin_fill(self, shard: Shard, retention_ms: int) -> int | None:
+    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
         if shard in self._shards:
             return None
         epoch = self._rng.getrandbits(_EPOCH_BITS) or 1
         number = max(first_receive_number(self._clock.now_ms()), self._number_min)
-        self._shards[shard] = MemoryShard(shard, epoch, number, retention_ms, self._bodies, self._vesting)
+        parts = shard, epoch, number, retention_ms, self._bodies, self._vesting
+        self._shards[shard] = MemoryShard(*parts) if pool is None else PoolShard(*parts, pool)
         return epoch
 
     async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
@@ -157,6 +163,42 @@ class MemoryCache:
 
     async def next_vesting_ms(self) -> int | None:
         return self._vesting.next_ms()
+
+    async def configure(self, shard: Shard, pool: Pool | None) -> bool:
+        held = self._shards.get(shard)
+        if pool is not None and isinstance(held, PoolShard):
+            held.configure(pool)
+        return held is None or isinstance(held, PoolShard) == (pool is not None)
+
+    async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
+        held = self._shards.get(shard)
+        if not isinstance(held, PoolShard) or held.residency is not Residency.READY:
+            return None
+        return [held.ledger.reserve_key(claim, self._clock.now_ms()) for claim in claims]
+
+    async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
+        held = self._shards.get(shard)
+        if not isinstance(held, PoolShard):
+            return Outcome.GONE
+        return held.ledger.postpone(ticket, until_ms, is_counted, self._clock.now_ms())
+
+    async def list_backlogs(
+        self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
+    ) -> list[Backlog]:
+        held = self._shards.get(shard)
+        if not isinstance(held, PoolShard):
+            return []
+        start = paths.encode_after(after, is_zone=is_zone)
+        return held.ledger.zones.list_backlogs(paths.encode_selection(selection), start, limit, is_zone=is_zone)
+
+    async def scan_zones(
+        self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
+    ) -> list[bytes]:
+        held = self._shards.get(shard)
+        if not isinstance(held, PoolShard):
+            return []
+        sets, prefix = held.ledger.zones.sets, paths.encode_selection(selection)
+        return [item for state in states for item in sets[state].page(prefix, after, limit)][:limit]
 
 
 async def _free(entries: dict[int, Entry]) -> None:

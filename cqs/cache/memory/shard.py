@@ -59,13 +59,14 @@ EXPIRED_BATCH_MAX = 1_000
 class MemoryShard:
     """All state of one shard. `now_ms` of every call is the cache's time."""
 
-    __slots__ = ("_ledger", "_replays", "epoch", "removed", "residency", "shard")
+    __slots__ = ("_ledger", "_replays", "epoch", "pool_version", "removed", "residency", "shard")
 
     def __init__(
         self, shard: Shard, epoch: int, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex
     ) -> None:
         self.shard = shard
         self.epoch = epoch
+        self.pool_version = 0
         self.residency = Residency.INITIALIZING
         self.removed: set[int] = set()
         """Addresses removed during the fill."""
@@ -100,6 +101,8 @@ class MemoryShard:
 
     def take(self, request: TakeRequest, now_ms: int) -> Taken:
         ledger = self._ledger
+        if request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version:
+            return Taken(received=[], is_outdated=True)
         ledger.set_retention(request.retention_ms)
         if request.request_id and self._replays is not None:
             repeated = self._replays.repeat(request, now_ms)

@@ -17,11 +17,16 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import count
 from typing import TypeVar, cast
 
+from cqs.cache import paths
 from cqs.cache.interface import (
     BROWSED_MAX,
+    RESERVATION_MS,
+    SAMPLED_ZONES_MAX,
     VESTING_LEASE_MS,
+    Backlog,
     Counts,
     Entry,
+    KeyClaim,
     Outcome,
     Page,
     Residency,
@@ -39,6 +44,7 @@ from cqs.cache.redis.replies import ConnectionLost, Reply
 from cqs.cache.redis.router import Router
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
+from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 
 KEEP_MS = 3_600_000
@@ -60,6 +66,8 @@ _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE = map(load, ("begin_fill", "fill", "put",
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING = map(load, ("vesting", "next_vesting"))
+_CONFIGURE, _RESERVE, _POSTPONE = map(load, ("configure", "reserve", "postpone"))
+_BACKLOGS, _SCAN_ZONES = map(load, ("backlogs", "scan_zones"))
 
 
 class RedisCache:
@@ -96,10 +104,14 @@ class RedisCache:
         residency, epoch = cast("list[bytes]", await self._run(_STATE, shard))
         return ShardState(codec.RESIDENCY[residency], int(epoch))
 
-    async def begin_fill(self, shard: Shard, retention_ms: int) -> int | None:
+    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
         epoch = self._rng.getrandbits(_EPOCH_BITS) or 1
-        is_ours = await self._run(_BEGIN_FILL, shard, keys.kind(shard), epoch, FILL_LEASE_MS, retention_ms)
-        return epoch if is_ours else None
+        kind = keys.kind(shard) if pool is None else keys.POOL
+        if not await self._run(_BEGIN_FILL, shard, kind, epoch, FILL_LEASE_MS, retention_ms):
+            return None
+        if pool is not None:
+            await self.configure(shard, pool)
+        return epoch
 
     async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
         pages = _pages(entries, FIFO_MAX if shard.is_fifo else ENTRIES_MAX)
@@ -132,6 +144,7 @@ class RedisCache:
             replay_ms,
             slot,
             int(request.is_waiting),
+            request.pool_version,
         )
         freed = 0 if request.visibility_ms else request.count_max
         for _ in range(LOOKS_MAX):
@@ -144,6 +157,8 @@ class RedisCache:
             residency, is_over, is_unfinished, received_ms, received, dead, expired = cast("list[int]", reply)
             if not is_unfinished:
                 break
+        if cast(bytes, residency) == b"o":
+            return Taken(received=[], is_outdated=True)
         return Taken(
             received=codec.decode_received(cast("list[bytes | None]", received), received_ms),
             dead=codec.decode_received(cast("list[bytes | None]", dead), received_ms) if dead else [],
@@ -178,11 +193,11 @@ class RedisCache:
             while True:
                 page = min(limit - visible - len(expired), FIFO_MAX) if shard.is_fifo else limit
                 reply = await free(_REVEAL, page, retention_ms, page, keys.vesting_name(shard))
-                count, next_ms, words = cast("tuple[int, bytes, list[bytes]]", reply)
+                count, next_ms, words, unblocked = cast("tuple[int, bytes, list[bytes], int]", reply)
                 visible += count
                 expired += map(codec.decode_address, words)
                 if count + len(words) < page or visible + len(expired) >= limit:
-                    return Revealed(visible, expired, int(next_ms) if next_ms else None)
+                    return Revealed(visible, expired, int(next_ms) if next_ms else None, unblocked)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         for is_later in (0, 1):
@@ -232,6 +247,37 @@ class RedisCache:
     async def next_vesting_ms(self) -> int | None:
         times = await self.servers.run_everywhere(_NEXT_VESTING, LOOKS_MAX)
         return min((int(cast(bytes, time)) for time in times if time), default=None)
+
+    async def configure(self, shard: Shard, pool: Pool | None) -> bool:
+        return bool(await self._run(_CONFIGURE, shard, *codec.encode_pool(pool)))
+
+    async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
+        words: list[bytes] = []
+        for claim in claims:
+            words.append(paths.encode_key(claim.zone, claim.sequence))
+            words += [codec.encode_address(one) if one else b"" for one in (claim.address, claim.replaced)]
+        owners = cast("list[bytes]", await self._run(_RESERVE, shard, RESERVATION_MS, *words))
+        return list(map(codec.decode_address, owners)) or None
+
+    async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
+        words = (*codec.encode_tickets([ticket]), until_ms, int(is_counted))
+        return _OUTCOME[cast(bytes, await self._run(_POSTPONE, shard, *words))]
+
+    async def list_backlogs(
+        self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
+    ) -> list[Backlog]:
+        words = paths.encode_selection(selection), paths.encode_after(after, is_zone=is_zone), limit, int(is_zone)
+        reply = await self._run(_BACKLOGS, shard, *words, SAMPLED_ZONES_MAX)
+        return [
+            Backlog(paths.decode_name(path), ready, in_flight, delayed, int(oldest) if oldest else None)
+            for path, ready, in_flight, delayed, oldest in cast("list[tuple[bytes, int, int, int, bytes]]", reply)
+        ]
+
+    async def scan_zones(
+        self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
+    ) -> list[bytes]:
+        reply = await self._run(_SCAN_ZONES, shard, paths.encode_selection(selection), after, limit, *states)
+        return cast("list[bytes]", reply)
 
     def _entry_words(self, shard: Shard, entries: Iterable[Entry]) -> list[bytes]:
         server = self.servers.of(shard)

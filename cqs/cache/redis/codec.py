@@ -16,9 +16,11 @@ from typing import cast
 
 import msgspec
 
-from cqs.cache.interface import Entry, Received, Residency, State, Ticket
+from cqs.cache.interface import REOFFERED_MAX, Entry, Received, Residency, State, Ticket
+from cqs.cache.paths import encode_tenant
 from cqs.errors import CacheUnavailable
 from cqs.message import Attribute, Message
+from cqs.pool import Pool
 
 ADDRESS_BYTES = 16
 RESIDENCY = {b"a": Residency.ABSENT, b"i": Residency.INITIALIZING, b"r": Residency.READY}
@@ -100,7 +102,7 @@ def decode_message(address: int, word: bytes) -> Message:
 
 def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, bytes, bytes, bytes]:
     """An entry, as `put.lua` and `fill.lua` expect it."""
-    sequence = b"%020d" % entry.sequence if is_fifo else b"0"
+    sequence = b"%020d" % entry.sequence if is_fifo else b"%d" % entry.sequence
     meta = b"%d %b %b" % (entry.sent_ms, sequence, entry.group.encode() if entry.group else b"")
     standing = _NEVER_RECEIVED
     if entry.visible_ms or entry.receive_count or entry.receive_number:
@@ -117,6 +119,18 @@ def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes,
 def encode_tickets(tickets: Sequence[Ticket]) -> list[bytes | int]:
     """Address and receive number of each."""
     return [word for one in tickets for word in (encode_address(one.address), one.receive_number)]
+
+
+def encode_pool(pool: Pool | None) -> list[bytes | int]:
+    """The arguments of `configure.lua`."""
+    if pool is None:
+        return [0, b"", 0]
+    defaults = pool.version, pool.dequeue_max, pool.zone_concurrency, pool.tenant_concurrency, pool.tenant_rate
+    limits = [
+        encode_tenant(name) + b" ".join(b"-" if one is None else b"%d" % one for one in msgspec.structs.astuple(own))
+        for name, own in pool.tenants.items()
+    ]
+    return [pool.version, b"%d %d %d %d %d" % defaults, REOFFERED_MAX, *limits]
 
 
 def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:

@@ -64,7 +64,7 @@ async def look(server: ScriptRunner, servers: Router, shards: Sequence[Shard]) -
 def _sight_of(words: list[bytes | int]) -> Sight:
     if not words:
         return _ABSENT
-    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, standing = words
+    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, standing, tenants, zones = words
     is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
     return Sight(
         ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
@@ -75,6 +75,8 @@ def _sight_of(words: list[bytes | int]) -> Sight:
             oldest_ms=int(oldest) if oldest else None,
             groups_in_flight=cast(int, groups),
             noisy_groups=cast(int, noisy),
+            ready_tenants=cast(int, tenants),
+            ready_zones=cast(int, zones),
         ),
         stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
     )

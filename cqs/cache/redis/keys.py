@@ -1,4 +1,4 @@
-"""All Redis keys, in one place. `scripts/common.lua`, `fifo.lua` and `fair.lua` describe their contents.
+"""All Redis keys, in one place. `scripts/common.lua` and the files that it names describe their contents.
 
     cqs:{<storage id, base 36>:<number>}:<name>     one shard; the braces put all its keys in one hash slot
     cqs:vesting   cqs:number   cqs:servers   cqs:life   one of each per server; cqs:servers:new and cqs:servers:unleft
@@ -17,6 +17,7 @@ SHARD_KEYS = (
     "list", "late",
     "fifo", "locks", "busy", "groups", "ages",
     "tenants", "parked", "noisy", "ears",
+    "ready", "leased", "delayed", "keys", "reserved", "line", "zones", "turns", "windows", "spent", "limits",
 )  # fmt: skip
 """Names of a shard's keys, except `attempt:<request id>`, which holds the answer of a take with a request id."""
 VESTING = b"cqs:vesting"
@@ -31,6 +32,8 @@ WAKE = b"cqs:wake:"
 """Prefix of a node's own channel, followed by the node's name: `<shard> <count>`."""
 
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
+POOL = b"p"
+"""The kind of a standard shard that is a pool."""
 _STANDARD, _FIFO = b"s", b"f"
 
 

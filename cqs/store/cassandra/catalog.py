@@ -19,7 +19,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.lwt import decide
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Write, whole
-from cqs.store.definitions import Definitions
+from cqs.store.definitions import Definitions, decode_queue, encode_queue
 from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
 
 _encode = msgspec.json.Encoder().encode
@@ -33,7 +33,7 @@ class Catalog:
     def __init__(self, session: Session, clock: Clock) -> None:
         self._session = session
         self._clock = clock
-        self._queues = Definitions(Queue)
+        self._queues = Definitions(Queue, decode_queue)
 
     async def queues(self) -> list[Queue]:
         return self._queues.all(await self._session.all(cql.ALL_QUEUES))
@@ -48,7 +48,7 @@ class Catalog:
         return self._queues.one(rows[0][0], key.account, key.name) if rows else None
 
     async def create(self, queue: Queue) -> Queue:
-        values = (queue.account, queue.name, queue.uid, queue.version, queue.generation, _encode(queue).decode())
+        values = (queue.account, queue.name, queue.uid, queue.version, queue.generation, encode_queue(queue))
         is_new, decision = await decide(self._session, [Write(cql.CREATE_QUEUE, values)], _never)
         if is_new or not decision.found:
             return queue
@@ -59,7 +59,7 @@ class Catalog:
         known = await self.find(queue.key)
         if known is None or known.uid != queue.uid or known.version != queue.version - 1:
             return None
-        definition = _encode(queue).decode()
+        definition = encode_queue(queue)
         condition = (queue.account, queue.name, queue.uid, queue.version - 1)
         write = Write(cql.SAVE_QUEUE, (queue.version, queue.generation, definition, *condition))
         is_saved, _ = await decide(self._session, [write], lambda: self._is_now(queue))

@@ -10,11 +10,11 @@ import sqlite3
 import msgspec
 
 from cqs.queue import GENERATION_BITS, Queue, QueueName
-from cqs.store.definitions import Definitions
+from cqs.store.definitions import Definitions, decode_queue, encode_queue
 from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
 
 _encode = msgspec.json.Encoder().encode
-_queues = Definitions(Queue)
+_queues = Definitions(Queue, decode_queue)
 _tasks = Definitions(MoveTask)
 
 
@@ -40,7 +40,7 @@ def create(connection: sqlite3.Connection, queue: Queue) -> Queue:
     """The queue with this name, which is the given one if there was none."""
     connection.execute(
         "INSERT OR IGNORE INTO queues VALUES (?, ?, ?, ?, ?, ?)",
-        (queue.account, queue.name, queue.uid, queue.generation, queue.version, _encode(queue).decode()),
+        (queue.account, queue.name, queue.uid, queue.generation, queue.version, encode_queue(queue)),
     )
     found = find(connection, queue.key)
     assert found is not None
@@ -57,7 +57,7 @@ def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
         return None
     connection.execute(
         "UPDATE queues SET generation = ?, version = ?, definition = ? WHERE account = ? AND name = ?",
-        (queue.generation, queue.version, _encode(queue).decode(), queue.account, queue.name),
+        (queue.generation, queue.version, encode_queue(queue), queue.account, queue.name),
     )
     return queue.uid << GENERATION_BITS | int(row[0])
 

@@ -124,7 +124,8 @@ def test_read_only_user_changes_nothing_whatever_the_policy_says() -> None:
 
     assert may == {
         "GetMessage", "GetNodeStatistics", "GetQueueAttributes", "GetQueueUrl", "HealthCheck",
-        "ListDeadLetterSourceQueues", "ListMessageMoveTasks", "ListQueueTags", "ListQueues", "PeekMessages",
+        "ListDeadLetterSourceQueues", "ListMessageMoveTasks", "ListQueueTags", "ListQueues", "ListTenants", "ListZones",
+        "PeekMessages",
     }  # fmt: skip
     authorize_account(probe, "ListQueues")
     authorize_account(ALICE, "CreateQueue")
@@ -143,7 +144,7 @@ def test_unreadable_stored_policy_gives_others_nothing_and_leaves_the_owner_to_m
 
 
 def test_actions_that_add_permission_takes_are_those_that_policies_give_away() -> None:
-    extensions = {"PeekMessages", "GetMessage", "ResendMessage", "HealthCheck", "GetNodeStatistics"}
+    extensions = {"ChangeLeases", "PeekMessages", "GetMessage", "ResendMessage", "HealthCheck", "GetNodeStatistics"}
 
     assert permissions.GRANTABLE - {"*"} == actions.GRANTABLE - extensions
 

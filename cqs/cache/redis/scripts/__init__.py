@@ -14,6 +14,7 @@ NAMES = (
     "put", "take", "hide", "fence", "release", "remove",
     "reveal", "redelay", "vesting", "next_vesting", "forward_wakeup",
     "scan", "browse", "lookup", "survey",
+    "configure", "reserve", "postpone", "backlogs", "scan_zones",
 )  # fmt: skip
 """The actions; the other files are included by them."""
 _INCLUDE = re.compile(r"^ *-- include: (.+)$", re.MULTILINE)

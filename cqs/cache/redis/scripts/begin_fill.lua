@@ -4,7 +4,7 @@
 -- deleted. Receive numbers start at the milliseconds since 2020, shifted, or above those of a recently dropped shard:
 -- they never repeat, and fit 53 bits until 2089.
 -- Keys: all of the shard that its kind needs, cqs:vesting, cqs:number.
--- ARGV: kind s|f, epoch, fill lease, retention_ms. Returns 1, or 0 when another node is filling or has filled the
+-- ARGV: kind s|f|p, epoch, fill lease, retention_ms. Returns 1, or 0 when another node is filling or has filled the
 -- shard.
 
 local NUMBER_START_MS, NUMBERS_PER_MS = 1577836800000, 4096
@@ -14,7 +14,7 @@ use(KEYS[1])
 if open() then
   return 0
 end
-local keys = all_keys()
+local keys = all_keys(true)
 if call('EXISTS', unpack(keys)) > 0 then
   call('UNLINK', unpack(keys))
 end
@@ -24,15 +24,20 @@ call('HSET', STATE, 'epoch', epoch, 'number', text(number))
 local hashes, zsets = 'meta body hidden replays', 'due tomb'
 if kind == 'f' then
   hashes, zsets = hashes .. ' busy', zsets .. ' groups ages fifo locks'
+elseif kind == 'p' then
+  hashes = hashes .. ' keys turns spent'
+  zsets = zsets .. ' ages reserved line windows ready leased delayed zones limits'
+  call('HSET', STATE, 'pool', '0 1 0 0 0', 'time', 0)
 end
 for name in string.gmatch(hashes, '%l+') do
   call('HSET', BASE .. name, BLANK, '')
 end
 for name in string.gmatch(zsets, '%l+') do
-  local is_text = name == 'fifo' or name == 'locks'
+  local is_text = string.find(' fifo locks ready leased delayed zones limits ', ' ' .. name .. ' ', 1, true)
   call('ZADD', BASE .. name, is_text and '0' or '+inf', BLANK)
 end
-call('ZREM', VESTING, string.match(STATE, '{(.*)}') .. ':' .. kind)
+local tag = string.match(STATE, '{(.*)}')
+call('ZREM', VESTING, tag .. ':' .. kind, tag .. ':p', tag .. ':s')
 local s = { residency = 'i', kind = kind, delayed = 0, retention = tonumber(ARGV[8]), vesting = NEVER,
   vesting_was = NEVER, heard = '-', freed = 0 }
 expire_all(s, lease)

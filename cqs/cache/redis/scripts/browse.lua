@@ -1,7 +1,7 @@
 -- include: common
 -- A page of the messages in one state, at a cost that does not depend on the shard's size: ready messages in line
 -- order, the others by when they become visible. Changes nothing.
--- Keys: state, meta, hidden, due, body; ready: list, late, parked or (FIFO) ages.
+-- Keys: state, meta, hidden, due, body; ready: list, late, parked or (FIFO, pool) ages.
 -- ARGV: state ready|delayed|in_flight, part of the line (1 = the first), position in it (0 = the front), the item
 -- before that position ('' = unknown), how many positions to look at, 1 = with bodies.
 -- Returns {part, position, item before it}, where the next page begins (part 0 = this is the last page); then for each
@@ -16,7 +16,7 @@ if not s then
   return { { 0, 0, '' } }
 end
 -- include: order
-local parts = state ~= 'ready' and { 'due' } or s.is_fifo and { 'ages' } or { 'list', 'late', 'parked' }
+local parts = state ~= 'ready' and { 'due' } or s.kind ~= 's' and { 'ages' } or { 'list', 'late', 'parked' }
 if parts[part] == 'late' and before ~= '' and call('EXISTS', BASE .. 'late') == 0 then
   part = 1
 end
@@ -46,7 +46,7 @@ for i, item in ipairs(items) do
 end
 
 local shown = {}
-for _, m in ipairs(state == 'ready' and not s.is_fifo and line.fresh(standing) or load(addresses)) do
+for _, m in ipairs(state == 'ready' and s.kind == 's' and line.fresh(standing) or load(addresses)) do
   if m and (m.ends > 0) == (state == 'in_flight') then
     shown[#shown + 1] = m.address
   end

@@ -14,6 +14,7 @@
 --   replays replayed                     answers of takes, see replays.lua
 --   fifo locks busy groups ages          FIFO, see fifo.lua
 --   tenants parked noisy                 fair queues, see fair.lua
+--   ready leased delayed ages keys reserved; line zones turns windows spent limits   pools, see zones.lua, pointers.lua
 --   ears    zset  nodes where receives wait for this shard, see waiters.lua
 --   attempt:ID string                    the answer of a take with a request id, with an expiry of its own
 -- Keys of the server:
@@ -78,13 +79,15 @@ local function open()
   end
   local at = tonumber(vesting)
   return {
-    residency = residency, is_ready = residency == 'r', is_fifo = kind == 'f', kind = kind, expires = tonumber(expires),
-    delayed = tonumber(delayed), retention = tonumber(retention), vesting = at, vesting_was = at,
-    is_late = is_late == '1', is_fair = is_fair == '1', is_changed = false, heard = heard, freed = 0,
+    residency = residency, is_ready = residency == 'r', is_fifo = kind == 'f', is_pool = kind == 'p', kind = kind,
+    expires = tonumber(expires), delayed = tonumber(delayed), retention = tonumber(retention), vesting = at,
+    vesting_was = at, is_late = is_late == '1', is_fair = is_fair == '1', is_changed = false, heard = heard,
+    freed = 0,
   }
 end
 
--- residency: i = initializing, r = ready. kind: s = standard, f = FIFO. delayed: how many. retention: as last stated.
+-- residency: i = initializing, r = ready. kind: s = standard, f = FIFO, p = pool. delayed: how many.
+-- retention: as last stated.
 -- is_late: there is a late list. is_fair: messages have tenants. heard: who is notified of messages that become ready:
 -- - = nobody, a node, + = the nodes in ears. Not stored: freed = how many messages became ready.
 local function write_core(s)
@@ -95,10 +98,11 @@ end
 
 -- All keys a shard may have, except answers kept under a request id. The state expires first, since it vouches for the
 -- rest: each expiry counts from its own moment in a script, so the others get AFTER_STATE_MS more.
-local function all_keys()
+local function all_keys(may_be_pool)
+  local names = 'state meta body hidden due tomb list late replays replayed fifo locks busy groups ages tenants parked '
+    .. 'noisy ears' .. (may_be_pool and ' ready leased delayed keys reserved line zones turns windows spent limits' or '')
   local keys = {}
-  for name in string.gmatch(
-    'state meta body hidden due tomb list late replays replayed fifo locks busy groups ages tenants parked noisy ears', '%l+') do
+  for name in string.gmatch(names, '%l+') do
     keys[#keys + 1] = BASE .. name
   end
   return keys
@@ -106,7 +110,7 @@ end
 
 local function expire_all(s, keep)
   s.expires, s.is_changed = now + keep, true
-  for _, key in ipairs(all_keys()) do
+  for _, key in ipairs(all_keys(s.kind == 'p')) do
     call('PEXPIRE', key, key == STATE and keep or keep + AFTER_STATE_MS)
   end
   call('PEXPIRE', VESTING, 2 * KEEP)
@@ -192,11 +196,11 @@ end
 
 -- Byte order, whatever the locale.
 local function is_before(a, b)
-  for i = 1, #a do
+  for i = 1, math.min(#a, #b) do
     local x, y = string.byte(a, i), string.byte(b, i)
     if x ~= y then
       return x < y
     end
   end
-  return false
+  return #a < #b
 end

@@ -6,10 +6,10 @@
 
 use(KEYS[1])
 local number = open() and tonumber(call('HGET', STATE, 'number'))
-call('UNLINK', unpack(all_keys()))
+call('UNLINK', unpack(all_keys(true)))
 if number then
   local floor = tonumber(call('GET', 'cqs:number') or '0')
   call('SET', 'cqs:number', text(math.max(floor, number)), 'PX', KEEP)
 end
-call('ZREM', VESTING, ARGV[5])
+call('ZREM', VESTING, ARGV[5], string.sub(ARGV[5], 1, -2) .. 'p')
 return 1

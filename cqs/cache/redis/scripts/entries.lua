@@ -62,7 +62,7 @@ local function keep_entries(s, fresh)
       leases[#leases + 1] = lease_text(m)
     end
   end
-  if has_groups and not s.is_fair and not s.is_fifo then
+  if has_groups and not s.is_fair and s.kind == 's' then
     begin_fairness(s)
   end
   call_many('HSET', META, metas)
@@ -77,7 +77,7 @@ local function add_ready(s, messages, join)
   join(messages)
 end
 
-local function add_delayed(s, messages)
+local function add_delayed(s, line, messages)
   if #messages == 0 then
     return
   end
@@ -86,6 +86,9 @@ local function add_delayed(s, messages)
     words[#words + 1] = m.visible
     words[#words + 1] = m.address
     expect(s, m.visible)
+    if s.is_pool then
+      line.delay(m)
+    end
   end
   call_many('ZADD', DUE, words)
   s.delayed, s.is_changed = s.delayed + #messages, true

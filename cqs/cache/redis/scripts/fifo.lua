@@ -153,23 +153,7 @@ local function fifo_line(s)
     is_filling = false
   end
 
-  function line.head()
-    local address = call('ZRANGE', AGES, 0, 0)[1]
-    return address ~= BLANK and load({ address })[1] or nil
-  end
-
-  function line.oldest()
-    local addresses = call('ZRANGE', AGES, 0, OLDEST_LOOKS_MAX - 1)
-    if addresses[#addresses] == BLANK then
-      addresses[#addresses] = nil
-    end
-    for _, m in ipairs(load(addresses)) do
-      if m.count < RECEIVES_BEFORE_BACK then
-        return sent_of(m)
-      end
-    end
-    return nil
-  end
+  line.head, line.oldest = head_by_age, oldest_by_age
 
   function line.standing()
     return call('ZCARD', FIFO) - 1

@@ -32,7 +32,7 @@ for _, m in ipairs(fresh) do
 end
 if #fresh > 0 then
   call('HSET', STATE, 'number', text(number))
-  add_delayed(s, delayed)
+  add_delayed(s, line, delayed)
   add_ready(s, filled, line.fill)
   add_ready(s, ready, line.join)
 end

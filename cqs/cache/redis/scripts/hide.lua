@@ -16,7 +16,7 @@ local has_right
 if s.is_fifo then
   has_right = is_living(m, number)
 else
-  has_right = m.number == number and number ~= '0'
+  has_right = m.number == number and number ~= '0' and not (s.is_pool and m.ends == 0 and call('ZSCORE', DUE, address))
 end
 if not has_right then
   return 'stale'
@@ -32,7 +32,7 @@ if ends > now then
   end
   if m.ends == 0 then
     line.leave(m)
-    m.place = m.place + 1
+    m.place = m.place + (s.is_pool and 0 or 1)
     line.start(m)
   end
   hide(s, m, ends)

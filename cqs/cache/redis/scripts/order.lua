@@ -1,4 +1,4 @@
--- Makes `line`, the line of the shard `s`: its ready messages and their order. All three kinds have one interface:
+-- Makes `line`, the line of the shard `s`: its ready messages and their order. All kinds have one interface:
 --
 --        join ──► │                  │ ──► next, start ──► in flight ──► finish
 --      rejoin ──► │       line       │ ◄─────────── undo, unlock ◄──┘
@@ -14,8 +14,11 @@
 
 local line
 if s.is_fifo then
-  -- include: fifo
+  -- include: ages fifo
   line = fifo_line(s)
+elseif s.is_pool then
+  -- include: ages pointers zones
+  line = pool_line(s)
 else
   -- include: standard
   line = plain_line(s)

@@ -36,7 +36,7 @@ if #fresh > 0 then
       delayed[#delayed + 1] = m
     end
   end
-  add_delayed(s, delayed)
+  add_delayed(s, line, delayed)
   add_ready(s, ready, line.join)
   line.save()
   s.freed = #ready

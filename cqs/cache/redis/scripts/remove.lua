@@ -14,7 +14,7 @@ end
 local TOMB = BASE .. 'tomb'
 local addresses = { unpack(ARGV, 5) }
 local count = 0
-if s.is_fifo or s.is_fair or s.delayed > 0 then
+if s.is_fifo or s.is_pool or s.is_fair or s.delayed > 0 then
   -- include: transitions order
   for i, m in ipairs(load(addresses)) do
     if m and call('HEXISTS', META, addresses[i]) == 1 then
@@ -23,7 +23,7 @@ if s.is_fifo or s.is_fair or s.delayed > 0 then
     end
   end
   line.save()
-  s.freed = s.is_fifo and count or 0
+  s.freed = (s.is_fifo or (s.is_pool and line.pointers.entered > 0)) and count or 0
 else
   count = call('HDEL', META, unpack(addresses))
   if count > 0 then

@@ -2,7 +2,7 @@
 -- Due messages become ready, or are dropped when past their retention; then the oldest ready ones past it are dropped,
 -- too. Touches at most `limit` messages.
 -- Keys: all of the shard but tomb, cqs:vesting.
--- ARGV: retention_ms, limit. Returns {visible, next_ms ('' = never), expired addresses}.
+-- ARGV: retention_ms, limit. Returns {visible, next_ms ('' = never), expired addresses, unblocked}.
 
 local retention, limit = tonumber(ARGV[5]), tonumber(ARGV[6])
 
@@ -10,9 +10,10 @@ use(KEYS[1])
 local s = open()
 if not s then
   call('ZREM', VESTING, ARGV[7])
-  return { 0, '', {} }
+  return { 0, '', {}, 0 }
 end
 -- include: order
+local unblocked = s.is_pool and line.end_deadlines(limit) or 0
 set_retention(s, line, retention)
 local due, run, expired = {}, {}, {}
 local addresses = call('ZRANGEBYSCORE', DUE, '-inf', now, 'LIMIT', 0, limit)
@@ -40,6 +41,6 @@ while #due + #expired < limit do
 end
 s.vesting = next_work(s, line)
 line.save()
-s.freed = #due + (s.is_fifo and #expired or 0)
+s.freed = #due + unblocked + (s.kind ~= 's' and #expired or 0)
 close(s)
-return { #due, s.vesting == NEVER and '' or text(s.vesting), expired }
+return { #due, s.vesting == NEVER and '' or text(s.vesting), expired, unblocked }

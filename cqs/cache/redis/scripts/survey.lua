@@ -4,7 +4,8 @@
 -- life of an idle shard.
 -- Keys: the state of each shard.
 -- Returns for each {residency a|i|r, epoch, ready, in flight, delayed, groups in flight, noisy groups, sent time of the
--- oldest ('' = none), how many places in the line are taken}, or {} when it is absent.
+-- oldest ('' = none), how many places in the line are taken; of a pool also how many tenants and
+-- zones have a pointer}, or {} when it is absent.
 
 local sweeps_left, prunes_left = SWEEP_MAX, 500
 
@@ -26,7 +27,7 @@ local function look()
   tidy(s)
   local messages, epoch = call('HLEN', META) - 1, call('HGET', STATE, 'epoch')
   if messages == 0 and not s.is_fifo and not s.is_fair then
-    return { s.residency, epoch, 0, 0, 0, 0, 0, '', 0 }
+    return { s.residency, epoch, 0, 0, 0, 0, 0, '', 0, 0, 0 }
   end
   -- include: order
   local hidden = call('ZCARD', DUE) - 1
@@ -37,7 +38,8 @@ local function look()
   end
   close(s, true)
   return { s.residency, epoch, messages - hidden, hidden - s.delayed, s.delayed, line.groups_in_flight(), noisy,
-    oldest and text(oldest) or '', line.standing() }
+    oldest and text(oldest) or '', line.standing(), s.is_pool and call('ZCARD', BASE .. 'line') - 1 or 0,
+    s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0 }
 end
 
 local found = {}

@@ -4,13 +4,14 @@
 -- dead.
 -- Keys: state, meta, body, hidden, due, the line's, replays and replayed or attempt:ID, cqs:vesting.
 -- ARGV: count_max, visibility_ms, retention_ms, receive_count_max (0 = no limit), in_flight_max, request id, replay_ms,
--- slot, is_waiting 1|0.
+-- slot, is_waiting 1|0, the pool's version (0 = no pool).
 -- An answer is kept as "request_id received_ms ends_ms" + tickets of 16 bytes of address and 16 digits of receive
 -- number. A request id with a slot is a node's own, and unique only until the slot is reused; one without a slot is a
 -- client's, and its answer has a key of its own.
 -- A take that waits and finds nothing registers its node for notifications in the same step, so no message can slip
 -- between the look and the registration.
--- Returns {residency, is_over_limit, is_unfinished, received_ms, received, dead, expired}: for each received or dead
+-- Returns {residency (o = the shard's settings are outdated),
+-- is_over_limit, is_unfinished, received_ms, received, dead, expired}: for each received or dead
 -- one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items were in front.
 
 local DEAD_LEASE_MS, DEAD_BATCH_MAX, EXPIRED_BATCH_MAX = 30000, 100, 1000
@@ -104,6 +105,10 @@ local function write_leases(messages)
 end
 
 -- include: order
+local version = tonumber(ARGV[14])
+if s.is_pool ~= (version > 0) or (s.is_pool and version > line.pointers.version) then
+  return { 'o', 0, 0, now, {}, {}, {} }
+end
 set_retention(s, line, retention)
 local again, received_ms = repeated()
 if again then
@@ -148,6 +153,9 @@ while #received < room and #dead < DEAD_BATCH_MAX and #expired < EXPIRED_BATCH_M
         received[#received + 1] = m
       end
       m.mark = 0
+      if s.is_pool and m.ends == 0 then
+        m.place = now
+      end
       leased[#leased + 1] = m
       line.start(m)
     end

@@ -14,15 +14,25 @@ local function hide(s, m, at)
   expect(s, at)
 end
 
+local function undelay(s, line, m)
+  s.delayed, s.is_changed = s.delayed - 1, true
+  if s.is_pool then
+    line.undelay(m)
+  end
+end
+
 -- Makes in-flight and delayed messages ready, without a place in the line yet; line_up must follow.
 local function unhide(s, line, messages)
   local addresses, leases = {}, {}
   for i, m in ipairs(messages) do
     addresses[i] = m.address
+    if s.is_pool then
+      m.place, m.has_lease = math.min(now, tonumber(call('ZSCORE', DUE, m.address))), true
+    end
     if m.ends > 0 then
       line.unlock(m)
     else
-      s.delayed, s.is_changed = s.delayed - 1, true
+      undelay(s, line, m)
     end
     if m.has_lease then
       m.ends = 0
@@ -60,7 +70,7 @@ local function remove(s, line, m, is_due)
   if m.ends > 0 then
     line.finish(m)
   elseif is_due then
-    s.delayed, s.is_changed = s.delayed - 1, true
+    undelay(s, line, m)
   else
     line.leave(m)
   end
@@ -77,7 +87,7 @@ local function next_work(s, line)
   elseif head then
     at = math.min(at, sent_of(head) + s.retention)
   end
-  return at
+  return s.is_pool and math.min(at, line.next_deadline()) or at
 end
 
 local function set_retention(s, line, retention)

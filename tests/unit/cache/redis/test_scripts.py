@@ -52,10 +52,10 @@ def test_script_is_loaded_once() -> None:
 
 
 def test_keys_are_the_same_on_both_sides() -> None:
-    listed = re.search(r"local function all_keys\(\).*?'([a-z ]+)'", FILES["common"], re.DOTALL)
+    listed = re.search(r"local function all_keys\(.*?local keys", FILES["common"], re.DOTALL)
     assert listed is not None
 
-    assert set(listed[1].split()) == set(keys.SHARD_KEYS)
+    assert set(" ".join(re.findall("'([a-z ]*)'", listed[0])).split()) == set(keys.SHARD_KEYS)
     assert keys.NUMBER.decode() in FILES["begin_fill"]
 
 

@@ -1,0 +1,179 @@
+"""The extensions for pools. Each raises what its function in the service raises."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+from cqs import ids, limits
+from cqs.api.actions import parameters
+from cqs.api.context import Context
+from cqs.api.shapes import pools as shapes
+from cqs.api.shapes.batches import BatchResultErrorEntry
+from cqs.errors import (
+    InvalidParameterValue,
+    MissingParameter,
+    ReceiptHandleExpired,
+    ReceiptHandleIsInvalid,
+    SqsError,
+)
+from cqs.pool import Limits, Selection, TenantLimits, tenant_of
+from cqs.queue import Queue
+from cqs.service import cancel, leases, message_rules, pool_rules, tenants, zones
+
+ENTRIES_MAX = 100
+REASON_LENGTH_MAX = 1_000
+_LOST = "The message is gone, or has been received again"
+_TOKEN_PREFIX = "after:"
+_PERMISSIONS = {
+    leases.Kind.EXTEND: "ChangeMessageVisibility",
+    leases.Kind.REQUEUE: "ChangeMessageVisibility",
+    leases.Kind.COMPLETE: "DeleteMessage",
+    leases.Kind.DEAD_LETTER: "DeleteMessage",
+}
+
+E = TypeVar("E", bound=parameters.Entry)
+T = TypeVar("T")
+
+
+async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -> shapes.ChangeLeasesResult:
+    """Each change also needs the permission of the SQS action that it resembles."""
+    queue = await context.queue(request.queue_url)
+    entries, changes, failed = _parse_entries(request.entries, lambda entry: _parse_change(context, queue, entry))
+    for permission in {_PERMISSIONS[one.kind] for one in changes}:
+        context.access.authorize(context.caller, permission, queue)
+    successful = []
+    for entry, result in zip(entries, await leases.change(context.engine, queue, changes), strict=True):
+        if result is leases.Result.LOST:
+            failed.append(parameters.failed_entry(entry.id, ReceiptHandleExpired(entry.receipt_handle, _LOST)))
+        else:
+            successful.append(shapes.ChangeLeasesResultEntry(id=entry.id, dropped=result is leases.Result.DROPPED))
+    return shapes.ChangeLeasesResult(successful=successful, failed=failed)
+
+
+async def cancel_messages(context: Context, request: shapes.CancelMessagesRequest) -> shapes.CancelMessagesResult:
+    """Also needs the permission to delete."""
+    queue = await context.queue(request.queue_url)
+    context.access.authorize(context.caller, "DeleteMessage", queue)
+    entries, wanted, failed = _parse_entries(request.entries, _parse_cancel)
+    results = zip(entries, await cancel.cancel(context.engine, queue, wanted), strict=True)
+    successful = [shapes.CancelMessagesResultEntry(id=entry.id, outcome=result.value) for entry, result in results]
+    return shapes.CancelMessagesResult(successful=successful, failed=failed)
+
+
+async def list_tenants(context: Context, request: shapes.ListTenantsRequest) -> shapes.ListTenantsResult:
+    queue = await context.queue(request.queue_url)
+    found, is_more = await zones.list_tenants(context.engine, queue, request.prefix, *_parse_page(request))
+    pool = pool_rules.require_pool(queue)
+    listed = [
+        shapes.TenantEntry(
+            tenant=one.name,
+            ready=one.ready,
+            in_flight=one.in_flight,
+            delayed=one.delayed,
+            oldest_at=one.oldest_ms,
+            limits=_to_wire(pool.get_limits(one.name)),
+            own_limits=_to_wire(pool.tenants.get(one.name, TenantLimits())),
+        )
+        for one in found
+    ]
+    return shapes.ListTenantsResult(tenants=listed, next_token=_TOKEN_PREFIX + found[-1].name if is_more else "")
+
+
+async def list_zones(context: Context, request: shapes.ListZonesRequest) -> shapes.ListZonesResult:
+    queue = await context.queue(request.queue_url)
+    selection = Selection(tenant=request.tenant, prefix=request.prefix)
+    found, is_more = await zones.list_zones(context.engine, queue, selection, *_parse_page(request))
+    listed = [
+        shapes.ZoneEntry(
+            zone=one.name,
+            tenant=tenant_of(one.name),
+            ready=one.ready,
+            in_flight=one.in_flight,
+            delayed=one.delayed,
+            oldest_at=one.oldest_ms,
+        )
+        for one in found
+    ]
+    return shapes.ListZonesResult(zones=listed, next_token=_TOKEN_PREFIX + found[-1].name if is_more else "")
+
+
+async def set_tenant(context: Context, request: shapes.SetTenantRequest) -> shapes.SetTenantResult:
+    queue = await context.queue(request.queue_url)
+    changes = TenantLimits(
+        weight=request.weight, concurrency=request.concurrency, rate=request.rate, is_paused=request.paused
+    )
+    pool = pool_rules.require_pool(
+        await tenants.set_limits(context.engine, queue, request.tenant, changes, request.reset)
+    )
+    own = pool.tenants.get(request.tenant, TenantLimits())
+    return shapes.SetTenantResult(limits=_to_wire(pool.get_limits(request.tenant)), own_limits=_to_wire(own))
+
+
+async def purge_zone(context: Context, request: shapes.PurgeZoneRequest) -> shapes.PurgeZoneResult:
+    """Also needs the permission to purge the queue."""
+    queue = await context.queue(request.queue_url)
+    context.access.authorize(context.caller, "PurgeQueue", queue)
+    if (request.zone is None) == (request.tenant is None):
+        raise InvalidParameterValue("The request must contain either Zone or Tenant.")
+    count, has_more = await zones.purge(context.engine, queue, Selection(tenant=request.tenant, zone=request.zone))
+    return shapes.PurgeZoneResult(purged=count, has_more=has_more)
+
+
+def _parse_entries(
+    entries: Sequence[E], parse: Callable[[E], T]
+) -> tuple[list[E], list[T], list[BatchResultErrorEntry]]:
+    """The valid entries, what they mean, and the failures of the others."""
+    if not 1 <= len(entries) <= ENTRIES_MAX:
+        raise InvalidParameterValue.of(len(entries), "Entries", f"Must be 1 to {ENTRIES_MAX} entries.")
+    parameters.check_ids(entries)
+    valid, parsed, failed = [], [], []
+    for entry in entries:
+        try:
+            parsed.append(parse(entry))
+            valid.append(entry)
+        except SqsError as error:
+            failed.append(parameters.failed_entry(entry.id, error))
+    return valid, parsed, failed
+
+
+def _parse_change(context: Context, queue: Queue, entry: shapes.ChangeLeasesRequestEntry) -> leases.Change:
+    if entry.change not in _PERMISSIONS:
+        raise InvalidParameterValue.of(entry.change[:100], "Change", f"Must be one of {', '.join(leases.Kind)}.")
+    kind, for_ms, most_ms = leases.Kind(entry.change), entry.milliseconds or 0, limits.VISIBILITY_S_MAX * 1_000
+    if kind is leases.Kind.EXTEND and entry.milliseconds is None:
+        raise MissingParameter.named("Milliseconds")
+    if not 0 <= for_ms <= most_ms:
+        raise InvalidParameterValue.of(for_ms, "Milliseconds", f"Must be between 0 and {most_ms}.")
+    receipt = context.engine.receipts.read(entry.receipt_handle, queue.uid)
+    if receipt is None:
+        raise ReceiptHandleIsInvalid(entry.receipt_handle[:200])
+    reason = limits.BAD_CHARACTER.sub("\ufffd", entry.reason[:REASON_LENGTH_MAX]) if entry.reason else ""
+    return leases.Change(receipt=receipt, kind=kind, for_ms=for_ms, is_counted=entry.count_attempt, reason=reason)
+
+
+def _parse_cancel(entry: shapes.CancelMessagesRequestEntry) -> int | tuple[str | None, str]:
+    """A text that is no id of ours becomes the address 0, which no message has."""
+    if (entry.key is None) == (entry.message_id is None):
+        raise InvalidParameterValue("An entry must contain either MessageId or Key.")
+    if entry.key is None:
+        return ids.parse((entry.message_id or "").lower()) or 0
+    if entry.message_group_id:
+        message_rules.check_id("MessageGroupId", entry.message_group_id)
+    return entry.message_group_id, entry.key
+
+
+def _parse_page(request: shapes.ListTenantsRequest) -> tuple[str | None, int]:
+    limit = zones.PAGE_MAX if request.max_results is None else request.max_results
+    if not 1 <= limit <= zones.PAGE_MAX:
+        raise InvalidParameterValue.of(limit, "MaxResults", f"Must be between 1 and {zones.PAGE_MAX}, if provided.")
+    token = request.next_token
+    if token and not (token.startswith(_TOKEN_PREFIX) and token.isascii() and token.isprintable()):
+        raise InvalidParameterValue.of(token[:100], "NextToken", "It is not a token of this service.")
+    return token.removeprefix(_TOKEN_PREFIX) if token else None, limit
+
+
+def _to_wire(given: Limits | TenantLimits) -> shapes.TenantLimits:
+    return shapes.TenantLimits(
+        weight=given.weight, concurrency=given.concurrency, rate=given.rate, paused=given.is_paused
+    )

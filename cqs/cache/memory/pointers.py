@@ -1,0 +1,136 @@
+"""QuiCK's top-level queue, with two levels: whose turn it is in a pool.
+
+    tenants   initech   acme   hooli          by virtual time, then by arrival
+                │        │       │
+    zones     user-2   user-17  ...           each tenant's, by arrival
+                       user-90
+
+Only what can be served has a pointer: a zone with a ready message and below its limit; a tenant with such a zone, not
+paused, and below its limits. So the head of the line is always the answer, whatever else the pool holds.
+
+Weights are stride scheduling: a tenant that has had its turn, or arrives, lines up STRIDE / weight after the tenant
+that was served last. With equal weights that is round robin.
+
+A rate counts a tenant's deliveries in a window of one second, which opens with the first of them.
+"""
+
+from __future__ import annotations
+
+from cqs.cache.interface import REOFFERED_MAX
+from cqs.cache.memory.sorted_set import Deadlines, SortedSet
+from cqs.cache.paths import END, cut_tenant, cut_zone, decode_name, encode_tenant
+from cqs.pool import Limits, Pool
+
+STRIDE = 55_440
+"""Divisible by every weight up to 12."""
+WINDOW_MS = 1_000
+_TIME_BYTES, _TURN_BYTES = 7, 6
+
+
+class Pointers:
+    """Takes paths (`cqs.cache.paths`). `ready` and `in_flight` are the pool's own sets; after each change to them the
+    zone must be offered."""
+
+    def __init__(self, pool: Pool, ready: SortedSet, in_flight: SortedSet) -> None:
+        self.pool = pool
+        self.tenants, self.zones = SortedSet(), SortedSet()
+        self.windows = Deadlines()
+        self._ready, self._in_flight = ready, in_flight
+        self._by_path: dict[bytes, bytes] = {}
+        self._delivered: dict[bytes, int] = {}
+        self._turn = self._virtual_time = 0
+
+    def __len__(self) -> int:
+        return len(self._by_path)
+
+    def head(self) -> bytes | None:
+        """The zone whose turn it is."""
+        first = self.tenants.first()
+        return None if first is None else self.list_zones(first[_TIME_BYTES + _TURN_BYTES :], 1)[0]
+
+    def list_zones(self, tenant: bytes, limit: int) -> list[bytes]:
+        """The tenant's first zones in line."""
+        return [tenant + pointer[len(tenant) + _TURN_BYTES :] for pointer in self.zones.page(tenant, b"", limit)]
+
+    def can_serve(self, zone: bytes) -> bool:
+        return zone in self._by_path and cut_tenant(zone) in self._by_path
+
+    def offer(self, zone: bytes) -> None:
+        """Adds or removes the pointers of the zone and its tenant, as they can be served or not. One that stays keeps
+        its place."""
+        tenant, limit = cut_tenant(zone), self.pool.zone_concurrency
+        if self._ready.first(zone) is None or (limit and self._in_flight.count(zone) >= limit):
+            self._withdraw(self.zones, zone)
+        elif zone not in self._by_path:
+            self._enter(self.zones, zone, tenant + self._next_turn() + zone[len(tenant) :])
+        self._offer_tenant(tenant)
+
+    def end_turn(self, zone: bytes) -> None:
+        """The zone at the head has been served: the next `offer` puts it and its tenant at the back."""
+        tenant = cut_tenant(zone)
+        self._virtual_time = int.from_bytes(self._by_path[tenant][:_TIME_BYTES])
+        self._withdraw(self.zones, zone)
+        self._withdraw(self.tenants, tenant)
+
+    def count_delivery(self, zone: bytes, now_ms: int) -> None:
+        tenant = cut_tenant(zone)
+        if self._get_limits(tenant).rate:
+            if tenant not in self._delivered:
+                self.windows.add(tenant, now_ms + WINDOW_MS)
+            self._delivered[tenant] = self._delivered.get(tenant, 0) + 1
+
+    def close_windows(self, now_ms: int, limit: int) -> int:
+        """Ends up to `limit` windows that are over. Returns how many more messages may be delivered for that, at
+        most."""
+        unblocked = 0
+        for tenant in self.windows.pop_due(now_ms, limit):
+            del self._delivered[tenant]
+            if self._offer_tenant(tenant):
+                unblocked += self._get_limits(tenant).rate or 1
+        return unblocked
+
+    def configure(self, pool: Pool) -> None:
+        """Tenants whose own limits changed line up anew. Only zones with messages in flight can be at a default
+        limit."""
+        old, self.pool = self.pool.tenants, pool
+        changed = [name for name in old.keys() | pool.tenants.keys() if old.get(name) != pool.tenants.get(name)]
+        for tenant in sorted(map(encode_tenant, changed)):
+            self._withdraw(self.tenants, tenant)
+            self._offer_tenant(tenant)
+        after = b""
+        for _ in range(REOFFERED_MAX):
+            if (item := self._in_flight.first(after=after)) is None:
+                break
+            self.offer(cut_zone(item))
+            after = cut_zone(item) + END
+
+    def _offer_tenant(self, tenant: bytes) -> bool:
+        """True if it has lined up now."""
+        limits = self._get_limits(tenant)
+        if (
+            limits.is_paused
+            or self.zones.first(tenant) is None
+            or (limits.concurrency and self._in_flight.count(tenant) >= limits.concurrency)
+            or (limits.rate and self._delivered.get(tenant, 0) >= limits.rate)
+        ):
+            self._withdraw(self.tenants, tenant)
+        elif tenant not in self._by_path:
+            time = self._virtual_time + STRIDE // limits.weight
+            self._enter(self.tenants, tenant, time.to_bytes(_TIME_BYTES) + self._next_turn() + tenant)
+            return True
+        return False
+
+    def _get_limits(self, tenant: bytes) -> Limits:
+        return self.pool.get_limits(decode_name(tenant))
+
+    def _next_turn(self) -> bytes:
+        self._turn += 1
+        return self._turn.to_bytes(_TURN_BYTES)
+
+    def _enter(self, line: SortedSet, path: bytes, pointer: bytes) -> None:
+        self._by_path[path] = pointer
+        line.add(pointer)
+
+    def _withdraw(self, line: SortedSet, path: bytes) -> None:
+        if (pointer := self._by_path.pop(path, None)) is not None:
+            line.remove(pointer)

@@ -1,0 +1,60 @@
+"""How both caches name a pool's tenants and zones, so that each is one range of a sorted set:
+
+    tenant acme          acme \\0
+    zone acme            acme \\0 \\0
+    zone acme/user-17    acme \\0 /user-17 \\0
+
+Names are printable ASCII, and what follows a path in a set never begins with END.
+"""
+
+from __future__ import annotations
+
+from cqs.pool import Selection, unpack_digest
+
+END = b"\xff"
+"""Appended to a path, it is above everything under that path."""
+_NOTHING = b"\x7f"
+
+
+def encode_tenant(tenant: str) -> bytes:
+    return tenant.encode() + b"\0"
+
+
+def encode_zone(zone: str | None) -> bytes:
+    tenant, slash, rest = (zone or "").partition("/")
+    return f"{tenant}\0{slash}{rest}\0".encode()
+
+
+def encode_key(zone: str | None, sequence: int) -> bytes:
+    """Identifies a message's key within its pool."""
+    return encode_zone(zone) + b"%d" % unpack_digest(sequence)
+
+
+def encode_selection(selection: Selection) -> bytes:
+    """What the paths of the selected zones, and of no others, begin with."""
+    starts = [selection.prefix.replace("/", "\0/", 1).encode()]
+    if selection.tenant is not None:
+        starts.append(encode_tenant(selection.tenant))
+    if selection.zone is not None:
+        starts.append(encode_zone(selection.zone))
+    longest = max(starts, key=len)
+    return longest if all(map(longest.startswith, starts)) else _NOTHING
+
+
+def encode_after(name: str | None, *, is_zone: bool) -> bytes:
+    """Where a listing continues that has reached this tenant or zone; None = at the start."""
+    return b"" if name is None else (encode_zone(name) if is_zone else encode_tenant(name)) + END
+
+
+def cut_tenant(item: bytes) -> bytes:
+    """The tenant's path at the start of a set's item."""
+    return item[: item.index(0) + 1]
+
+
+def cut_zone(item: bytes) -> bytes:
+    """The zone's path at the start of a set's item."""
+    return item[: item.index(0, item.index(0) + 1) + 1]
+
+
+def decode_name(path: bytes) -> str:
+    return path.replace(b"\0", b"").decode()

@@ -1,0 +1,95 @@
+"""A pool: a standard queue that serves its tenants, and each tenant's zones, in turns (QuiCK).
+
+    pool ─┬─ tenant acme ─┬─ zone acme/user-17     messages by priority, then by vesting time
+          │               └─ zone acme/user-90
+          └─ tenant ""  ──── zone ""               local items: messages without a group
+
+A zone is a message group, and its tenant the part of its name before the first `/`. Neither is created or deleted.
+
+A pool's message has no FIFO sequence number. Its `sequence` holds what a cache must know of its attributes, so that a
+fill reads no contents: the priority in the last decimal digit, and a digest of the key in the others. 0 means the
+default priority and no key, which suits messages that were sent before their queue became a pool.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+
+import msgspec
+
+PRIORITY_DEFAULT, PRIORITY_MAX = 5, 9
+WEIGHT_MAX = 100
+_DIGEST_MAX = 1 << 59
+
+
+class TenantLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """None = the pool's default; 0 = no limit. `concurrency` counts messages in flight, `rate` deliveries a second."""
+
+    weight: int | None = None
+    concurrency: int | None = None
+    rate: int | None = None
+    is_paused: bool | None = None
+
+
+class Limits(msgspec.Struct, frozen=True):
+    """The limits in effect for a tenant."""
+
+    weight: int
+    concurrency: int
+    rate: int
+    is_paused: bool
+
+
+_DEFAULTS = TenantLimits()
+
+
+class Pool(msgspec.Struct, frozen=True, kw_only=True):
+    """A pool's settings; 0 = no limit. `version` is above 0 and grows with each change."""
+
+    version: int = 1
+    dequeue_max: int = 1
+    zone_concurrency: int = 0
+    tenant_concurrency: int = 0
+    tenant_rate: int = 0
+    tenants: dict[str, TenantLimits] = {}
+    """Those with limits of their own."""
+
+    def get_limits(self, tenant: str) -> Limits:
+        own = self.tenants.get(tenant, _DEFAULTS)
+        return Limits(
+            own.weight or 1,
+            self.tenant_concurrency if own.concurrency is None else own.concurrency,
+            self.tenant_rate if own.rate is None else own.rate,
+            bool(own.is_paused),
+        )
+
+    @property
+    def may_block(self) -> bool:
+        """Whether a message in flight can hold up others."""
+        return bool(self.zone_concurrency or self.tenant_concurrency or self.tenants)
+
+
+class Selection(msgspec.Struct, frozen=True, kw_only=True):
+    """Some of a pool's zones: those that match all fields. `prefix` is of the zone's whole name."""
+
+    tenant: str | None = None
+    zone: str | None = None
+    prefix: str = ""
+
+
+def tenant_of(zone: str | None) -> str:
+    return zone.partition("/")[0] if zone else ""
+
+
+def pack_sequence(priority: int, key: str | None) -> int:
+    digest = 0 if key is None else int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) % _DIGEST_MAX + 1
+    return digest * 10 + (priority - PRIORITY_DEFAULT) % 10
+
+
+def unpack_priority(sequence: int) -> int:
+    return (sequence + PRIORITY_DEFAULT) % 10
+
+
+def unpack_digest(sequence: int) -> int:
+    """0 = the message has no key."""
+    return sequence // 10

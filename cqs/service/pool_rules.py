@@ -1,0 +1,108 @@
+"""The tags that make a queue a pool, and the attributes that mean something in one. Checks raise InvalidParameterValue,
+which says what is allowed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from decimal import Decimal, InvalidOperation
+
+import msgspec
+
+from cqs.errors import InvalidParameterValue, UnsupportedOperation
+from cqs.message import Attribute
+from cqs.pool import PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
+from cqs.queue import Queue
+
+POOL_TAG = "cqs:pool"
+PRIORITY, DELIVER_AT, KEY, REASON = "cqs.priority", "cqs.deliver-at", "cqs.key", "cqs.reason"
+LIMIT_MAX = 1_000_000
+KEY_LENGTH_MAX = 256
+RETENTION_MARGIN_MS = 3_600_000
+"""The least time that a message with DELIVER_AT has left to be processed."""
+_NUMBER_TAGS = {
+    "cqs:dequeue-max": ("dequeue_max", 1, 10),
+    "cqs:zone-concurrency": ("zone_concurrency", 0, LIMIT_MAX),
+    "cqs:tenant-concurrency": ("tenant_concurrency", 0, LIMIT_MAX),
+    "cqs:tenant-rate": ("tenant_rate", 0, LIMIT_MAX),
+}
+TAGS = (POOL_TAG, *_NUMBER_TAGS)
+
+
+def parse_tags(tags: Mapping[str, str]) -> Pool | None:
+    """The pool that the tags describe, without version and tenants; None if they make none."""
+    switch = tags.get(POOL_TAG, "false")
+    if switch not in ("true", "false"):
+        raise InvalidParameterValue.of(switch, "TagValue", f"{POOL_TAG} is true or false.")
+    numbers = {}
+    for tag, (field, least, most) in _NUMBER_TAGS.items():
+        if (text := tags.get(tag)) is not None:
+            if not (text.isascii() and text.isdigit() and least <= int(text) <= most):
+                reason = f"{tag} is a whole number from {least} to {most}{'' if least else '; 0 means no limit'}."
+                raise InvalidParameterValue.of(text, "TagValue", reason)
+            numbers[field] = int(text)
+    return msgspec.structs.replace(Pool(), **numbers) if switch == "true" else None
+
+
+def require_pool(queue: Queue) -> Pool:
+    """Raises UnsupportedOperation if the queue is none."""
+    if queue.pool is None:
+        raise UnsupportedOperation(f"{queue.name} is not a pool. The tag {POOL_TAG}=true makes a standard queue one.")
+    return queue.pool
+
+
+def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: int) -> None:
+    _read_priority(attributes)
+    read_key(attributes)
+    ahead_ms = max(0, retention_ms - RETENTION_MARGIN_MS)
+    if (at_ms := read_deliver_at(attributes)) > now_ms + ahead_ms:
+        reason = f"Must be at most {ahead_ms // 1_000} s from now: the queue's retention less an hour."
+        raise InvalidParameterValue.of(at_ms, DELIVER_AT, reason)
+
+
+def read_sequence(attributes: Sequence[Attribute]) -> int:
+    """The `sequence` of a message in a pool. Never raises: one that comes from another queue was not checked, and what
+    is invalid in it means nothing."""
+    priority, key = PRIORITY_DEFAULT, None
+    with suppress(InvalidParameterValue):
+        priority = _read_priority(attributes)
+    with suppress(InvalidParameterValue):
+        key = read_key(attributes)
+    return pack_sequence(priority, key)
+
+
+def read_key(attributes: Sequence[Attribute]) -> str | None:
+    allowed = f"Must be a String of 1 to {KEY_LENGTH_MAX} characters."
+    key = _read(attributes, KEY, "String", allowed)
+    if key is not None and not 1 <= len(key) <= KEY_LENGTH_MAX:
+        raise InvalidParameterValue.of(key[:100], KEY, allowed)
+    return key
+
+
+def read_deliver_at(attributes: Sequence[Attribute]) -> int:
+    """0 = it has none."""
+    return _read_number(attributes, DELIVER_AT, 0, 1 << 48, "Must be a Number: a Unix time in whole milliseconds.")
+
+
+def _read_priority(attributes: Sequence[Attribute]) -> int:
+    allowed = f"Must be a whole Number from 0 (first) to {PRIORITY_MAX}."
+    return _read_number(attributes, PRIORITY, PRIORITY_DEFAULT, PRIORITY_MAX, allowed)
+
+
+def _read_number(attributes: Sequence[Attribute], name: str, default: int, most: int, allowed: str) -> int:
+    text = _read(attributes, name, "Number", allowed)
+    if text is None:
+        return default
+    with suppress(InvalidOperation):
+        if 0 <= (number := Decimal(text)) <= most and number == int(number):
+            return int(number)
+    raise InvalidParameterValue.of(text[:100], name, allowed)
+
+
+def _read(attributes: Sequence[Attribute], name: str, data_type: str, allowed: str) -> str | None:
+    for attribute in attributes:
+        if attribute.name == name:
+            if attribute.data_type.partition(".")[0] != data_type:
+                raise InvalidParameterValue.of(f"of type {attribute.data_type[:100]}", name, allowed)
+            return attribute.value.decode(errors="replace")
+    return None

@@ -1,0 +1,32 @@
+"""Stores messages in a pool, by their priority and key."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from cqs.errors import ServiceUnavailable
+from cqs.message import Message
+from cqs.pool import pack_sequence, unpack_priority
+from cqs.queue import Queue
+from cqs.service import pool_rules
+from cqs.service.engine import Engine
+
+
+async def append(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[str | ServiceUnavailable]:
+    """Returns for each message its id, that of the message which has its key, or the error that tells its sender to try
+    again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache."""
+    messages = [
+        replace(one, sequence=pool_rules.read_sequence(one.attributes)) if one.attributes else one for one in messages
+    ]
+    results: list[str | ServiceUnavailable] = []
+    for message, stored in zip(messages, await engine.coherence.pools.append(queue, messages), strict=True):
+        if stored is None:
+            results.append(ServiceUnavailable("Another send with this key is under way. Send it again."))
+            continue
+        if stored is not message and pool_rules.read_key(stored.attributes) != pool_rules.read_key(message.attributes):
+            stored = replace(message, sequence=pack_sequence(unpack_priority(message.sequence), None))  # same digest
+            await engine.coherence.write_path.append(queue, [stored])
+        results.append(stored.message_id)
+    return results

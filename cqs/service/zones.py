@@ -1,0 +1,96 @@
+"""Lists and purges a pool's tenants and zones, at a cost that does not depend on the rest of the pool.
+
+Functions raise UnsupportedOperation if the queue is no pool, InvalidParameterValue, ServiceUnavailable while the cache
+is not ready, CacheUnavailable and StoreUnavailable.
+"""
+
+from __future__ import annotations
+
+from cqs import limits
+from cqs.cache.interface import Backlog, Page, State
+from cqs.errors import InvalidParameterValue
+from cqs.pool import Selection
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.service.pool_rules import require_pool
+from cqs.sharding.shard import shard_of
+
+PAGE_MAX = 100
+PURGED_AT_ONCE, PURGED_MAX = 500, 20_000
+_ADDRESS_BYTES = 16
+
+
+def check_tenant(name: str) -> None:
+    _check_name("Tenant", name)
+    if "/" in name:
+        raise InvalidParameterValue.of(name, "Tenant", "A tenant is the part of a zone's name before the first /.")
+
+
+def _check_name(parameter: str, name: str) -> None:
+    if name and not limits.GROUP_OR_DEDUP_ID.fullmatch(name):
+        reason = "Must be at most 128 ASCII letters, digits and punctuation characters."
+        raise InvalidParameterValue.of(name[:200], parameter, reason)
+
+
+async def _open(engine: Engine, queue: Queue, selection: Selection, *, is_acting: bool = False) -> None:
+    require_pool(queue)
+    check_tenant(selection.tenant or "")
+    _check_name("Zone", selection.zone or "")
+    _check_name("Prefix", selection.prefix)
+    await engine.coherence.pools.wait_until_ready(queue, is_acting=is_acting)
+
+
+async def list_tenants(
+    engine: Engine, queue: Queue, prefix: str, after: str | None, limit: int
+) -> tuple[list[Backlog], bool]:
+    """Tenants that have messages or limits of their own, by name from above `after`; and whether there are more."""
+    selection = Selection(prefix=prefix)
+    await _open(engine, queue, selection)
+    if "/" in prefix:
+        return [], False
+    limited = (name for name in require_pool(queue).tenants if name.startswith(prefix))
+    found = {name: Backlog(name) for name in limited if after is None or name > after}
+    found |= {
+        one.name: one for one in await engine.cache.list_backlogs(shard_of(queue), selection, after, limit + 1, False)
+    }
+    return [found[name] for name in sorted(found)[:limit]], len(found) > limit
+
+
+async def list_zones(
+    engine: Engine, queue: Queue, selection: Selection, after: str | None, limit: int
+) -> tuple[list[Backlog], bool]:
+    """Zones that have messages, by tenant and name from above `after`; and whether there are more."""
+    await _open(engine, queue, selection)
+    found = await engine.cache.list_backlogs(shard_of(queue), selection, after, limit + 1, True)
+    return found[:limit], len(found) > limit
+
+
+async def read_page(
+    engine: Engine, queue: Queue, selection: Selection, state: State, after: int | None, limit: int
+) -> Page:
+    """The selected messages in that state, zone by zone. A cursor is a position of the cache, behind a leading 1."""
+    await _open(engine, queue, selection)
+    shard = shard_of(queue)
+    start = b"" if after is None else after.to_bytes((after.bit_length() + 7) // 8)[1:]
+    positions = await engine.cache.scan_zones(shard, selection, [state], start, limit + 1)
+    entries = await engine.cache.lookup(shard, list(map(_to_address, positions[:limit])))
+    cursors = [int.from_bytes(b"\1" + position) for position in positions[:limit]]
+    kept = [(one, cursor) for one, cursor in zip(entries, cursors, strict=True) if one and one.state is state]
+    return Page([one for one, _ in kept], cursors[-1] if len(positions) > limit else None, [at for _, at in kept])
+
+
+async def purge(engine: Engine, queue: Queue, selection: Selection) -> tuple[int, bool]:
+    """Deletes the selected messages in every state, about PURGED_MAX at most. Returns how many, and whether there are
+    more. A failed call may be partly done; also raises OutcomeUnknown."""
+    count = 0
+    while True:
+        await _open(engine, queue, selection, is_acting=True)
+        positions = await engine.cache.scan_zones(shard_of(queue), selection, list(State), b"", PURGED_AT_ONCE)
+        if not positions or count >= PURGED_MAX:
+            return count, bool(positions)
+        queue = await engine.coherence.write_path.delete(queue, list(map(_to_address, positions)))
+        count += len(positions)
+
+
+def _to_address(position: bytes) -> int:
+    return int.from_bytes(position[-_ADDRESS_BYTES:])
