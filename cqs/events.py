@@ -90,6 +90,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     generation: int = 0
     """With `uid`: the queue's incarnation and how often it had been purged."""
     is_fifo: bool = False
+    is_pool: bool = False
     address: str = ""
     """The message's address as text, which is its message id unless the message was moved; globally unique."""
     message_id: str = ""
@@ -97,8 +98,9 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """MD5 of the body."""
     bytes: int = 0
     tenant: str = ""
-    """MessageGroupId."""
+    """MessageGroupId; in a pool that is the zone, whose tenant is the part before the first slash."""
     sequence: int = 0
+    """FIFO queues only."""
     sent_ms: int = 0
     visible_ms: int = 0
     begun_ms: int = 0

@@ -26,6 +26,7 @@ from spark_jobs.checks.deliveries import (
     find_resends,
     find_resurrected,
 )
+from spark_jobs.checks.fairness import measure_fairness, measure_tenants
 from spark_jobs.checks.fifo import find_fifo_violations
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.groups import COUNTS, GROUPS, group_figures, group_latencies, select_lost, without_loss
@@ -51,7 +52,14 @@ from spark_jobs.checks.loss import (
     with_doubt,
 )
 from spark_jobs.checks.missing_nodes import count_missing_node_signs, measure_skew
-from spark_jobs.checks.order import ORDER_RECEIVED, ORDER_SENT, measure_order, measure_order_by, rank_messages
+from spark_jobs.checks.order import (
+    IS_PLACED,
+    ORDER_RECEIVED,
+    ORDER_SENT,
+    measure_order,
+    measure_order_by,
+    rank_messages,
+)
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled, reconcile
 from spark_jobs.checks.verdict import Verdict, decide_verdict
 from spark_jobs.checks.window import Window, count_too_old, filter_by_time, filter_findings, filter_messages
@@ -141,12 +149,10 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
         )
         lifecycles, events = filter_messages(lifecycles, window), filter_by_time(journal.events, window)
         told = filter_by_time(transitions, window, "time_ms")
-        places = rank_messages(
-            lifecycles.where("is_known AND deliveries > 0"), ["uid"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/order"
-        )
+        places = rank_messages(lifecycles.where(IS_PLACED), ["uid"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/order")
         lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
         groups = _groups(events, lifecycles, found, places, stage, lost_kinds)
-        tables = _tables(told, lifecycles, found, places, output, rules)
+        tables = _tables(told, lifecycles, found, places, output, rules) | _pool_tables(lifecycles, output)
         skew_ms = measure_skew(journal.events, transitions)
     finally:
         transitions.unpersist()
@@ -226,15 +232,14 @@ def _groups(
     stage: str,
     lost_kinds: Sequence[Kind],
 ) -> dict[str, DataFrame]:
-    first = lifecycles.where("is_known AND deliveries > 0")
+    first = lifecycles.where(IS_PLACED)
     order = materialize(measure_order(places, ["uid"], f"{stage}/order"), f"{stage}/by_queue")
     groups = {}
     for name, by in GROUPS.items():
         ranked = order if by == QUEUE else measure_order_by(order, first, by, f"{stage}/order_{name}")
         called = count_receives(events, ["uid"]) if by == QUEUE else None
-        figures = group_figures(
-            lifecycles, found, by, order=ranked.drop("messages"), called=called, lost_kinds=lost_kinds
-        )
+        placed = ranked.withColumnRenamed("messages", "placed")
+        figures = group_figures(lifecycles, found, by, order=placed, called=called, lost_kinds=lost_kinds)
         groups[name] = materialize(figures, f"{stage}/{name}")
     return groups
 
@@ -264,17 +269,33 @@ def _tables(
     }
 
 
+def _pool_tables(lifecycles: DataFrame, output: str) -> dict[str, list[dict[str, Any]]]:
+    """The pools, and those of their tenants that fared worst. Without pools, no earlier run's tables remain."""
+    pooled = lifecycles.where("is_pool")
+    if pooled.isEmpty():
+        for name in ("pools", "pool_tenants"):
+            shutil.rmtree(Path(output) / name, ignore_errors=True)
+        return {"pools": [], "pool_tenants": []}
+    tenants = write_parquet(measure_tenants(pooled, f"{output}/stage/fairness"), f"{output}/pool_tenants")
+    pools = write_parquet(measure_fairness(tenants), f"{output}/pools")
+    worst = tenants.orderBy(F.asc_nulls_last("share"), F.desc("p99"), *QUEUE, "tenant")
+    return {
+        "pools": _rows(pools.orderBy(F.desc("received"), *QUEUE).limit(ROWS_SHOWN)),
+        "pool_tenants": _rows(worst.limit(ROWS_SHOWN)),
+    }
+
+
 def _totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> Totals:
-    """Order is the mean over all queues, weighted by their messages."""
+    """Order is the mean over all queues but pools, weighted by their messages."""
     counts = [F.coalesce(F.sum(name), F.lit(0)).alias(name) for name in COUNTS]
     summed = queues.agg(*counts).collect()[0].asDict()
     kinds = {row["kind"]: row["amount"] for row in found.groupBy("kind").agg(F.sum("amount").alias("amount")).collect()}
     kinds.pop(Kind.DUPLICATE.value, None)
     means = [
-        F.coalesce(F.sum(F.col(name) * F.col("received")) / F.sum("received"), F.lit(0.0)).alias(name)
+        F.coalesce(F.sum(F.col(name) * F.col("placed")) / F.sum("placed"), F.lit(0.0)).alias(name)
         for name in ("out_of_order", "displacement")
     ]
-    order = queues.where("received > 0").agg(*means).collect()[0].asDict()
+    order = queues.where("placed > 0").agg(*means).collect()[0].asDict()
     return Totals(**summed, **order, found=kinds, lost_twice=twice_in(found, lost_kinds))
 
 

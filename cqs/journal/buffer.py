@@ -12,7 +12,8 @@ it cheaper than later, and the journal keeps no body alive. Each `add` notes its
 one more function call.
 
 Not the body but its length and its digest are kept. The digest is already known if the body has been in memory since it
-was sent; a body read from the store is hashed again.
+was sent; a body read from the store is hashed again. Outside FIFO queues a message's `sequence` is not kept: it holds a
+pool's priority and key, also after a move out of the pool.
 """
 
 from __future__ import annotations
@@ -109,8 +110,9 @@ class _Sends(EventBatch):
         addresses, digests, sizes = self.things, self._digests, self._numbers
         for one in things:
             if one.group or one.visible_ms or one.attributes or one.sequence or one.moved_id:
+                sequence = one.sequence if queue.settings.is_fifo else 0
                 stated = {each.name: each.value[:STATED_MAX] for each in one.attributes if each.name in _ATTRIBUTES}
-                self._rare[len(addresses)] = one.group or "", one.sequence, one.visible_ms, one.moved_id or "", stated
+                self._rare[len(addresses)] = one.group or "", sequence, one.visible_ms, one.moved_id or "", stated
             body = one.body
             addresses.append(one.address)
             digests += one.md5 or _digest_of(body)
@@ -146,7 +148,7 @@ class _Receives(EventBatch):
         addresses, digests, numbers = self.things, self._digests, self._numbers
         for one in things:
             if one.group or one.sequence:
-                self._rare[len(addresses)] = one.group or "", one.sequence
+                self._rare[len(addresses)] = one.group or "", one.sequence if queue.settings.is_fifo else 0
             if (message := one.message) is not None:
                 digests += message.md5 or _digest_of(message.body)
             addresses.append(one.address)
@@ -273,6 +275,7 @@ def _indexed(queues: Sequence[Queue]) -> tuple[list[Place], list[int]]:
         if queue is not last:
             last, index = queue, known.setdefault(id(queue), len(places))
             if index == len(places):
-                places.append((queue.account, queue.name, queue.uid, queue.generation, queue.settings.is_fifo))
+                kind = queue.settings.is_fifo, queue.pool is not None
+                places.append((queue.account, queue.name, queue.uid, queue.generation, *kind))
         indexes.append(index)
     return places, indexes

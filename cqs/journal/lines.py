@@ -38,7 +38,7 @@ Call = tuple[int, int, int, Place, Any]
 def of_calls(event: str, calls: Sequence[Call]) -> Fields:
     """Number, time, queue and shared values of each event."""
     firsts, sizes, at_ms, queues, common = zip(*calls, strict=True)
-    where = _named(("account", "queue", "uid", "generation", "is_fifo"), queues)
+    where = _named(("account", "queue", "uid", "generation", "is_fifo", "is_pool"), queues)
     columns = shortened({"at_ms": at_ms} | where | _of_common(event, common, firsts))
     if sum(sizes) == len(sizes):
         return {"number": firsts} | columns

@@ -16,7 +16,7 @@ from pyspark.sql import functions as F
 
 from cqs.events import EventName
 from spark_jobs.common.staging import broadcast_if_small, materialize
-from spark_jobs.journal.tables import ARRIVED, QUEUE, hide_ms, is_event
+from spark_jobs.journal.tables import ARRIVED, QUEUE, hide_ms, is_event, with_pool_tenant
 
 _LABELS = ["tenant", "run", "sender"]
 _LABEL = ["label_1", "label_2"]
@@ -30,7 +30,7 @@ _RECEIVES = (EventName.RECEIVED, EventName.FROM_STORE)
 _LIFECYCLE = [
     *("address", *QUEUE, "generation", "is_fifo", "tenant", "sequence", "run", "sender", "index", "is_known"),
     *("is_arrival", *BODY, "md5", "sent_ms", "visible_ms", "deliveries", "first_place", "first_received_ms"),
-    *("received_md5_min", "received_md5_max", "deleted_ms", "expired_ms", "moved_ms"),
+    *("received_md5_min", "received_md5_max", "deleted_ms", "expired_ms", "moved_ms", "is_pool"),
 ]
 GONE_MS = 60_000
 """A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
@@ -66,6 +66,7 @@ def summarize_messages(message_events: DataFrame) -> DataFrame:
             *[F.max(name).alias(name) for name in ("uid", "is_fifo", "sequence", "index")],
             *[at_start(name) for name in ("generation", *_LABEL)],
             *_begin_columns(begins),
+            _is_pool(),
             F.count_if(receives).alias("receives"),
             F.count_if(is_event(EventName.GIVEN_BACK)).alias("given_back"),
             F.min(hide_ms()).alias("hide_ms"),
@@ -101,6 +102,7 @@ def build_lifecycles(transitions: DataFrame) -> DataFrame:
         .agg(
             *[at_start(name) for name in names],
             *_begin_columns(begins),
+            _is_pool(),
             F.max(F.when(begins, F.col("md5"))).alias("md5"),
             F.count_if(delivers).alias("deliveries"),
             F.min(F.when(delivers, F.col("receive_number"))).alias("first_place"),
@@ -110,6 +112,7 @@ def build_lifecycles(transitions: DataFrame) -> DataFrame:
             *_end_columns(),
         )
         .select(*_LIFECYCLE)
+        .transform(with_pool_tenant)
     )
 
 
@@ -128,7 +131,7 @@ def build_simple_lifecycles(sums: DataFrame, message_events: DataFrame, stage: s
         **{name: F.coalesce(name, F.lit("")) for name in _LABELS},
     }
     named = sums.where("NOT is_eventful").join(queues, "uid").join(labels, _LABEL, "left")
-    return named.select([told.get(name, F.col(name)).alias(name) for name in _LIFECYCLE])
+    return with_pool_tenant(named.select([told.get(name, F.col(name)).alias(name) for name in _LIFECYCLE]))
 
 
 def find_purges(events: DataFrame) -> DataFrame:
@@ -180,6 +183,11 @@ def _begin_columns(begins: Column) -> list[Column]:
         F.min(F.when(begins, F.col("at_ms"))).alias("sent_ms"),
         F.max(F.when(begins, F.col("visible_ms"))).alias("visible_ms"),
     ]
+
+
+def _is_pool() -> Column:
+    """By any event, since a queue may become a pool while the message waits. Null in a stream's older state."""
+    return F.coalesce(F.max("is_pool"), F.lit(False)).alias("is_pool")
 
 
 def _end_columns() -> list[Column]:

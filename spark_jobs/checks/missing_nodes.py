@@ -2,7 +2,8 @@
 Whatever such a journal could explain is not a violation (`spark_jobs.checks.verdict`).
 
     unsent       a message has events, but no send
-    unreceived   a message was deleted without a receive, although its receipt handle came from one
+    unreceived   a message was deleted without a receive, although its receipt handle came from one. Not in a pool,
+                 where a cancel or the purge of a zone needs none
     untaken      receive numbers of a queue are missing: the cache assigns them consecutively, whichever node asks
     silent       a queue has sends but no receive, not even an empty one
 
@@ -28,7 +29,7 @@ def count_missing_node_signs(events: DataFrame, taken: DataFrame, lifecycles: Da
     fate."""
     told = lifecycles.agg(
         F.count_if(~F.col("is_known")).alias("unsent"),
-        F.count_if(F.col("is_known") & (F.col("deliveries") == 0) & (F.col("fate") == "deleted")).alias("unreceived"),
+        F.count_if(F.expr("is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_pool")).alias("unreceived"),
     )
     signs: dict[str, int] = told.collect()[0].asDict()
     return signs | {"untaken": _untaken(taken), "silent": _silent(events)}

@@ -25,7 +25,8 @@ The sorted rows are staged as Parquet together with their places, because repeat
 differently.
 
 The sent place is the order of addresses (in a FIFO queue, of sequence numbers); the received place is the order of
-receive numbers, which come from a counter of the cache and not from a clock.
+receive numbers, which come from a counter of the cache and not from a clock. Messages of pools have no places:
+their order is that of turns and priorities (`spark_jobs.checks.fairness`).
 """
 
 from __future__ import annotations
@@ -86,6 +87,8 @@ if TYPE_CHECKING:
 ORDER_SENT = ["sequence", "address"]
 """Lifecycles in the order of sends: by sequence number in a FIFO queue, by address in others."""
 ORDER_RECEIVED = ["first_place", "first_received_ms", "address"]
+IS_PLACED = "is_known AND deliveries > 0 AND NOT is_pool"
+"""The lifecycles whose order is measured."""
 _GROUP = "received_base"
 
 

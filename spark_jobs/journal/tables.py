@@ -89,7 +89,7 @@ _RECEIVES = [EventName.RECEIVED.value, EventName.FROM_STORE.value]
 _EVENT_COLUMNS = [
     *("address", "event", "node", "incarnation", "number", "at_ms", *QUEUE, "generation", "is_fifo", "tenant"),
     *("sequence", "md5", "bytes", "message_id", "sent_ms", "visible_ms", "begun_ms", "run", "sender", "index"),
-    *("receiver_id", "call", "receive_number", "receive_count", "received_ms", "hidden_until_ms"),
+    *("receiver_id", "call", "receive_number", "receive_count", "received_ms", "hidden_until_ms", "is_pool"),
 ]
 
 
@@ -109,7 +109,13 @@ def select_message_events(events: DataFrame) -> DataFrame:
     message may no longer hold up its FIFO group."""
     is_doubt = is_event(EventName.DOUBTFUL) & F.col("is_fifo")
     own = events.where(is_event(*_KINDS, EventName.GIVEN_BACK) | is_doubt).select(*_EVENT_COLUMNS)
-    return union_all(own, select_arrivals(events))
+    return union_all(with_pool_tenant(own), select_arrivals(events))
+
+
+def with_pool_tenant(rows: DataFrame) -> DataFrame:
+    """In rows of pools, replaces the zone in `tenant` by the zone's tenant (`cqs.pool.tenant_of`)."""
+    tenant = F.when(F.col("is_pool"), F.substring_index("tenant", "/", 1)).otherwise(F.col("tenant"))
+    return rows.withColumn("tenant", tenant)
 
 
 def build_simple_transitions(message_events: DataFrame) -> DataFrame:
@@ -171,7 +177,7 @@ def with_time(message_events: DataFrame) -> DataFrame:
 
 
 def select_arrivals(events: DataFrame) -> DataFrame:
-    """The arrivals of moved messages in the other queue."""
+    """The arrivals of moved messages in the other queue. Only their later events tell whether that is a pool."""
     moved = events.where(is_event(EventName.MOVED))
     renamed = {
         "event": F.lit(ARRIVED),
@@ -180,6 +186,7 @@ def select_arrivals(events: DataFrame) -> DataFrame:
         "uid": F.col("to_uid"),
         "generation": F.col("to_generation"),
         "is_fifo": F.col("sequence") > 0,
+        "is_pool": F.lit(False),
         "receive_number": F.lit(0).cast("long"),
     }
     return moved.select([renamed.get(name, F.col(name)).alias(name) for name in _EVENT_COLUMNS])

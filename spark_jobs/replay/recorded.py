@@ -28,6 +28,7 @@ from pyspark.sql import Column, DataFrame, SparkSession, Window
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
+from cqs.limits import DELAY_S_MAX
 from cqs.util.plural import counted
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import NoJournal
@@ -129,7 +130,7 @@ def extract_sends(events: DataFrame) -> DataFrame:
     first = sent.agg(F.min("at_ms").alias("first_ms"))
     group = Window.partitionBy("account", "queue", "tenant").orderBy("sequence")
     so_far_ms = F.max("at_ms").over(group.rowsBetween(Window.unboundedPreceding, 0))
-    delay_ms = F.greatest(F.col("visible_ms") - F.col("sent_ms"), F.lit(0))
+    delay_ms = F.least(F.greatest(F.col("visible_ms") - F.col("sent_ms"), F.lit(0)), F.lit(DELAY_S_MAX * 1_000))
     standard = sent.where(~F.col("is_fifo")).withColumns({"told_ms": F.col("at_ms"), "delay_ms": delay_ms})
     fifo = sent.where("is_fifo").withColumns({"told_ms": so_far_ms, "delay_ms": F.lit(0)})
     return (

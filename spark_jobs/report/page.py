@@ -53,7 +53,7 @@ def render_groups(tables: Mapping[str, _Rows]) -> str:
 def _group_section(kind: str, rows: _Rows) -> str:
     if not any(row[kind] for row in rows):
         return ""
-    shown = [{**row, "percent": 100 * row["out_of_order"]} for row in rows[:GROUPS_SHOWN]]
+    shown = [{**row, **_order_of(row)} for row in rows[:GROUPS_SHOWN]]
     names = [str(row[kind]) or f"(no {kind})" for row in shown]
     drawn = "".join(
         f"<h3>{heading}</h3>{bars(names, Series(heading, [row[column] for row in shown], css))}"
@@ -66,6 +66,41 @@ def _group_section(kind: str, rows: _Rows) -> str:
     fates = f"<h3>What became of the messages</h3>{table(head | _FATES, shown)}"
     times = f"<h3>Order and latency</h3>{table(head | _TIMES | calls, shown)}"
     return section(f"{kind.title()}s", more + drawn + fates + times)
+
+
+def _order_of(row: Mapping[str, Any]) -> dict[str, float | None]:
+    """A group whose order was not measured, such as a pool, shows none."""
+    if row.get("placed") == 0:
+        return {"percent": None, "displacement": None}
+    return {"percent": 100 * row["out_of_order"]}
+
+
+_POOLS = {"account": "account", "queue": "pool", "tenants": "tenants", "received": "received", "fairness": "fairness"}
+_POOL_TENANTS = {
+    "queue": "pool",
+    "tenant": "tenant",
+    "acknowledged": "acknowledged",
+    "received": "received",
+    "p50": "p50 ms",
+    "p99": "p99 ms",
+    "max": "max ms",
+    "share": "share",
+}
+_FAIRNESS = (
+    "Fairness is Jain's index of the tenants' shares: 1 if all are equal. A tenant's share is how fast it was served "
+    "while it had messages waiting, relative to round robin and at most 1. Weights, limits and pauses lower it."
+)
+
+
+def _pools(found: Audit) -> str:
+    pools = found.tables.get("pools")
+    if not pools:
+        return ""
+    shown = [{**row, "tenant": row["tenant"] or "(local items)"} for row in found.tables["pool_tenants"][:GROUPS_SHOWN]]
+    is_cut = sum(pool["tenants"] for pool in pools) > GROUPS_SHOWN
+    more = f"<p>The {GROUPS_SHOWN} that fared worst; all are in pool_tenants/ beside this page.</p>" if is_cut else ""
+    waits = f"<h3>Waiting time, from vesting to first delivery</h3>{more}{table(_POOL_TENANTS, shown)}"
+    return section("Pools", f"<p>{_FAIRNESS}</p>{table(_POOLS, pools[:GROUPS_SHOWN])}{waits}")
 
 
 PAGE = "report.html"
@@ -132,6 +167,7 @@ def _page(found: Audit, figures: Mapping[str, Any], before: Mapping[str, Any] | 
         _faults(figures),
         _waits(found),
         _time(found, figures),
+        _pools(found),
         render_groups(found.tables),
         _findings(found),
         _journal(found, figures),

@@ -114,13 +114,12 @@ class _Batch:
         )
         shared = materialize(state.with_shares(lifecycles), f"{self.stage}/shared")
         known = materialize(state.retain_largest(self.before.read("totals", state.TOTALS)), f"{self.stage}/known")
-        counts = materialize(
-            state.count_totals(shared, state.with_shares(transitions), self.skew_ms), f"{self.stage}/counts"
-        )
+        deliveries = state.with_shares(transitions.where("is_delivery"))
+        counts = materialize(state.count_totals(shared, deliveries, self.skew_ms), f"{self.stage}/counts")
         found = state.with_shares(self._fifo(transitions, lifecycles, gone))
         stepped_ms = int(transitions.agg(F.max("stepped_ms")).collect()[0][0] or 0)
         transitions.unpersist()
-        ordered = self._order(shared, known)
+        ordered = self._order(shared.where("NOT is_pool"), known)
         self._latencies(shared, known)
         by = [*QUEUE, "is_closed"]
         found_by = count_findings(found.withColumnRenamed("is_settled", "is_closed"), by)

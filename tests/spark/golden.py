@@ -16,6 +16,7 @@ from cqs.cache.interface import Received
 from cqs.ids import Addresses, text_of
 from cqs.journal.options import JournalOptions
 from cqs.message import Attribute, Message
+from cqs.pool import Pool
 from cqs.queue import Queue, Settings
 from cqs.receipt import Receipt
 from cqs.testing.clock import ManualClock
@@ -63,6 +64,9 @@ class Golden:
         settings = Settings(is_fifo=name.endswith(".fifo"), visibility_ms=VISIBILITY_MS)
         uid = self.rng.getrandbits(47)
         return Queue(account="1" * 12, name=name, region="r", uid=uid, created_ms=1, modified_ms=1, settings=settings)
+
+    def pool(self, name: str) -> Queue:
+        return msgspec.structs.replace(self.queue(name), tags={"cqs:pool": "true"}, pool=Pool())
 
     @property
     def node(self) -> JournalHere:

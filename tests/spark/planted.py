@@ -108,7 +108,7 @@ def _key(queue: Queue, message: Message) -> tuple[int, ...]:
 async def plant(vandal: Vandal, journal: Path, seed: int) -> None:
     """Sends, consumes and purges in the store and the journal, then plants the faults."""
     golden = Golden(journal, seed, rows=100)
-    orders, purged = golden.queue(f"orders-{seed}"), golden.queue(f"purged-{seed}")
+    orders, purged = golden.pool(f"orders-{seed}"), golden.queue(f"purged-{seed}")
     store = vandal.store(golden.clock)
     await store.open()
     for queue in (orders, purged):

@@ -20,6 +20,8 @@ from cqs.journal.buffer import LINES_MAX
 from cqs.journal.files import find_files
 from cqs.journal.journal import BEAT_MS
 from cqs.message import Attribute, Message
+from cqs.pool import Pool
+from cqs.queue import Settings
 from cqs.receipt import Receipt
 from tests.unit.journal.bench import QUEUE, JournalBench
 
@@ -85,6 +87,21 @@ def test_what_clients_choose_is_quoted(bench: JournalBench) -> None:
     sent, received = bench.lines()[1:]
     assert (sent.tenant, sent.sender_id, sent.sender, sent.run) == (hostile, hostile, hostile, "\ufffd\x00")
     assert received.receiver_id == hostile
+
+
+def test_pool_is_marked_and_only_a_fifo_queue_has_sequence_numbers(bench: JournalBench) -> None:
+    pool = msgspec.structs.replace(QUEUE, pool=Pool())
+    fifo = msgspec.structs.replace(QUEUE, settings=Settings(is_fifo=True))
+    message = msgspec.structs.replace(bench.message(), group="acme/1", sequence=3)
+
+    for queue in (pool, QUEUE, fifo):
+        bench.journal.sent(queue, [message])
+        bench.journal.received(queue, [receive_of(message)], is_from_store=False)
+        bench.journal.moved(queue, queue, [(message.address, message)])
+    bench.flush()
+
+    told = [(line.is_pool, line.sequence) for line in bench.lines()[1:]]
+    assert told == [(True, 0)] * 3 + [(False, 0)] * 3 + [(False, 3)] * 3
 
 
 def test_messages_received_together_share_their_call(bench: JournalBench) -> None:
