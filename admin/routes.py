@@ -17,6 +17,7 @@ from .actions import (
     log_in,
     log_out,
     manage_keys,
+    manage_tenants,
     manage_users,
     redrive,
     remove_queues,
@@ -50,6 +51,7 @@ from .views import (
     reports,
     send,
     settings,
+    tenants,
     users,
 )
 
@@ -122,6 +124,12 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_QUEUE + "/policy", change_policy.save, "SetQueuePolicy", policy.retry, "SetQueueAttributes"),
     Action(_QUEUE + "/policy/add", change_policy.add, "AddPermission", policy.retry),
     Action(_QUEUE + "/policy/remove", change_policy.remove, "RemovePermission", policy.retry),
+    Page(_QUEUE + "/tenants", tenants.show_all),
+    Page(_QUEUE + "/tenant", tenants.show),
+    Action(_QUEUE + "/tenant", manage_tenants.set_limits, "SetTenant", tenants.retry),
+    Action(_QUEUE + "/tenant/pause", manage_tenants.set_paused, "SetTenant"),
+    Page(_QUEUE + "/tenant/purge", tenants.confirm_purge, "PurgeZone"),
+    Action(_QUEUE + "/tenant/purge", manage_tenants.purge, "PurgeZone"),
     Page(_QUEUE + "/messages", messages.show),
     Page(_QUEUE + "/messages.csv", message_tables.download_csv),
     Action(_QUEUE + "/messages/chosen", selected_messages.act, "ChangeMessages", permission="DeleteMessage"),

@@ -1,5 +1,5 @@
-"""The message search filter: text, ID, group, attribute, a path in a JSON body, and send time. A message must match
-all given conditions."""
+"""The message search filter: text, ID, group, tenant, attribute, a path in a JSON body, and send time. A message must
+match all given conditions."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ from cqs.service.peek import Filter
 from cqs.util.search import compose
 
 from ..context import RequestContext
+from .tenant import UNGROUPED
 
-FIELDS = ("text", "id", "group", "attribute", "json", "since", "until")
+FIELDS = ("text", "id", "group", "tenant", "attribute", "json", "since", "until")
 _STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")
 
 
@@ -46,10 +47,12 @@ def read_filter(context: RequestContext) -> MessageFilter:
     """The filter in the URL."""
     attribute, has_value, value = context.query("attribute").strip().partition("=")
     path, has_json_value, json_value = context.query("json").strip().partition("=")
+    tenant = context.query("tenant").strip()
     return MessageFilter(
         text=context.query("text") or None,
         message_id=context.query("id").strip().lower() or None,
         group=context.query("group").strip() or None,
+        tenant="" if tenant == UNGROUPED else tenant or None,
         attribute=attribute.strip() or None,
         attribute_value=value.strip() if has_value else None,
         json_path=path.strip() or None,

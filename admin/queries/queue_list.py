@@ -31,7 +31,7 @@ class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     text: str = ""
     kind: str = ""
-    """standard, fifo, dead_letter, source; "" = all."""
+    """standard, fifo, pool, dead_letter, source; "" = all."""
     tag: str = ""
     """`key` or `key=value`."""
     is_full_only: bool = False
@@ -46,6 +46,7 @@ class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
 KINDS = {
     "standard": "Standard",
     "fifo": "FIFO",
+    "pool": "Pools",
     "dead_letter": "Dead-letter queues",
     "source": "With a dead-letter queue",
 }
@@ -197,6 +198,8 @@ def _is_of_kind(engine: Engine, queue: Queue, kind: str) -> bool:
         return bool(engine.registry.sources(queue, "", 1))
     if kind == "source":
         return queue.settings.redrive is not None
+    if kind == "pool":
+        return queue.pool is not None
     return queue.settings.is_fifo == (kind == "fifo")
 
 

@@ -18,13 +18,17 @@ NAMES_MAX = 500
 
 async def show(context: RequestContext) -> web.StreamResponse:
     context.viewer.check("CreateQueue")
-    return _page(context, write_settings(Settings()), name=context.query("name"), tags="")
+    return _page(context, _write_defaults(), name=context.query("name"), tags="")
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """The form again, as it was entered."""
-    values = {field: form.text(field) for field in write_settings(Settings())}
+    values = {field: form.text(field) for field in _write_defaults()}
     return _page(context, values, name=form.text("name"), tags=form.text("tags"), error=str(error), status=422)
+
+
+def _write_defaults() -> dict[str, str]:
+    return write_settings(Settings()) | {"is_pool": ""}
 
 
 def _page(

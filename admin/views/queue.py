@@ -69,7 +69,10 @@ async def _state(context: RequestContext, queue: Queue) -> ShardState | None:
 
 
 async def _groups(context: RequestContext, queue: Queue) -> list[Group]:
-    """The largest groups among the first messages, GROUPS_SCANNED_MAX in each state."""
+    """The largest groups among the first messages, GROUPS_SCANNED_MAX in each state. A pool has exact counts
+    instead, on its page of tenants."""
+    if queue.pool is not None:
+        return []
     try:
         ready, in_flight = [await _by_group(context, queue, state) for state in (State.READY, State.IN_FLIGHT)]
     except CacheUnavailable:

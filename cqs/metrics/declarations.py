@@ -135,6 +135,9 @@ QUEUE_NOISY = _depth(
     "Tenants (message groups) that use more than their share; standard queues.",
     "ApproximateNumberOfNoisyGroups",
 )
+POOL_TENANTS = _depth("pool_ready_tenants", "Tenants that are waiting for their turn; pools.")
+POOL_ZONES = _depth("pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants; pools.")
+POOL_PAUSED = _depth("pool_paused_tenants", "Tenants that are paused; pools.")
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
 QUEUES = _declare("cqs_queues", Kind.GAUGE, "Number of queues.", scope=Scope.SHARED)
 MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tasks.", scope=Scope.SHARED)

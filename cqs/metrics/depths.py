@@ -19,6 +19,8 @@ class Depth(msgspec.Struct, frozen=True, kw_only=True):
     counts: Counts
     retention_ms: int
     is_dead_letter: bool
+    is_pool: bool = False
+    paused_tenants: int = 0
 
     @property
     def messages(self) -> int:

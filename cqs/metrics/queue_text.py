@@ -20,6 +20,7 @@ from cqs.metrics.queues import OTHER, QueueStats
 _PLAIN_MAX = 1_000_000
 """Above this, Prometheus' own libraries write exponents."""
 _STANDARD_ONLY, _FIFO_ONLY = frozenset({d.QUEUE_NOISY}), frozenset({d.QUEUE_GROUPS, d.QUEUE_COUNTERS["deduplicated"]})
+_POOL_ONLY = frozenset({d.POOL_TENANTS, d.POOL_ZONES, d.POOL_PAUSED})
 _LES = (*(f"{float(1 << bits)}" for bits in d.SIZE_BITS), "+Inf")
 
 
@@ -47,6 +48,9 @@ def depths(found: Sequence[Depth], now_ms: int, *, is_openmetrics: bool) -> Iter
         (d.QUEUE_RETENTION, lambda depth: depth.retention_ms / 1_000),
         (d.QUEUE_GROUPS, lambda depth: depth.counts.groups_in_flight),
         (d.QUEUE_NOISY, lambda depth: depth.counts.noisy_groups),
+        (d.POOL_TENANTS, lambda depth: depth.counts.ready_tenants),
+        (d.POOL_ZONES, lambda depth: depth.counts.ready_zones),
+        (d.POOL_PAUSED, lambda depth: depth.paused_tenants),
         (d.QUEUE_DEAD_LETTER, lambda depth: int(depth.is_dead_letter)),
     ]
     labelled = [(depth, f'account="{depth.name.account}",queue="{depth.name.name}"') for depth in found]
@@ -72,6 +76,8 @@ def _sizes(stats: QueueStats, labels: str) -> Iterator[str]:
 
 
 def _applies(metric: d.Metric, depth: Depth) -> bool:
+    if metric in _POOL_ONLY:
+        return depth.is_pool
     name = depth.name.name
     if name == OTHER:
         return metric is not d.QUEUE_RETENTION and metric is not d.QUEUE_DEAD_LETTER

@@ -169,6 +169,8 @@ def depth_of(engine: Engine, queue: Queue, counts: Counts) -> Depth:
         counts=counts,
         retention_ms=queue.settings.retention_ms,
         is_dead_letter=bool(engine.registry.sources(queue, "", 1)),
+        is_pool=queue.pool is not None,
+        paused_tenants=sum(bool(own.is_paused) for own in queue.pool.tenants.values()) if queue.pool else 0,
     )
 
 

@@ -10,8 +10,12 @@ from cqs.api.auth.cors import Origins, Unsigned
 from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.metrics import declarations as d
 from cqs.metrics.node import Build, NodeMetrics
-from cqs.service import visibility
-from tests.engine import make_bench
+from cqs.pool import TenantLimits
+from cqs.queue import QueueName
+from cqs.service import queues, tenants, visibility
+from cqs.service.message_rules import MessageInput
+from cqs.service.send import send_batch
+from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured
 from tests.protocol.world import make_world
 
@@ -84,6 +88,31 @@ async def test_only_fifo_queues_have_fifo_series_and_only_standard_ones_noisy_gr
     assert 'cqs_noisy_groups{queue="orders.fifo"}' not in told
     assert "cqs_groups_in_flight" + QUEUE not in told
     assert "cqs_messages_deduplicated_total" + QUEUE not in told
+
+
+async def scrape_pool(tenant_count: int) -> dict[str, float]:
+    """A scrape of a node with the pool `jobs`: each tenant has two zones with a message, and one more is paused."""
+    async with measured() as node:
+        engine = node.bench.engine
+        pool = await queues.create(engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:pool": "true"})
+        drafts = [MessageInput("x", group=f"t{tenant}/{zone}") for tenant in range(tenant_count) for zone in "ab"]
+        for start in range(0, len(drafts), 10):
+            await send_batch(engine, pool, drafts[start : start + 10], "sender")
+        pool = await tenants.set_limits(engine, pool, "idle", TenantLimits(is_paused=True))
+        await tenants.set_limits(engine, pool, "t0", TenantLimits(weight=2))
+        await node.sample()
+        return await node.scrape()
+
+
+async def test_only_pools_have_pool_series_and_their_number_does_not_grow_with_tenants() -> None:
+    few, many = await scrape_pool(3), await scrape_pool(3_000)
+
+    assert few.keys() == many.keys()
+    assert {name: value for name, value in many.items() if name.startswith("cqs_pool_")} == {
+        'cqs_pool_ready_tenants{queue="jobs"}': 3_000,
+        'cqs_pool_ready_zones{queue="jobs"}': 6_000,
+        'cqs_pool_paused_tenants{queue="jobs"}': 1,
+    }
 
 
 async def test_dead_letter_queue_is_marked() -> None:

@@ -54,6 +54,29 @@ def test_a_queue_is_created_used_changed_purged_and_deleted(eye: Eye) -> None:
     expect(page.locator("main")).to_contain_text("No matching queues")
 
 
+def test_a_tenant_is_found_paused_limited_and_purged(eye: Eye, sqs: Any) -> None:
+    url = sqs.create_queue(QueueName="steered", tags={"cqs:pool": "true"})["QueueUrl"]
+    for zone in ("acme/ada", "initech/bob"):
+        sqs.send_message(QueueUrl=url, MessageBody="job", MessageGroupId=zone)
+    page = eye.open(own("steered", "/tenants"))
+    page.get_by_role("button", name="Pause acme").click()
+    expect(flash(page)).to_have_text("Tenant acme paused.")
+
+    page.get_by_label("Name begins with").fill("acme/a")
+    page.keyboard.press("Enter")
+    page.get_by_label("Weight").fill("3")
+    page.get_by_role("button", name="Save", exact=True).click()
+    expect(flash(page)).to_have_text("Saved.")
+
+    page.get_by_role("link", name="Purge acme/ada").click()
+    eye.wait_for_scripts()
+    expect(page.get_by_role("button", name="Purge zone")).to_be_disabled()
+    page.get_by_label("to continue").fill("acme/ada")
+    page.get_by_role("button", name="Purge zone").click()
+    expect(flash(page)).to_have_text("The zone acme/ada of steered will be purged in 10 seconds.")
+    expect(page.locator("main")).to_contain_text("No zones")
+
+
 def end(page: Page, name: str, verb: str) -> None:
     """Follows the link "Purge …" or "Delete …" of a queue's page, and says yes."""
     page.get_by_role("link", name=f"{verb} \u2026").click()

@@ -70,6 +70,7 @@ def fill(url: str, folder: Path) -> None:
     for text in PLAIN_TEXTS:
         attributes = {"error": _text(text)}
         sqs.send_message(QueueUrl=hostile, MessageBody=text, MessageAttributes=attributes)
+    _fill_pool(sqs)
     for number in range(60):
         make_queue(sqs, f"team{number % 7}-queue-{number:02}")
     reports = folder / "reports"
@@ -80,6 +81,15 @@ def fill(url: str, folder: Path) -> None:
     )
     shutil.copy(DOCS / "drills.json", reports)
     (reports / "audit.md").write_text("# Audit\n\n0 lost, 0 twice.\n")
+
+
+def _fill_pool(sqs: Any) -> None:
+    jobs = sqs.create_queue(QueueName="jobs", tags={"cqs:pool": "true", "cqs:tenant-concurrency": "20"})["QueueUrl"]
+    for zone in ("acme/user-17", "acme/user-17", "acme/user-90", "initech/user-2", "<b>'\"&/" + "x" * 100):
+        sqs.send_message(QueueUrl=jobs, MessageBody="job", MessageGroupId=zone)
+    sqs.receive_message(QueueUrl=jobs, VisibilityTimeout=600)
+    sqs.send_message(QueueUrl=jobs, MessageBody="later", MessageGroupId="acme/user-90", DelaySeconds=900)
+    sqs.send_message(QueueUrl=jobs, MessageBody="local")
 
 
 def _text(value: str) -> dict[str, str]:

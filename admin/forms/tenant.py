@@ -1,0 +1,56 @@
+"""Reads what a pool's pages are about, and converts between a tenant's own limits and their form fields.
+
+Tenants and zones are named in the query string, because `..` is a valid name and so is the empty one, which belongs to
+the messages without a group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cqs import limits
+from cqs.errors import ResourceNotFound
+from cqs.pool import WEIGHT_MAX, Pool, Selection, TenantLimits, tenant_of
+from cqs.service.pool_rules import LIMIT_MAX
+
+from ..context import RequestContext
+from .parse import Form
+
+UNGROUPED = "(no group)"
+"""Stands for the empty name. No group can be called so, as it has a space."""
+_RANGES = {"weight": (1, WEIGHT_MAX), "concurrency": (0, LIMIT_MAX), "rate": (0, LIMIT_MAX)}
+
+
+def read_tenant(context: RequestContext) -> str:
+    """The tenant in the URL. Raises ResourceNotFound if no tenant can have that name."""
+    tenant = _read_name(context, "tenant")
+    if tenant_of(tenant) != tenant:
+        raise ResourceNotFound("There is no such tenant: a tenant's name has no slash.")
+    return tenant
+
+
+def read_selection(context: RequestContext) -> Selection:
+    """The zone in the URL if its `kind` is "zone", else the tenant. Raises ResourceNotFound."""
+    if context.query("kind") == "zone":
+        return Selection(zone=_read_name(context, "zone"))
+    return Selection(tenant=read_tenant(context))
+
+
+def write_limits(pool: Pool, tenant: str) -> dict[str, str]:
+    """What the form shows, by field name; "" = the pool's default applies."""
+    own = pool.tenants.get(tenant, TenantLimits())
+    return {field: "" if (value := getattr(own, field)) is None else str(value) for field in _RANGES}
+
+
+def read_limits(form: Form, fields: Iterable[str]) -> dict[str, int | None]:
+    """These fields of TenantLimits; None = left empty. Raises BadInput."""
+    return {
+        field: form.number(field, field.capitalize(), *_RANGES[field]) if form.word(field) else None for field in fields
+    }
+
+
+def _read_name(context: RequestContext, kind: str) -> str:
+    name = context.query(kind)
+    if name and not limits.GROUP_OR_DEDUP_ID.fullmatch(name):
+        raise ResourceNotFound(f"There is no such {kind}: a name has up to 128 printable ASCII characters, no space.")
+    return name

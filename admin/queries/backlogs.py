@@ -1,0 +1,25 @@
+"""The backlog of one tenant or zone of a pool."""
+
+from __future__ import annotations
+
+from cqs.cache.interface import Backlog
+from cqs.pool import Selection
+from cqs.queue import Queue
+from cqs.service import zones
+from cqs.service.engine import Engine
+
+
+async def find_backlog(engine: Engine, queue: Queue, selection: Selection) -> Backlog:
+    """Of the selection's zone, or else of its tenant; all zero if it has no messages. Raises what the lists of
+    `cqs.service.zones` raise."""
+    name = name_of(selection)
+    if selection.zone is not None:
+        found, _ = await zones.list_zones(engine, queue, selection, None, 1)
+    else:
+        found, _ = await zones.list_tenants(engine, queue, name, None, 1)  # a name sorts before all that it begins
+    return found[0] if found and found[0].name == name else Backlog(name)
+
+
+def name_of(selection: Selection) -> str:
+    """The name of the selection's zone, or else of its tenant."""
+    return selection.zone or selection.tenant or ""

@@ -1,0 +1,131 @@
+"""A pool's tenants, a tenant's zones and limits, and the confirmation before either is purged.
+
+A page asks the cache for its own rows only, so it costs the same with a million zones. That is why the lists are in the
+order of names, are searched by prefix, and have no page numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from aiohttp import web
+
+from cqs.cache.interface import Backlog
+from cqs.errors import CqsError
+from cqs.pool import Pool, Selection, tenant_of
+from cqs.queue import Queue
+from cqs.service import zones
+
+from ..context import RequestContext
+from ..forms.edits import keep_shown, write_shown
+from ..forms.parse import Form
+from ..forms.tenant import UNGROUPED, read_selection, read_tenant, write_limits
+from ..queries.backlogs import find_backlog, name_of
+from ..queries.home import read_home_status
+from ..responses import redirect
+from ..snippets import labelled_snippets, queue_url, snippets
+
+PER_PAGE = 50
+
+
+async def show_all(context: RequestContext) -> web.StreamResponse:
+    """A page of tenants. A search for a zone's name leads to its tenant. Raises QueueDoesNotExist, AccessDenied,
+    CacheUnavailable."""
+    queue = context.queue("ListTenants")
+    if queue.pool is None:
+        return _not_a_pool(context, queue)
+    prefix = context.query("prefix").strip()
+    if "/" in prefix:
+        return redirect(context.links.queue(queue, "tenant", tenant=tenant_of(prefix), prefix=prefix))
+    rows, has_more = await zones.list_tenants(context.console.engine, queue, prefix, _read_after(context), PER_PAGE)
+    call = {"QueueUrl": queue_url(context, queue)} | ({"Prefix": prefix} if prefix else {})
+    return context.page(
+        "tenants.html",
+        status=200,
+        snippets=snippets(context, ("ListTenants", call)),
+        **await _list_parts(context, queue, rows, has_more),
+    )
+
+
+async def show(context: RequestContext) -> web.StreamResponse:
+    """A tenant, with a page of its zones. One without messages is shown too, so that it can be limited in advance."""
+    return await _tenant_page(context)
+
+
+async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
+    """The tenant's page again, with the limits as they were entered."""
+    return await _tenant_page(context, form, str(error))
+
+
+async def confirm_purge(context: RequestContext) -> web.StreamResponse:
+    """What a purge of the tenant or zone would delete, and a text to type."""
+    queue = context.queue("PurgeZone")
+    if queue.pool is None:
+        return _not_a_pool(context, queue)
+    selection = read_selection(context)
+    name, kind = name_of(selection), "tenant" if selection.zone is None else "zone"
+    return context.page(
+        "confirm_purge_zone.html",
+        queue=queue,
+        tab="tenants",
+        kind=kind,
+        backlog=await find_backlog(context.console.engine, queue, selection),
+        typed=name or UNGROUPED,
+        back=context.links.queue(queue, "tenant", tenant=tenant_of(name)),
+        snippets=snippets(context, ("PurgeZone", {"QueueUrl": queue_url(context, queue), kind.capitalize(): name})),
+    )
+
+
+async def _tenant_page(context: RequestContext, refused: Form | None = None, error: str = "") -> web.StreamResponse:
+    queue = context.queue("ListZones")
+    if queue.pool is None:
+        return _not_a_pool(context, queue)
+    engine, tenant = context.console.engine, read_tenant(context)
+    prefix = context.query("prefix").strip()
+    if prefix and not prefix.startswith(f"{tenant}/"):
+        prefix = f"{tenant}/{prefix}"
+    selection = Selection(tenant=tenant, prefix=prefix)
+    rows, has_more = await zones.list_zones(engine, queue, selection, _read_after(context), PER_PAGE)
+    values = write_limits(queue.pool, tenant)
+    return context.page(
+        "tenant.html",
+        status=200 if refused is None else 422,
+        tenant=await find_backlog(engine, queue, selection),
+        values=values if refused is None else {field: refused.text(field) for field in values},
+        hidden=write_shown(values) if refused is None else keep_shown(refused),
+        error=error,
+        snippets=_snippets(context, queue, queue.pool, tenant),
+        **await _list_parts(context, queue, rows, has_more),
+    )
+
+
+async def _list_parts(
+    context: RequestContext, queue: Queue, rows: Sequence[Backlog], has_more: bool
+) -> dict[str, object]:
+    return {
+        "queue": queue,
+        "tab": "tenants",
+        "where": await read_home_status(context, queue),
+        "rows": rows,
+        "next_after": rows[-1].name if has_more else "",
+        "ungrouped": UNGROUPED,
+    }
+
+
+def _snippets(context: RequestContext, queue: Queue, pool: Pool, tenant: str) -> list[tuple[str, str]]:
+    call = {"QueueUrl": queue_url(context, queue), "Tenant": tenant}
+    now = pool.get_limits(tenant)
+    return labelled_snippets(
+        context,
+        ("List zones", "ListZones", call),
+        ("Limit", "SetTenant", call | {"Weight": now.weight, "Concurrency": now.concurrency, "Rate": now.rate}),
+        ("Resume" if now.is_paused else "Pause", "SetTenant", call | {"Paused": not now.is_paused}),
+    )
+
+
+def _read_after(context: RequestContext) -> str | None:
+    return context.query("after") or None
+
+
+def _not_a_pool(context: RequestContext, queue: Queue) -> web.StreamResponse:
+    return context.page("not_a_pool.html", queue=queue, tab="tenants")
