@@ -39,6 +39,8 @@ _COMMANDS = {
     "delete": "Delete received messages, or a queue.",
     "redrive": "Move messages out of a dead-letter queue.",
     "purge": "Delete all messages of a queue.",
+    "tenants": "List the tenants or zones of a pool, or set a tenant's limits.",
+    "move-tenant": "Move a tenant to another pool or server.",
     "export": "Write queues and their messages to a file.",
     "import": "Create queues and their messages from such a file.",
     "drain": "Drain a node before it is stopped.",
@@ -58,7 +60,8 @@ class _Lazy(click.Group):
         if cmd_name not in _COMMANDS:
             return None
         with loading():
-            command = import_module(f"cqs.commands.{cmd_name}{'_' if iskeyword(cmd_name) else ''}").command
+            module = f"{cmd_name}_" if iskeyword(cmd_name) else cmd_name.replace("-", "_")
+            command = import_module(f"cqs.commands.{module}").command
         assert isinstance(command, click.Command)
         return command
 

@@ -8,11 +8,13 @@ from contextlib import closing
 
 import msgspec
 
+from cqs import limits
 from cqs.api.shapes.extensions import ImportEntry, PeekedMessage, PeekMessagesResult
 from cqs.client import Client
 from cqs.errors import CqsError
 
 PAGE = 100
+BATCH_BYTES = limits.BATCH_SIZE_MAX // 2
 _STATES = ("delayed", "in_flight", "ready", "in_flight")
 """In the order in which messages pass through them, so that none is missed because its delay or visibility timeout
 ends, or because it is received, while they are listed."""
@@ -39,14 +41,20 @@ def peek_all(client: Client, url: str, on_found: Callable[[], None]) -> Iterator
         raise CqsError(f"temporary file: {error}; TMPDIR names another folder") from error
 
 
+def peek_pages(client: Client, url: str, state: str, tenant: str | None = None) -> Iterator[list[PeekedMessage]]:
+    """Yields the messages in that state, of the queue or of one tenant of a pool; a page may be empty."""
+    token = None
+    while token != "":
+        answer = client.call("PeekMessages", QueueUrl=url, State=state, Tenant=tenant, MaxResults=PAGE, NextToken=token)
+        page = msgspec.convert(answer, PeekMessagesResult)
+        yield page.messages
+        token = page.next_token
+
+
 def _peek_states(client: Client, url: str) -> Iterator[PeekedMessage]:
     for state in _STATES:
-        token = None
-        while token != "":
-            answer = client.call("PeekMessages", QueueUrl=url, State=state, MaxResults=PAGE, NextToken=token)
-            page = msgspec.convert(answer, PeekMessagesResult)
-            yield from page.messages
-            token = page.next_token
+        for page in peek_pages(client, url, state):
+            yield from page
 
 
 def to_import_entry(message: PeekedMessage) -> ImportEntry:

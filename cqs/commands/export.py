@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import BinaryIO
 
 import click
+from msgspec import UNSET
 
 from cqs.client import CallFailed, Client
 from cqs.commands.copying import peek_all
 from cqs.commands.export_format import VERSION, End, Header, MessageLine, QueueLine, encode_line
+from cqs.commands.pools import read_own_limits
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, server_command
 from cqs.util import system
@@ -76,7 +78,9 @@ def _describe(client: Client, url: str) -> QueueLine:
         for name, value in attributes.items()
         if not name.startswith("Approximate") and not name.endswith("Timestamp")
     }
-    return QueueLine(arn.rpartition(":")[2], arn, settable, client.call("ListQueueTags", QueueUrl=url).get("Tags", {}))
+    tags = client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
+    tenants = read_own_limits(client, url) if "cqs:pool" in tags else {}
+    return QueueLine(arn.rpartition(":")[2], arn, settable, tags, tenants or UNSET)
 
 
 @contextmanager

@@ -1,7 +1,8 @@
 """The file that `cqs export` writes and `cqs import` reads. A stored format: members may be added, never renamed.
 
     {"Type":"Export","Version":1}
-    {"Type":"Queue","Name":…,"Arn":…,"Attributes":{…},"Tags":{…}}      every queue, before the first message
+    {"Type":"Queue","Name":…,"Arn":…,"Attributes":{…},"Tags":{…}}      every queue, before the first message; a pool
+                                                                       also has "Tenants":{NAME:{"Weight":…},…}
     {"Type":"Message","Queue":…,"Message":{…}}                         as PeekMessages shows it
     {"Type":"End","Queues":2,"Messages":5}                             missing if the export was interrupted
 
@@ -14,8 +15,10 @@ import json
 from collections.abc import Iterable, Iterator
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from cqs.api.shapes.extensions import PeekedMessage
+from cqs.commands.pools import OwnLimits
 from cqs.errors import CqsError
 
 VERSION = 1
@@ -37,12 +40,13 @@ class Header(_Line, frozen=True, tag="Export"):
 
 
 class QueueLine(_Line, frozen=True, tag="Queue"):
-    """`attributes` are those that can be set."""
+    """`attributes` are those that can be set, `tenants` the own limits of a pool's tenants."""
 
     name: str
     arn: str
     attributes: dict[str, str] = {}
     tags: dict[str, str] = {}
+    tenants: dict[str, OwnLimits] | UnsetType = UNSET
 
 
 class MessageLine(_Line, frozen=True, tag="Message"):

@@ -11,7 +11,7 @@ import msgspec
 from cqs import limits
 from cqs.api.shapes.extensions import ImportEntry
 from cqs.client import CallFailed, Client
-from cqs.commands.copying import to_import_entry
+from cqs.commands.copying import BATCH_BYTES, to_import_entry
 from cqs.commands.export_format import BadLine, End, MessageLine, QueueLine, decode_lines
 from cqs.commands.import_queues import Target, create_queues, translate_arns, warn
 from cqs.commands.parameters import STDIN, STDIN_NAME
@@ -20,8 +20,6 @@ from cqs.commands.server_command import Session, server_command
 from cqs.errors import CqsError, UnreadableText
 from cqs.util.plural import counted
 from cqs.util.text import read_lines
-
-BATCH_BYTES = limits.BATCH_SIZE_MAX // 2
 
 
 @server_command

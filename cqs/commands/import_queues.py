@@ -15,6 +15,7 @@ import click
 
 from cqs.client import CallFailed, Client
 from cqs.commands.export_format import BadLine, QueueLine
+from cqs.commands.pools import read_own_limits, write_own_limits
 from cqs.limits import QUEUE_NAME
 from cqs.util.terminal import escape_cell
 
@@ -81,6 +82,8 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
     if url is None:
         plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
         url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=line.tags or None)["QueueUrl"]
+        for tenant, own in (line.tenants or {}).items():
+            write_own_limits(client, url, tenant, own)
     attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
     return Target(number, line, url, attributes, is_new)
 
@@ -97,12 +100,15 @@ def _link(client: Client, target: Target, name: str, text: str) -> None:
 def _warn_of_differences(client: Client, target: Target, targets: Mapping[str, Target]) -> None:
     with _blaming(target.number):
         tags = client.call("ListQueueTags", QueueUrl=target.url).get("Tags", {})
+        tenants = read_own_limits(client, target.url) if target.line.tenants else {}
     different = [
         name
         for name, value in target.line.attributes.items()
         if target.attributes.get(name) != (translate_arns(value, target, targets) if name in _LINKS else value)
     ]
     different += [f"tag {name}" for name, value in target.line.tags.items() if tags.get(name) != value]
+    if any(tenants.get(name) != own for name, own in (target.line.tenants or {}).items()):
+        different.append("set of tenants' limits")
     if different:
         warn(f"{target.line.name} exists and keeps its settings; the export has another {', '.join(different)}")
 

@@ -1,0 +1,218 @@
+"""`cqs move-tenant`: moves a tenant's messages and own limits to another pool, on this server or another.
+
+    source:  note ─► pause ─┐              ┌─► peek ─┐          ┌─► delete ─► until empty ─► reset limits ─► drop note
+    target:                 └─► set limits ┘         └─► import ┘
+
+A move may be killed between any two calls and run again, from any machine:
+
+- A message is deleted only once its copy is durable. A kill in between repeats one batch, less its messages with keys.
+- Before the move pauses a tenant, it notes in a tag of the source that the pause is its own, and not to be moved.
+- The limits are at the target before any message, so that none escapes a pause or a rate. A source without own limits
+  leaves the target's alone: that is also how it looks after a move.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from time import sleep
+from typing import Any
+from urllib.parse import urlsplit
+
+import click
+import msgspec
+
+from cqs.api.shapes.extensions import ImportEntry, PeekedMessage
+from cqs.client import CallFailed, Client
+from cqs.commands.copying import BATCH_BYTES, peek_pages, to_import_entry
+from cqs.commands.endpoint import client_of
+from cqs.commands.pools import OwnLimits, find_tenant, write_own_limits
+from cqs.commands.progress import showing_progress
+from cqs.commands.server_command import Session, server_command
+from cqs.errors import CqsError
+from cqs.util.plural import counted
+from cqs.util.terminal import escape_text
+
+POLL_S = 0.5
+_SAME_POOL = "--to names the pool that the tenant is in"
+_UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run the command again to finish the move."
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A pool and the client of its server."""
+
+    client: Client
+    url: str
+
+    def call(self, action: str, **members: Any) -> dict[str, Any]:
+        return self.client.call(action, QueueUrl=self.url, **members)
+
+    def read_tag(self, key: str) -> str | None:
+        tags: dict[str, str] = self.call("ListQueueTags").get("Tags", {})
+        return tags.get(key)
+
+    def identify(self) -> tuple[str, str, str]:
+        """Account, name and time of creation, which pools of different servers may share."""
+        found = self.call("GetQueueAttributes", AttributeNames=["QueueArn", "CreatedTimestamp"])["Attributes"]
+        *_, account, name = found["QueueArn"].split(":")
+        return account, name, found["CreatedTimestamp"]
+
+
+@server_command
+@click.argument("pool")
+@click.argument("tenant")
+@click.option("--to", required=True, metavar="URL", help="The target pool; on the same server also its name.")
+def command(session: Session, pool: str, tenant: str, to: str) -> None:
+    """Move the messages and own limits of TENANT from POOL to another pool, on this or another CQS server.
+
+    The tenant is paused in POOL until it is empty; messages in flight finish or time out. A move that was interrupted
+    has lost nothing: run it again. If the target needs other keys, set TO_AWS_ACCESS_KEY_ID and
+    TO_AWS_SECRET_ACCESS_KEY.
+    """
+    if not tenant or "/" in tenant:
+        raise click.BadParameter("expected the part of a message group before its first /", param_hint="TENANT")
+    source = Place(session.client, session.client.queue_url(pool))
+    with closing(_build_target_client(to, session.client.endpoint)) as client, showing_progress() as show:
+        with _naming_target():
+            target = Place(client, client.queue_url(to))
+        move = Move(source, target, tenant, show)
+        move.check()
+        try:
+            move.run()
+        except CqsError as error:
+            raise CqsError(f"{str(error).removesuffix('.')}. {_UNFINISHED}") from error
+        except KeyboardInterrupt:
+            click.echo(f"cqs: interrupted. {_UNFINISHED}", err=True)
+            raise
+    text = f"moved {counted(move.moved, 'message')} of {tenant} to {target.url}"
+    session.report({"Tenant": tenant, "Messages": move.moved, "QueueUrl": target.url}, text)
+    advice = f"later sends to {pool} are delivered there: point the senders at the target, then run this command again"
+    click.echo(f"cqs: {escape_text(advice)}", err=True)
+
+
+class Move:
+    """One run of a move."""
+
+    def __init__(self, source: Place, target: Place, tenant: str, show: Callable[[str], None]) -> None:
+        self.moved = 0
+        self._source, self._target, self._tenant, self._show = source, target, tenant, show
+        self._target_account = ""
+        # A tenant's name may be as long as a whole tag key.
+        self._note = f"cqs-move:{hashlib.sha256(tenant.encode(errors='replace')).hexdigest()[:16]}"
+
+    def check(self) -> None:
+        """Raises CallFailed unless both are pools, UsageError if they are the same."""
+        find_tenant(self._source.client, self._source.url, self._tenant)
+        with _naming_target():
+            find_tenant(self._target.client, self._target.url, self._tenant)
+            identity = self._target.identify()
+        self._target_account = identity[0]
+        if identity == self._source.identify() and self._is_tag_shared():
+            raise click.UsageError(_SAME_POOL)
+
+    def run(self) -> None:
+        """Returns once the tenant was empty at the source. Raises CqsError."""
+        if own := self._pause():
+            with _naming_target():
+                write_own_limits(self._target.client, self._target.url, self._tenant, own)
+        while True:
+            backlog = find_tenant(self._source.client, self._source.url, self._tenant)
+            if not any(backlog.get(state) for state in ("Ready", "InFlight", "Delayed")):
+                break
+            if not self._move_waiting():
+                self._show(f"waiting for {counted(backlog.get('InFlight', 0), 'message')} in flight")
+                sleep(POLL_S)
+        write_own_limits(self._source.client, self._source.url, self._tenant, {})
+        self._source.call("UntagQueue", TagKeys=[self._note])
+
+    def _is_tag_shared(self) -> bool:
+        """Whether a tag that is set at the source appears at the target. That may be another node of the same cluster,
+        which reads the queue again when it changes its tags."""
+        keys, value = [f"{self._note}:source", f"{self._note}:target"], secrets.token_hex(8)
+        self._source.call("TagQueue", Tags={keys[0]: value})
+        self._target.call("TagQueue", Tags={keys[1]: value})
+        is_shared = self._target.read_tag(keys[0]) == value
+        for place in (self._source, self._target):
+            place.call("UntagQueue", TagKeys=keys)
+        return is_shared
+
+    def _pause(self) -> OwnLimits:
+        """Returns the tenant's own limits without the pause that this or an earlier run has set."""
+        own: OwnLimits = find_tenant(self._source.client, self._source.url, self._tenant).get("OwnLimits", {})
+        if not own.get("Paused"):
+            self._source.call("TagQueue", Tags={self._note: self._tenant})
+            self._source.call("SetTenant", Tenant=self._tenant, Paused=True)
+        elif self._source.read_tag(self._note) is not None:
+            del own["Paused"]
+        return own
+
+    def _move_waiting(self) -> bool:
+        """One pass over the messages that are not in flight. Returns whether it found any."""
+        before = self.moved
+        for state in ("ready", "delayed"):
+            for page in peek_pages(self._source.client, self._source.url, state, self._tenant):
+                for batch in self._split(page):
+                    self._move_batch(batch)
+        return self.moved > before
+
+    def _split(self, page: list[PeekedMessage]) -> Iterator[dict[str, ImportEntry]]:
+        """Yields batches that fit into one call, by address."""
+        batch: dict[str, ImportEntry] = {}
+        room = BATCH_BYTES
+        for message in page:
+            entry = to_import_entry(message)
+            if f":{self._target_account}:" not in (entry.dead_letter_queue_source_arn or ""):
+                entry = msgspec.structs.replace(entry, dead_letter_queue_source_arn=None)
+            size = len(msgspec.json.encode(entry))
+            if batch and size > room:
+                yield batch
+                batch, room = {}, BATCH_BYTES
+            batch[message.address] = entry
+            room -= size
+        if batch:
+            yield batch
+
+    def _move_batch(self, batch: dict[str, ImportEntry]) -> None:
+        with _naming_target():
+            answer = self._target.call("ImportMessages", Entries=msgspec.to_builtins(list(batch.values())))
+        addresses, copies = list(batch), answer["MessageIds"]
+        if not batch.keys().isdisjoint(copies):  # a message was taken for a repeat of itself
+            raise CqsError(_SAME_POOL)
+        if copies:
+            entries = [{"Id": str(index), "MessageId": addresses[index]} for index in range(len(copies))]
+            if failed := self._source.call("CancelMessages", Entries=entries).get("Failed"):
+                raise CqsError(f"a copied message was not deleted: {failed[0]['Message']}")
+        self.moved += len(copies)
+        if "Failed" in answer:
+            raise CqsError(f"the target refuses message {addresses[len(copies)]}: {answer['Failed']['Message']}")
+        self._show(f"moving: {counted(self.moved, 'message')}")
+
+
+def _build_target_client(to: str, source_endpoint: str) -> Client:
+    """For the server in the URL, or else the source's. A variable TO_AWS_… replaces AWS_…. Raises ConfigError."""
+    environ = dict(os.environ)
+    if "TO_AWS_ACCESS_KEY_ID" in environ:
+        environ.pop("AWS_SESSION_TOKEN", None)
+    environ |= {name.removeprefix("TO_"): value for name, value in os.environ.items() if name.startswith("TO_AWS_")}
+    if "://" not in to:
+        return client_of(source_endpoint, environ)
+    try:
+        url = urlsplit(to)
+        base, _, _ = url.path.rstrip("/").rsplit("/", 2)
+    except ValueError as error:
+        raise click.BadParameter("expected a URL such as http://host:9324/ACCOUNT/POOL", param_hint="--to") from error
+    return client_of(f"{url.scheme}://{url.netloc}{base}", environ)
+
+
+@contextmanager
+def _naming_target() -> Iterator[None]:
+    try:
+        yield
+    except CallFailed as error:
+        hint = " (TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY give it other keys)" if error.status == 403 else ""
+        raise CallFailed(f"the target: {str(error).removesuffix('.')}{hint}", error.code, error.status) from error
