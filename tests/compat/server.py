@@ -76,6 +76,9 @@ class Server(Started):
     def stop(self) -> None:
         assert self._node.stop() == 0, self._node.end_of_log()
 
+    def kill(self) -> None:
+        self._node.kill()
+
     def run(self, *arguments: str, stdin: str = "") -> str:
         """Runs a `cqs` command with this server's code and settings, and returns its output."""
         command, environment = [sys.executable, "-m", "cqs", *arguments], os.environ | self._node.environment

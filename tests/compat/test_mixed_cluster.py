@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
+from tests.compat.pool_sample import check_pool, write_pool
 from tests.compat.record import list_releases
 from tests.compat.server import ACCOUNT, Rejected, Server, create_keyspace, export, wait_until
 from tests.needs import needs
@@ -205,3 +206,37 @@ def test_messages_leases_and_receipt_handles_survive_a_flush_of_redis(nodes, cac
     assert ready["Body"] == "ready"
     delete(a, queue, ready)
     wait_until(lambda: is_empty(a, queue) and is_empty(b, queue))
+
+
+def test_node_without_pools_prevents_them_and_if_it_starts_later_harms_none(tmp_path, cassandra_ring):
+    source = export("fdeccc1", tmp_path)
+    with RedisProcess() as cache:
+        settings = create_keyspace(cassandra_ring, source, tmp_path) | {"redis": cache.url}
+        old, new = Server(tmp_path / "old", settings, source), Server(tmp_path / "new", settings)
+        new.run("schema", "apply")
+        with old, new:
+            plain = create_queue(old, new)
+            with pytest.raises(Rejected, match=r"^UnsupportedOperation"):
+                new.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"})
+            with pytest.raises(Rejected, match=r"^UnsupportedOperation"):
+                new.call("TagQueue", plain, Tags={"cqs:pool": "true"})
+            old.stop()
+            wait_until(lambda: new.call("CreateQueue", QueueName="first", tags={"cqs:pool": "true"}))
+            expected = write_pool(new, "jobs")
+
+            old.start()
+            for action, members in [
+                ("SendMessage", {"MessageBody": "lost"}),
+                ("ReceiveMessage", {}),
+                ("TagQueue", {"Tags": {"team": "shop"}}),
+                ("PurgeQueue", {}),
+                ("DeleteQueue", {}),
+                ("CreateQueue", {"QueueName": "jobs"}),
+            ]:
+                with pytest.raises(Rejected, match=r"^ServiceUnavailable"):
+                    old.call(action, "jobs", **members)
+            send(old, plain, "other queues are served")
+            assert receive_one(new, plain)["Body"] == "other queues are served"
+            with redis.Redis(unix_socket_path=cache.path) as client:
+                client.flushall()  # so that what is checked is what the store has
+            check_pool(new, "jobs", expected)

@@ -12,6 +12,7 @@ import msgspec
 from cqs.queue import GENERATION_BITS, Queue, QueueName
 from cqs.store.definitions import Definitions, decode_queue, encode_queue
 from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
+from cqs.store.sqlite import schema
 
 _encode = msgspec.json.Encoder().encode
 _queues = Definitions(Queue, decode_queue)
@@ -20,6 +21,12 @@ _tasks = Definitions(MoveTask)
 
 def queues(connection: sqlite3.Connection) -> list[Queue]:
     return _queues.all(connection.execute("SELECT account, name, definition FROM queues"))
+
+
+def read_storage_ids(connection: sqlite3.Connection) -> set[int]:
+    """Of all queues, also those whose definitions can't be read: their messages are no garbage."""
+    rows = connection.execute("SELECT uid, generation FROM queues")
+    return {uid << GENERATION_BITS | generation for uid, generation in rows}
 
 
 def find(connection: sqlite3.Connection, key: QueueName) -> Queue | None:
@@ -44,6 +51,8 @@ def create(connection: sqlite3.Connection, queue: Queue) -> Queue:
     )
     found = find(connection, queue.key)
     assert found is not None
+    if found.pool is not None:
+        schema.require_pools(connection)
     return found
 
 
@@ -55,6 +64,8 @@ def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
     ).fetchone()
     if row is None:
         return None
+    if queue.pool is not None:
+        schema.require_pools(connection)
     connection.execute(
         "UPDATE queues SET generation = ?, version = ?, definition = ? WHERE account = ? AND name = ?",
         (queue.generation, queue.version, encode_queue(queue), queue.account, queue.name),

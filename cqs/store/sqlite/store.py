@@ -83,7 +83,7 @@ class SqliteStore:
         self._secret = schema.read_secret(connection)
 
     async def _load(self, executors: Executors) -> None:
-        living = {queue.storage_id for queue in await executors.read(catalog.queues)}
+        living = await executors.read(catalog.read_storage_ids)
         found = await executors.read(lambda db: startup_scan.take(db, living))
         gone = await executors.read(lambda db: dedup.load(db, living, self._claims))
         for queue_uid, sequence in found.last_sequences.items():

@@ -33,3 +33,20 @@ async def test_queues_and_move_tasks_that_can_not_be_read_hide_no_other(tmp_path
     assert await store.find(queue.key) == queue
     await store.append(queue, [make.message()])
     await home.close()
+
+
+async def test_queue_that_can_not_be_read_keeps_its_messages(tmp_path: Path) -> None:
+    clock = ManualClock()
+    home, make = SqliteHome(tmp_path / "data", clock), Maker(clock, random.getrandbits(62))
+    store = await home.open()
+    queue, message = make.queue(), make.message()
+    await store.create(queue)
+    await store.append(queue, [message])
+    home.ask("UPDATE queues SET definition = '?' || definition")
+
+    store = await home.reopen(store)
+    assert store._maintenance is not None
+    await store._maintenance.rest()
+
+    assert await store.read(queue, [message.address]) == [message]
+    await home.close()

@@ -1,0 +1,40 @@
+"""Each stored form of a pool opens whole, on a clock stopped just after its recording (`tests.compat.pool_sample`)."""
+
+from __future__ import annotations
+
+import json
+import shutil
+
+import pytest
+
+from deploy.cluster.api_node import ApiFailed
+from tests.compat.pool_sample import POOLS, check_pool, write_pool
+from tests.compat.server import Server, export
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["format-2"])
+def test_pool_has_its_limits_keys_leases_and_order(name, tmp_path):
+    shutil.copytree(POOLS / name, tmp_path, dirs_exist_ok=True)
+    for path in tmp_path.rglob("*"):
+        path.chmod(0o700 if path.is_dir() else 0o600)  # as they were written; git does not keep that
+    expected = json.loads((tmp_path / "expected.json").read_bytes())
+
+    with Server(tmp_path, {}, now_ms=expected["stopped_ms"] + 1_000) as server:
+        check_pool(server, "jobs", expected)
+
+
+@pytest.mark.slow
+def test_release_without_pools_refuses_a_data_directory_that_has_one(tmp_path_factory, tmp_path):
+    old = Server(tmp_path, {}, export("fdeccc1", tmp_path_factory.mktemp("source")))
+    with Server(tmp_path, {}) as new:
+        expected = write_pool(new, "jobs")
+
+    try:
+        with pytest.raises(ApiFailed, match="has schema version 2"):
+            old.start()
+    finally:
+        old.kill()
+
+    with new:
+        check_pool(new, "jobs", expected)
