@@ -25,7 +25,7 @@ COMMANDS = sorted(set(re.findall(r"(?:^|`)(cqs [a-z][^`\n]*)", TEXT + CLI_TEXT, 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_commands_have_these_flags(command: str) -> None:
     words = shlex.split(command)[1:]
-    names = [word for word in words[:2] if re.fullmatch(r"[a-z]+", word)]
+    names = [word for word in words[:2] if re.fullmatch(r"[a-z]+(-[a-z]+)*", word)]
     shown = CliRunner().invoke(cli, [*names, "--help"])
 
     assert shown.exit_code == 0, command
@@ -48,7 +48,8 @@ def test_every_command_has_a_row_that_names_only_its_flags() -> None:
 
     for name, command in list_commands(cli, "cqs"):
         (text,) = (text for usage, text in rows if re.search(f"`{name}[ `]", usage))
-        assert set(re.findall(r"--[a-z-]+", text)) <= {flag for option in command.params for flag in option.opts}, name
+        flags = {flag for option in command.params for flag in option.opts + option.secondary_opts}
+        assert set(re.findall(r"--[a-z-]+", text)) <= flags, name
 
 
 def test_settings_of_the_example_exist() -> None:
