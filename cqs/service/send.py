@@ -94,6 +94,13 @@ def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
         raise InvalidParameterValue(message_rules.NO_DEDUP_ID)
 
 
+def get_delay_s_max(engine: Engine, queue: Queue) -> int:
+    """A pool allows a message to be delayed as far as its vesting time may lie ahead."""
+    if queue.pool is None or not engine.tuning.is_pools_on:
+        return limits.DELAY_S_MAX
+    return max(limits.DELAY_S_MAX, (queue.settings.retention_ms - pool_rules.RETENTION_MARGIN_MS) // 1_000)
+
+
 def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
     """Returns the message, delayed until its vesting time at least."""
     now_ms = engine.clock.now_ms()

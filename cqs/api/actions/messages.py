@@ -25,6 +25,7 @@ from cqs.api.shapes.messages import (
 )
 from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
 from cqs.message import Message as StoredMessage
+from cqs.queue import Queue
 from cqs.service import delete, receive, send, visibility
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import Delivery, ReceiveRequest
@@ -48,7 +49,7 @@ _SEQUENCE_DIGITS = 20
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
     """Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
-    message = parse_message(request, find_trace_header(context.head))
+    message = parse_message(context, queue, request, find_trace_header(context.head))
     sent = await send.send(context.engine, queue, message, context.caller.sender_id)
     return SendMessageResult(
         message_id=sent.message_id,
@@ -89,13 +90,17 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
     await delete.delete(context.engine, queue, request.receipt_handle)
 
 
-def parse_message(request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None) -> MessageInput:
+def parse_message(
+    context: Context, queue: Queue, request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None
+) -> MessageInput:
     """`trace_header` is for a message without one of its own. Raises InvalidParameterValue for errors in the wire
     format; the service checks the rest."""
     return MessageInput(
         body=request.message_body,
         attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
-        delay_ms=None if request.delay_seconds is None else parameters.delay_ms(request.delay_seconds),
+        delay_ms=None
+        if request.delay_seconds is None
+        else parameters.delay_ms(request.delay_seconds, send.get_delay_s_max(context.engine, queue)),
         trace_header=parse_trace_header(request.message_system_attributes)
         if request.message_system_attributes
         else trace_header,

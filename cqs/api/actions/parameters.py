@@ -57,8 +57,8 @@ def optional_visibility_ms(seconds: int | None) -> int | None:
     return _milliseconds("VisibilityTimeout", seconds, limits.VISIBILITY_S_MAX, reason)
 
 
-def delay_ms(seconds: int | None) -> int | None:
-    return _milliseconds("DelaySeconds", seconds, limits.DELAY_S_MAX, "DelaySeconds must be >= 0 and <= {}.")
+def delay_ms(seconds: int | None, seconds_max: int = limits.DELAY_S_MAX) -> int | None:
+    return _milliseconds("DelaySeconds", seconds, seconds_max, "DelaySeconds must be >= 0 and <= {}.")
 
 
 def page_limit(results: int | None) -> int | None:
