@@ -43,6 +43,7 @@ _COMMANDS = {
     "move-tenant": "Move a tenant to another pool or server.",
     "export": "Write queues and their messages to a file.",
     "import": "Create queues and their messages from such a file.",
+    "work": "Run the jobs of an app.",
     "drain": "Drain a node before it is stopped.",
     "stats": "Show statistics of a server or a queue.",
     "metrics": "List all metrics.",

@@ -19,6 +19,7 @@ _COMPOSITION_ROOT = (
     "cqs.runtime",
     "cqs.tracing",
     "cqs.config",
+    "cqs.consumer",
     "cqs.client",
 )
 OURS = sources("cqs", "admin", "spark_jobs")

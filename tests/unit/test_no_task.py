@@ -11,6 +11,7 @@ IN_TASKS = {
     "api/http/body.py",
     "client/asynchronous.py",
     "cluster/worker_rpc.py",
+    "consumer/source.py",
     "cache/redis/connection.py",
     "server.py",
     "service/move_runner.py",

@@ -1,0 +1,18 @@
+"""Background jobs on a pool: QuiCK's consumer (section 6 of the paper), and the API that enqueues for it.
+
+    app = App(pool="jobs")
+
+    @app.task(retries=8, timeout=60)
+    async def reindex(document_id: str) -> None: ...
+
+    await reindex.with_options(zone="acme/user-17").enqueue("4")
+
+`cqs work myapp:app` runs the jobs; `cqs.consumer.consumer` shows how the parts work together.
+"""
+
+from cqs.consumer.app import App
+from cqs.consumer.job import Job, PermanentError, Snooze, get_current_job
+from cqs.consumer.pools import NotAPool
+from cqs.consumer.task import Task
+
+__all__ = ["App", "Job", "NotAPool", "PermanentError", "Snooze", "Task", "get_current_job"]

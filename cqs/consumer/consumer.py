@@ -1,0 +1,154 @@
+"""One consumer: QuiCK's scanner, manager and workers, on two event loops.
+
+                 the manager's thread                        the caller's loop
+    pools ──► scanner ──► manager ─────────── take ────────► workers ──► threads, for plain handlers
+      ▲                      │    ◄────────── end ──────────
+      └── extend, complete, requeue, dead-letter
+
+No handler runs in the manager's thread, so none can delay an extension, short of holding the interpreter's lock.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import threading
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import structlog
+
+from cqs.consumer.handler import Handler
+from cqs.consumer.manager import Manager
+from cqs.consumer.metrics import Metrics
+from cqs.consumer.pools import Location
+from cqs.consumer.scanner import Scanner
+from cqs.consumer.source import Source
+from cqs.consumer.workers import Workers
+from cqs.limits import VISIBILITY_S_MAX
+
+CONCURRENCY = 16
+LEASE_S = 15
+GRACE_S = 25
+ACKNOWLEDGE_S_MAX = 3.0
+"""How long the last changes of leases are tried. With the grace period, within the 30 s that Kubernetes allows."""
+_log = structlog.get_logger("cqs.consumer")
+
+
+class Consumer:
+    """Runs once. Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used."""
+
+    def __init__(
+        self, handlers: Mapping[str, Handler], locations: Sequence[Location], concurrency: int, lease_s: int
+    ) -> None:
+        if concurrency < 1 or not 1 <= lease_s <= VISIBILITY_S_MAX:
+            raise ValueError(f"expected a concurrency of 1 or more, and a lease of 1 to {VISIBILITY_S_MAX} seconds")
+        for handler in handlers.values():
+            _ = handler.decoder
+        self.metrics = Metrics()
+        self._locations = locations
+        self._lease_s = lease_s
+        self._manager = Manager(handlers, concurrency, lease_s, self.metrics)
+        self._stopping: concurrent.futures.Future[float] = concurrent.futures.Future()
+        self._workers_finished: concurrent.futures.Future[None] = concurrent.futures.Future()
+
+    def stop(self, grace: float = GRACE_S) -> None:
+        """Makes `run` stop fetching, give back what has not started, and return when the rest has finished or `grace`
+        seconds have passed. Thread-safe."""
+        self._manager.stop()
+        with contextlib.suppress(concurrent.futures.InvalidStateError):
+            self._stopping.set_result(grace)
+
+    async def run(self, *, until_idle: bool = False) -> None:
+        """Runs jobs until `stop`; if cancelled, it stops without a grace period. Servers that fail are tried again,
+        except with `until_idle`, which raises CallFailed. Raises ConfigError, such as NotAPool."""
+        loop, workers = asyncio.get_running_loop(), Workers(self._manager, self.metrics)
+        self._manager.on_waiting = lambda: loop.call_soon_threadsafe(workers.start_waiting)
+        self._manager.on_lost = lambda lease: loop.call_soon_threadsafe(workers.interrupt, lease)
+        managed: concurrent.futures.Future[None] = concurrent.futures.Future()
+        threading.Thread(target=self._run_thread, args=(managed, until_idle), name="cqs-manager", daemon=True).start()
+        try:
+            await _wait_for(self._stopping)
+            await workers.finish(self._stopping.result())
+        except asyncio.CancelledError:
+            self.stop(0)
+            await workers.finish(0)
+            raise
+        finally:
+            self._workers_finished.set_result(None)
+            await _wait_for(managed)
+        managed.result()
+
+    def _run_thread(self, managed: concurrent.futures.Future[None], until_idle: bool) -> None:
+        try:
+            with asyncio.Runner(loop_factory=new_event_loop) as runner:
+                runner.run(self._manage(until_idle))
+            managed.set_result(None)
+        except Exception as error:
+            managed.set_exception(error.exceptions[0] if isinstance(error, ExceptionGroup) else error)
+            self.stop(0)
+
+    async def _manage(self, until_idle: bool) -> None:
+        manager, settled = self._manager, asyncio.Event()
+        async with contextlib.AsyncExitStack() as stack:
+            sources = [Source(location, self._lease_s, self.metrics, not until_idle) for location in self._locations]
+            for source in sources:
+                stack.push_async_callback(source.client.close)
+            tasks = await stack.enter_async_context(asyncio.TaskGroup())
+            scanner = Scanner(sources, manager, tasks, until_idle)
+
+            def on_progress() -> None:
+                scanner.scan()
+                if manager.has_leases or any(source.unacknowledged for source in sources):
+                    settled.clear()
+                else:
+                    settled.set()
+                    if until_idle and scanner.is_idle:
+                        self.stop()
+
+            def on_changed() -> None:
+                scanner.note_change()
+                on_progress()
+
+            manager.on_progress = on_progress
+            loops = [tasks.create_task(manager.keep_leases(is_giving_back=not until_idle))]
+            for source in sources:
+                source.on_lost, source.on_changed = manager.lose, on_changed
+                loops.append(tasks.create_task(source.send_changes()))
+            scanner.scan()
+
+            await _wait_for(self._stopping)
+            manager.give_back_waiting()
+            if not until_idle:
+                _log.info("worker_stopping", grace_s=self._stopping.result())
+            await scanner.finish()
+            await _wait_for(self._workers_finished)
+            on_progress()
+            try:
+                await asyncio.wait_for(settled.wait(), ACKNOWLEDGE_S_MAX)
+            except TimeoutError:
+                _log.warning("jobs_not_acknowledged", jobs=sum(source.unacknowledged for source in sources))
+            for task in loops:
+                task.cancel()
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """uvloop's, where it exists."""
+    try:
+        import uvloop
+    except ImportError:
+        return asyncio.new_event_loop()
+    return uvloop.new_event_loop()
+
+
+async def _wait_for(future: concurrent.futures.Future[Any]) -> None:
+    """Unlike `asyncio.wrap_future`, this never cancels the future, for which the other thread may wait too."""
+    loop, done = asyncio.get_running_loop(), asyncio.Event()
+
+    def notify(_: object) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has ended
+            loop.call_soon_threadsafe(done.set)
+
+    future.add_done_callback(notify)
+    await done.wait()

@@ -1,0 +1,76 @@
+"""Finds a pool by its name or URL, and creates one that is missing."""
+
+from __future__ import annotations
+
+import json
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from cqs.client import AsyncClient, CallFailed
+from cqs.errors import ConfigError
+from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_MAX, RETENTION_S_MAX
+
+_TAG = "cqs:pool"
+_DEAD = "-dead"
+
+
+class NotAPool(ConfigError):
+    """The queue exists, but is no pool."""
+
+
+class Location(NamedTuple):
+    endpoint: str | None
+    """None: that of the environment."""
+    account: str | None
+    name: str
+
+
+def locate(pool: str, endpoint: str | None) -> Location:
+    """A name is looked for at `endpoint`; a URL names its own server. Raises ConfigError for anything else."""
+    location = Location(endpoint, None, pool)
+    if pool.startswith(("http://", "https://")) and urlsplit(pool).path:
+        server, _, name = pool.rpartition("/")
+        before, _, account = server.rpartition("/")
+        has_account = len(account) == 12 and account.isdigit()
+        location = Location(before, account, name) if has_account else Location(server, None, name)
+    if not QUEUE_NAME.fullmatch(location.name) or location.name.endswith(".fifo"):
+        raise ConfigError(f"pool: {pool!r} can't be used; expected the name or URL of a standard queue")
+    return location
+
+
+async def open_pool(client: AsyncClient, location: Location) -> str:
+    """The pool's URL. A missing one is created, with the dead-letter queue NAME-dead; both keep messages as long as
+    SQS allows. Raises NotAPool or CallFailed."""
+    try:
+        url = await _get_url(client, location)
+    except CallFailed as error:
+        if not error.is_not_found:
+            raise
+        await _create(client, location.name)
+        url = await _get_url(client, location)
+    try:
+        tags = await client.list_queue_tags(url)
+    except CallFailed as error:
+        if error.status != 403:
+            raise
+        return url  # a policy may allow an account to send and nothing else
+    if tags.get(_TAG) != "true":
+        raise NotAPool(
+            f"the queue {location.name} is no pool; `cqs set {location.name} --tag {_TAG}=true` makes it one"
+        )
+    return url
+
+
+async def _get_url(client: AsyncClient, location: Location) -> str:
+    found = await client.call("GetQueueUrl", QueueName=location.name, QueueOwnerAWSAccountId=location.account)
+    return str(found["QueueUrl"])
+
+
+async def _create(client: AsyncClient, name: str) -> None:
+    """Many processes may do this at once: CreateQueue is idempotent."""
+    retention = {"MessageRetentionPeriod": str(RETENTION_S_MAX)}
+    dead_name = name[: 80 - len(_DEAD)] + _DEAD
+    dead = await client.find_queue(dead_name) or await client.create_queue(dead_name, attributes=retention)
+    arn = (await client.get_queue_attributes(dead, ["QueueArn"]))["QueueArn"]
+    policy = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": REDRIVE_COUNT_MAX})
+    await client.create_queue(name, attributes={**retention, "RedrivePolicy": policy}, tags={_TAG: "true"})

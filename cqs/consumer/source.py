@@ -1,0 +1,152 @@
+"""A consumer's calls to one pool. Used only from the manager's thread.
+
+Changes of leases go out in one call at a time, and a lease's newest change replaces one that is not yet sent. So an
+extension can't overtake the requeue that follows it. A call that fails is repeated until the server answers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import random
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+import structlog
+
+from cqs.client import AsyncClient, CallFailed
+from cqs.consumer import traces
+from cqs.consumer.metrics import Metrics
+from cqs.consumer.pools import Location, open_pool
+from cqs.limits import BAD_CHARACTER
+
+REASON_LENGTH_MAX = 1_000
+CHANGES_MAX = 100
+"""In one call."""
+PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
+_log = structlog.get_logger("cqs.consumer")
+
+
+class Change(NamedTuple):
+    """An entry of ChangeLeases."""
+
+    kind: str
+    seconds: float | None = None
+    is_attempt: bool = True
+    reason: str = ""
+
+    def as_entry(self, number: int, handle: str) -> dict[str, object]:
+        entry: dict[str, object] = {"Id": str(number), "ReceiptHandle": handle, "Change": self.kind}
+        if self.seconds is not None:
+            entry["Milliseconds"] = round(self.seconds * 1_000)
+        if not self.is_attempt:
+            entry["CountAttempt"] = False
+        if self.reason:
+            entry["Reason"] = BAD_CHARACTER.sub("\ufffd", self.reason[:REASON_LENGTH_MAX])
+        return entry
+
+
+class Source:
+    on_lost: Callable[[str], None]
+    """Called with a handle whose extension the server refused."""
+    on_changed: Callable[[], None]
+    """Called after each answered call of changes."""
+
+    def __init__(self, location: Location, lease_s: int, metrics: Metrics, is_retrying: bool) -> None:
+        self.client = AsyncClient(location.endpoint, attempts=1, auto_create=False)
+        self._location = location
+        self._lease_s = lease_s
+        self._metrics = metrics
+        self._is_retrying = is_retrying
+        self._url = ""
+        self._changes: dict[str, Change] = {}
+        self._has_changes = asyncio.Event()
+        self._sending = 0
+        self._pause_s = 0.0
+
+    @property
+    def unacknowledged(self) -> int:
+        return len(self._changes) + self._sending
+
+    async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
+        """Raises NotAPool or CallFailed."""
+        self._url = self._url or await open_pool(self.client, self._location)
+        try:
+            answer = await self.client.call(
+                "ReceiveMessage",
+                wait_s=wait_s,
+                QueueUrl=self._url,
+                MaxNumberOfMessages=count,
+                WaitTimeSeconds=wait_s,
+                VisibilityTimeout=self._lease_s,
+                MessageSystemAttributeNames=("ApproximateReceiveCount", "MessageGroupId"),
+                MessageAttributeNames=traces.ATTRIBUTES,
+            )
+        except CallFailed as error:
+            if error.is_not_found:
+                self._url = await open_pool(self.client, self._location)
+            raise
+        self._pause_s = 0.0
+        messages: list[dict[str, Any]] = answer.get("Messages", [])
+        return messages
+
+    def change(self, handle: str, change: Change) -> None:
+        self._changes[handle] = change
+        self._has_changes.set()
+
+    async def send_changes(self) -> None:
+        """Runs until cancelled. A call that hangs is given up while there is still time to extend by another."""
+        while await self._has_changes.wait():
+            batch = list(itertools.islice(self._changes.items(), CHANGES_MAX))
+            for handle, _ in batch:
+                del self._changes[handle]
+            if not self._changes:
+                self._has_changes.clear()
+            self._sending = len(batch)
+            entries = [change.as_entry(number, handle) for number, (handle, change) in enumerate(batch)]
+            try:
+                async with asyncio.timeout(max(self._lease_s / 3, 3)):
+                    answer = await self.client.call("ChangeLeases", QueueUrl=self._url, Entries=entries)
+            except TimeoutError:
+                await self._retry(batch, CallFailed(f"no answer from {self.client.endpoint} in time"))
+            except CallFailed as error:
+                if error.is_not_found:
+                    for handle, _ in batch:
+                        self.on_lost(handle)
+                else:
+                    await self._retry(batch, error)
+            else:
+                await self._read(batch, answer)
+            self._sending = 0
+            self.on_changed()
+
+    async def pause(self, error: CallFailed) -> None:
+        """Logs a failed call, and waits: longer after each, until a receive succeeds. Raises the error instead, unless
+        `is_retrying`."""
+        if not self._is_retrying:
+            raise error
+        self._metrics.failed_calls.labels(self._location.name).inc()
+        self._pause_s = min(max(2 * self._pause_s, PAUSE_S_MIN), PAUSE_S_MAX, self._lease_s / 3)
+        _log.warning("pool_call_failed", pool=self._location.name, reason=str(error))
+        await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
+
+    async def _read(self, batch: list[tuple[str, Change]], answer: dict[str, Any]) -> None:
+        for entry in answer.get("Successful", ()):
+            if entry.get("Dropped"):
+                _log.error("job_dropped", pool=self._location.name, reason=batch[int(entry["Id"])][1].reason)
+        again = []
+        for entry in answer.get("Failed", ()):
+            handle, change = batch[int(entry["Id"])]
+            if not entry["SenderFault"]:
+                again.append((handle, change))
+            elif change.kind == "extend":
+                self.on_lost(handle)
+            else:
+                _log.warning("lease_change_refused", pool=self._location.name, change=change.kind, code=entry["Code"])
+        if again:
+            await self._retry(again, CallFailed("the server could not change some leases"))
+
+    async def _retry(self, batch: list[tuple[str, Change]], error: CallFailed) -> None:
+        self._changes = dict(batch) | self._changes
+        self._has_changes.set()
+        await self.pause(error)
