@@ -94,6 +94,9 @@ These have no raw results in the repository. All are from two cores.
   then read from disk (`python -m benchmarks.memory --messages 100000`).
 - **Python**: Debian's 3.13.5 handles 1.13 to 1.29 times the messages of the unoptimized 3.11.7 used above
   (`python -m benchmarks.pair . . --after-python PROGRAM`).
+- **Python client**: sending, receiving and deleting a message takes 430 µs of the client's CPU (blocking) or 630 µs
+  (async), against boto3's 3,100; ten at once, 83 µs against 390 with boto3's batch calls. One run, on a busy machine
+  (`python -m benchmarks.client`).
 - **Signatures**: checking one takes 8.3 µs on an AMD EPYC (`python -m benchmarks.sigv4`).
 - **Tombstones**: reading the head of a Cassandra row takes 3.0 ms, and 3.7 ms after a million deletes
   (`python -m benchmarks.cassandra_tombstones`).

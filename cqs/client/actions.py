@@ -11,10 +11,9 @@ from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 import msgspec
 
-from cqs.api.shapes import batches, extensions, move_tasks, permissions, queues, tags
+from cqs.api.shapes import batches, extensions, move_tasks, permissions, pools, queues, tags
 from cqs.api.shapes.messages import Message, MessageAttributeValue, ReceiveMessageResult
 from cqs.api.shapes.shape import Output, Shape
-from cqs.client import pool_results as pools
 from cqs.client.batching import CALLS_MAX, BatchAction, BatchCaller, BatchResult
 from cqs.client.caller import is_repeatable
 from cqs.client.errors import CallFailed
@@ -242,3 +241,9 @@ class Actions(BatchCaller):
     health_check = _derive(extensions.HealthCheckRequest, extensions.HealthCheckResult)
     get_node_statistics = _derive(extensions.GetNodeStatisticsRequest, extensions.GetNodeStatisticsResult)
     drain_node = _derive(extensions.DrainNodeRequest, extensions.DrainNodeResult)
+    change_leases = _derive(pools.ChangeLeasesRequest, pools.ChangeLeasesResult)
+    cancel_messages = _derive(pools.CancelMessagesRequest, pools.CancelMessagesResult)
+    list_tenants = _derive(pools.ListTenantsRequest, pools.ListTenantsResult)
+    list_zones = _derive(pools.ListZonesRequest, pools.ListZonesResult)
+    set_tenant = _derive(pools.SetTenantRequest, pools.SetTenantResult)
+    purge_zone = _derive(pools.PurgeZoneRequest, pools.PurgeZoneResult)

@@ -113,6 +113,12 @@ class Client:
     health_check = _block(Actions.health_check)
     get_node_statistics = _block(Actions.get_node_statistics)
     drain_node = _block(Actions.drain_node)
+    change_leases = _block(Actions.change_leases)
+    cancel_messages = _block(Actions.cancel_messages)
+    list_tenants = _block(Actions.list_tenants)
+    list_zones = _block(Actions.list_zones)
+    set_tenant = _block(Actions.set_tenant)
+    purge_zone = _block(Actions.purge_zone)
 
 
 class _BlockingActions(Actions):

@@ -48,11 +48,11 @@ async def finish(result):
     return await result if inspect.isawaitable(result) else result
 
 
-def test_the_twins_have_the_same_methods_named_like_the_actions():
+def test_the_twins_have_a_method_for_every_action():
     methods = {name for name in dir(AsyncClient) if not name.startswith("_")}
     actions = {re.sub(r"\B(?=[A-Z])", "_", one.name).lower() for one in operations.EXTENDED.values()}
 
-    assert {name for name in actions if name.startswith(("send", "get", "delete"))} <= methods <= set(dir(Client))
+    assert actions <= methods <= set(dir(Client))
 
 
 def test_the_blocking_client_loads_neither_asyncio_nor_the_server():
@@ -282,3 +282,18 @@ async def test_with_the_server_a_bad_message_fails_alone():
             assert "Policy" in blocking.get_queue_attributes(url)
             blocking.delete_queue(url)
             assert blocking.find_queue("q.fifo") is None
+
+
+@pytest.mark.slow
+def test_with_the_server_a_pool_is_worked_and_steered():
+    with Server() as server, Client(environ=server.environ) as client:
+        url = client.create_queue("jobs", tags={"cqs:pool": "true"})
+        sent = [client.send_message(url, body, message_group_id="acme") for body in "abc"]
+        assert client.cancel_message(url, message_id=sent[2].message_id) == "cancelled"
+        (message,) = client.receive_message(url)
+        assert client.change_lease(url, message.receipt_handle, "dead-letter", reason="no job").dropped
+
+        assert client.set_tenant(queue_url=url, tenant="acme", weight=3).limits.weight == 3
+        assert [(one.tenant, one.ready) for one in client.list_tenants(queue_url=url).tenants] == [("acme", 1)]
+        assert [one.zone for one in client.list_zones(queue_url=url).zones] == ["acme"]
+        assert client.purge_zone(queue_url=url, tenant="acme").purged == 1
