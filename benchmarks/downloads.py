@@ -65,13 +65,18 @@ def goaws_program() -> Path:
 
 def moto_python() -> Path:
     """Returns the Python interpreter of an environment with moto's server."""
+    return python_with(f"moto-{MOTO_VERSION}", f"moto[server]=={MOTO_VERSION}")
+
+
+def python_with(name: str, *requirements: str) -> Path:
+    """Returns the Python interpreter of an environment with these packages."""
 
     def fetch(folder: Path) -> None:
         _call(folder, sys.executable, "-m", "venv", str(folder / "env"))
         pip = [str(folder / "env" / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-        _call(folder, *pip, f"moto[server]=={MOTO_VERSION}")
+        _call(folder, *pip, *requirements)
 
-    return _kept(f"moto-{MOTO_VERSION}", fetch) / "env" / "bin" / "python"
+    return _kept(name, fetch) / "env" / "bin" / "python"
 
 
 def load_generator() -> Path:

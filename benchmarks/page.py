@@ -21,6 +21,7 @@ from benchmarks.figures import (
     leading_metric,
     median_memory,
 )
+from benchmarks.pools import table as pool_tables
 from benchmarks.results import Run, Sample
 from benchmarks.scenarios import SCENARIOS
 
@@ -70,6 +71,30 @@ sends include their wait in the client.
 
 {paper}
 
+## Pools
+
+One server, syncing to disk, shares the cores with its clients. Each command's `--help` has its method.
+
+The QuiCK paper's load at a twelfth of its rate: 200 enqueues/s of 1 to 4 items of 50 ms, 150,000 zones, 128 workers.
+Pick-up is the time until a worker has an item, or a zone's first item (pointer); `backlog` puts 10,000 items of another
+zone ahead. The paper's cluster, under Pareto load: pointers 105 and 305 ms, items 193 ms and 8.2 s.
+
+{pickup}
+
+A receive from 1,000,000 zones of one message each, through the service and in the cache alone (take). Bytes include
+the message's entry, but not its body.
+
+{zones}
+
+Empty jobs, with one producer and one worker process; the others use Redis without persistence and acknowledge after the
+job. CQS, taskiq and Docket enqueue from 100 tasks; `cqs-serial`, Celery and Dramatiq one job at a time.
+
+{jobs}
+
+Jobs that sleep for 50 ms, 16 at a time in each `cqs work` process:
+
+{scaling}
+
 ## Journal and audit
 
 {journal}
@@ -109,7 +134,7 @@ These have no raw results in the repository. All are from two cores.
 
 
 def write(files: Iterable[Path], page: Path = PAGE, against: str = DEFAULT_AGAINST) -> None:
-    """Writes the page from these results of servers, and the stored results of journal, audit and hint."""
+    """Writes the page from these results of servers, and the stored results of pools, journal, audit and hint."""
     page.write_text(render(files, against))
 
 
@@ -126,6 +151,7 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         journal=_journal(),
         spark=_spark(),
         hint=_hint(),
+        **{name: _pools(name) for name in ("pickup", "zones", "jobs", "scaling")},
     )
 
 
@@ -251,6 +277,13 @@ def _hint() -> str:
         f"{_HINT_RECEIVERS} receivers on {sweep.nodes} nodes, in\nsimulated time (`{sweep.command}`). "
         f"Values that beat `auto` in both: {better or 'none'}.\n\n"
     ) + _table(["hint", "duplicates %", "mean displacement", "messages/s"], rows)
+
+
+def _pools(name: str) -> str:
+    measured = pool_tables.load(name)
+    rows = ([cell if isinstance(cell, str) else f"{cell:,}" for cell in row.values()] for row in measured.rows)
+    source = f"`{measured.command}`; {_machine(measured.machine)}; load average {measured.load_average}"
+    return f"{_table(list(measured.rows[0]), rows)}\n\n({source})"
 
 
 def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

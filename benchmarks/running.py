@@ -76,7 +76,7 @@ def running(peer: Peer, *, folder: Path | None = None) -> Iterator[Running]:
             _wait_until_ready(peer, port, process, start + _READY_WITHIN_S)
             yield Running(peer, port, process, command, time.monotonic() - start)
         finally:
-            _stop(process)
+            stop(process)
     finally:
         if own:
             shutil.rmtree(place, ignore_errors=True)
@@ -107,7 +107,8 @@ def _status_of_list(peer: Peer, port: int) -> int:
         connection.close()
 
 
-def _stop(process: subprocess.Popen[bytes]) -> None:
+def stop(process: subprocess.Popen[bytes]) -> None:
+    """Asks the process to end, and kills it if it does not."""
     process.terminate()
     try:
         process.wait(_STOP_WITHIN_S)

@@ -1,0 +1,50 @@
+"""The result of a benchmark of pools: rows of figures, and how they were measured."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from pathlib import Path
+
+import msgspec
+
+from benchmarks import results
+
+Row = dict[str, str | int | float]
+"""Figures by their column's title."""
+
+
+class Table(msgspec.Struct, frozen=True):
+    """A results file. `load_average` is the machine's in the last minute of the run, the benchmark included."""
+
+    command: str
+    machine: dict[str, str]
+    load_average: float
+    rows: list[Row]
+
+
+def build_parser(name: str, description: str | None) -> argparse.ArgumentParser:
+    """Returns a parser with the flag that `save` needs."""
+    parser = argparse.ArgumentParser(
+        f"python -m benchmarks.pools.{name}", None, description, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--output", type=Path, default=_locate(name))
+    return parser
+
+
+def save(parser: argparse.ArgumentParser, rows: list[Row]) -> None:
+    """Prints the rows, and writes them to the file of `--output`."""
+    for row in rows:
+        print("; ".join(f"{title}: {value}" for title, value in row.items()))
+    table = Table(" ".join([parser.prog, *sys.argv[1:]]), results.machine(), round(os.getloadavg()[0], 1), rows)
+    parser.parse_args().output.write_bytes(msgspec.json.format(msgspec.json.encode(table), indent=1) + b"\n")
+
+
+def load(name: str) -> Table:
+    """Returns the stored result of that benchmark."""
+    return msgspec.json.decode(_locate(name).read_bytes(), type=Table)
+
+
+def _locate(name: str) -> Path:
+    return results.FOLDER / f"pools-{name}.json"
