@@ -9,8 +9,9 @@ from cqs.errors import StoreUnavailable
 from cqs.queue import QueueName
 from cqs.service import pool_rules, revisibility
 from cqs.service.engine import Tuning
+from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
-from tests.engine import ACCOUNT, make_bench
+from tests.engine import ACCOUNT, make_bench, until
 from tests.protocol.world import make_world
 
 HOUR_MS = 3_600_000
@@ -68,7 +69,7 @@ def to_wire(attributes):
 
 @pytest.fixture
 async def jobs():
-    made = Jobs(await make_world())
+    made = Jobs(await make_world(waits=True))
     await made.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"})
     return made
 
@@ -311,3 +312,23 @@ async def test_tags_of_pools_mean_nothing_to_a_strict_server():
     jobs = Jobs(await make_world(bench=await make_bench(tuning=Tuning(is_pools_on=False))))
     await jobs.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true", "cqs:dequeue-max": "many"})
     assert jobs.queue.pool is None
+
+
+@pytest.mark.parametrize("freed_by", ["complete", "requeue", "resume", "rate"])
+async def test_waiting_receive_is_woken_when_a_limit_no_longer_holds(jobs, freed_by):
+    await jobs.send("first", "a")
+    await jobs.send("second", "a")
+    await jobs.call("SetTenant", Tenant="a", **({"Rate": 1} if freed_by == "rate" else {"Concurrency": 1}))
+    (first,) = await jobs.receive()
+    waiting = asyncio.create_task(receive(jobs.bench.engine, jobs.queue, ReceiveRequest(wait_ms=20_000), lambda: True))
+    await until(lambda: jobs.bench.engine.waiters.asleep(jobs.queue.uid))
+
+    if freed_by == "rate":
+        await jobs.advance(1_000)
+    elif freed_by == "resume":
+        await jobs.call("SetTenant", Tenant="a", Reset=True)
+    else:
+        await jobs.change(first, freed_by, Milliseconds=HOUR_MS)
+
+    await until(waiting.done)
+    assert [one.message.body for one in waiting.result()] == ["second"]
