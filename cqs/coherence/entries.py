@@ -71,13 +71,17 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
         entry.first_receive_ms = lease.first_receive_ms
         entry.receive_number = lease.receive_number
         if lease.hidden_until_ms > now_ms:
-            is_requeued = queue.pool is not None and not lease.first_receive_ms
-            entry.state, entry.visible_ms = State.DELAYED if is_requeued else State.IN_FLIGHT, lease.hidden_until_ms
+            entry.state, entry.visible_ms = to_state(queue, lease), lease.hidden_until_ms
             return entry
     delayed_until_ms = _delayed_until_ms(queue, stored.sent_ms, stored.visible_ms)
     if lease is None and delayed_until_ms > now_ms:
         entry.state, entry.visible_ms = State.DELAYED, delayed_until_ms
     return entry
+
+
+def to_state(queue: Queue, lease: Lease) -> State:
+    """The state of a message while this lease lasts."""
+    return State.DELAYED if queue.pool is not None and not lease.first_receive_ms else State.IN_FLIGHT
 
 
 def _delayed_until_ms(queue: Queue, sent_ms: int, visible_ms: int) -> int:

@@ -23,11 +23,11 @@ from time import perf_counter_ns
 import msgspec
 import structlog
 
-from cqs.cache.interface import Entry, QueueCache, Residency, State, Taken, TakeRequest
+from cqs.cache.interface import Entry, QueueCache, Residency, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
-from cqs.coherence.entries import to_entry
+from cqs.coherence.entries import to_entry, to_state
 from cqs.coherence.epochs import Epochs
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.fallback_leases import FallbackLeases
@@ -183,7 +183,7 @@ class Filler:
         async for page in self._renew_while_reading(shard, epoch, self._scan_confirmed(queue)):
             self.expiry.schedule(queue, [stored.address for stored in page if stored.sent_ms <= oldest_ms])
             entries = [to_entry(queue, stored, now_ms) for stored in page if stored.sent_ms > oldest_ms]
-            _apply_leases(self.fallback_leases.get_active(shard, now_ms), entries)
+            _apply_leases(queue, self.fallback_leases.get_active(shard, now_ms), entries)
             if not await self.cache.fill(shard, epoch, entries, is_last=False):
                 return
         if not await self.cache.fill(shard, epoch, [], is_last=True):
@@ -223,13 +223,13 @@ async def _read_page(pages: AsyncIterator[list[Stored]]) -> list[Stored] | None:
     return await anext(pages, None)
 
 
-def _apply_leases(leases: Mapping[int, Lease], entries: Sequence[Entry]) -> None:
+def _apply_leases(queue: Queue, leases: Mapping[int, Lease], entries: Sequence[Entry]) -> None:
     """Keeps messages hidden that this node delivered from the store after their page was read."""
     if not leases:
         return
     for entry in entries:
         lease = leases.get(entry.address)
         if lease is not None:
-            entry.state, entry.visible_ms = State.IN_FLIGHT, lease.hidden_until_ms
+            entry.state, entry.visible_ms = to_state(queue, lease), lease.hidden_until_ms
             entry.receive_count, entry.receive_number = lease.receive_count, lease.receive_number
             entry.first_receive_ms = lease.first_receive_ms

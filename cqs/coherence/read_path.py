@@ -17,14 +17,14 @@ from dataclasses import dataclass
 
 import msgspec
 
-from cqs.cache.interface import Outcome, QueueCache, Received, Residency, Taken, TakeRequest
+from cqs.cache.interface import Outcome, QueueCache, Received, Residency, State, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import Wakeups
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.dirty_marks import DirtyMarks
 from cqs.coherence.dirty_set import DirtySet
-from cqs.coherence.entries import to_leases, to_released_lease
+from cqs.coherence.entries import to_leases, to_released_lease, to_state
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.fallback import Fallback
 from cqs.coherence.fallback_leases import FallbackLeases
@@ -153,7 +153,11 @@ class ReadPath:
             leases = {**leases, **stored}
             foreign = [one for one in taken if one.address not in gone and _is_foreign(one, leases.get(one.address))]
             for one in foreign:
-                await self.cache.hide(shard, one.ticket, leases[one.address].hidden_until_ms)
+                lease = leases[one.address]
+                if to_state(queue, lease) is State.DELAYED:
+                    await self.cache.postpone(shard, one.ticket, lease.hidden_until_ms, False)
+                else:
+                    await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
         except CqsError as error:
             await self.release(queue, taken, attempt_id)
             if isinstance(error, CacheUnavailable):

@@ -82,6 +82,8 @@ def command(session: Session, pool: str, tenant: str, to: str) -> None:
             target = Place(client, client.queue_url(to))
         move = Move(source, target, tenant, show)
         move.check()
+        for risk in move.list_risks():
+            click.echo(f"cqs: {risk}", err=True)
         try:
             move.run()
         except CqsError as error:
@@ -114,6 +116,19 @@ class Move:
         self._target_account = identity[0]
         if identity == self._source.identify() and self._is_tag_shared():
             raise click.UsageError(_SAME_POOL)
+
+    def list_risks(self) -> list[str]:
+        """Where the target keeps messages less well than the source."""
+        ours, theirs = (
+            place.call("GetQueueAttributes", AttributeNames=["All"])["Attributes"]
+            for place in (self._source, self._target)
+        )
+        risks = []
+        if "RedrivePolicy" in ours and "RedrivePolicy" not in theirs:
+            risks.append("the target has no dead-letter queue, so failed jobs are dropped there")
+        if int(theirs["MessageRetentionPeriod"]) < int(ours["MessageRetentionPeriod"]):
+            risks.append("the target has a shorter MessageRetentionPeriod, and refuses messages that are due after it")
+        return risks
 
     def run(self) -> None:
         """Returns once the tenant was empty at the source. Raises CqsError."""

@@ -42,4 +42,6 @@ CURRENT: ContextVar[Job] = ContextVar("job")
 
 def get_current_job() -> Job:
     """The job of the calling handler. Raises LookupError elsewhere."""
-    return CURRENT.get()
+    if (job := CURRENT.get(None)) is None:
+        raise LookupError("no job is running: enqueue the task, and run it with `cqs work` or `app.run_until_idle()`")
+    return job

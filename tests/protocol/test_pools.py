@@ -332,3 +332,25 @@ async def test_waiting_receive_is_woken_when_a_limit_no_longer_holds(jobs, freed
 
     await until(waiting.done)
     assert [one.message.body for one in waiting.result()] == ["second"]
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+async def test_message_that_is_requeued_without_the_cache_holds_no_slot_afterwards(jobs, is_lost):
+    await jobs.call("TagQueue", Tags={"cqs:zone-concurrency": "1"})
+    await jobs.send("requeued", "a", priority=0)
+    await jobs.send("next", "a")
+    (message,) = await jobs.receive()
+    await jobs.change(message, "extend", Milliseconds=1_000)
+    coherence = jobs.bench.engine.coherence
+    jobs.bench.cache.cut()
+    assert await jobs.change(message, "requeue", Milliseconds=HOUR_MS) == {"Id": "a"}
+    jobs.bench.cache.mend()
+    if is_lost:
+        await jobs.bench.cache.drop(shard_of(jobs.queue))
+        await coherence.filler.fill(jobs.queue)
+    await coherence.repair.step()
+
+    await jobs.advance(1_000)
+
+    assert await jobs.bodies() == ["next"]
+    assert (await jobs.bench.counts(jobs.queue)).delayed == 1
