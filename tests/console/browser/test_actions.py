@@ -180,25 +180,25 @@ def test_a_search_streams_until_it_has_looked_at_everything(eye: Eye, sqs: Any) 
 
 
 def test_dead_letters_go_back(eye: Eye, sqs: Any) -> None:
-    make_queue(sqs, "jobs-dead")
-    target = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:{ACCOUNT}:jobs-dead", "maxReceiveCount": 1}
-    jobs = make_queue(sqs, "jobs", RedrivePolicy=target)
+    make_queue(sqs, "chores-dead")
+    target = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:{ACCOUNT}:chores-dead", "maxReceiveCount": 1}
+    chores = make_queue(sqs, "chores", RedrivePolicy=target)
     for number in range(4):
-        sqs.send_message(QueueUrl=jobs, MessageBody=json.dumps({"job": number}))
+        sqs.send_message(QueueUrl=chores, MessageBody=json.dumps({"job": number}))
     for _ in range(2):
-        sqs.receive_message(QueueUrl=jobs, MaxNumberOfMessages=10, VisibilityTimeout=0)
+        sqs.receive_message(QueueUrl=chores, MaxNumberOfMessages=10, VisibilityTimeout=0)
 
-    page = eye.open(own("jobs-dead", "/dead-letters"))
-    expect(page.locator("tbody tr[data-row]").first).to_contain_text("Received more than once from jobs.")
+    page = eye.open(own("chores-dead", "/dead-letters"))
+    expect(page.locator("tbody tr[data-row]").first).to_contain_text("Received more than once from chores.")
     page.locator("input[name=chosen]").first.check()
     page.get_by_role("button", name="Send 1 selected").click()
     expect(page.locator("#live h2").first).to_have_text("1 of 1 moved")
     expect(page.locator("#live .badge").first).to_have_text("done")
 
-    eye.open(own("jobs-dead", "/dead-letters"))
+    eye.open(own("chores-dead", "/dead-letters"))
     page.get_by_role("button", name="Send all").click()
     expect(page.locator(".card-head .badge")).to_have_text("done")
-    eye.open(own("jobs"))
+    eye.open(own("chores"))
     expect(page.locator(".figure dd").first).to_have_text("4")
 
 
