@@ -28,6 +28,7 @@ def run_pytest(tmp_path):
     def run(tests, *arguments, **env):
         (tmp_path / "test_user.py").write_text(tests)
         env = os.environ | {"PYTHONPATH": f"{metadata.parent}{os.pathsep}{ROOT}", "AWS_ENDPOINT_URL_SQS": "mine", **env}
+        env.pop("PYTEST_ADDOPTS", None)
         command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "-p", "no:asyncio", *arguments]
         done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=150)
         assert done.returncode == 0, done.stdout + done.stderr
