@@ -6,9 +6,7 @@ A lease is first made to last (`cqs.service.delete` shows why), and then ended.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from enum import Enum, StrEnum
 from functools import partial
 
@@ -16,13 +14,13 @@ import msgspec
 
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.write_path import QueuePurged
-from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import redrive
 from cqs.service.delete import FENCE_MS
 from cqs.service.engine import Engine
 from cqs.service.pool_rules import require_pool
+from cqs.service.visibility import reporting_changes
 from cqs.util.aio import run_concurrently
 
 _AT_ONCE = 100
@@ -77,10 +75,8 @@ async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> li
     outcomes = await run_concurrently(hides, _AT_ONCE)
     done = [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
     engine.waiters.wake(queue.uid, sum(until_ms == now_ms for _, until_ms in done))
-    with _reporting_in_doubt(engine, queue, [receipt for receipt, _ in done]):
+    with reporting_changes(engine, queue, done):
         await write_path.store_leases(queue, done)
-    for receipt, until_ms in done:
-        engine.listener.hidden(queue, receipt, until_ms)
     return list(map(_to_result, outcomes))
 
 
@@ -97,10 +93,11 @@ async def _requeue(engine: Engine, queue: Queue, changes: Sequence[Change]) -> l
     async def requeue(one: Change, outcome: Outcome) -> Result:
         if outcome is Outcome.DONE:
             until_ms = engine.clock.now_ms() + one.for_ms
-            with _reporting_in_doubt(engine, queue, [one.receipt]):
+            done = [(one.receipt, until_ms)]
+            with reporting_changes(engine, queue, done):
                 outcome = await engine.coherence.pools.requeue(queue, one.ticket, until_ms, one.is_counted)
-            if outcome is Outcome.DONE:
-                engine.listener.hidden(queue, one.receipt, until_ms)
+                if outcome is not Outcome.DONE:
+                    done.clear()
         return _to_result(outcome)
 
     fenced = zip(changes, await _fence(engine, queue, changes), strict=True)
@@ -119,18 +116,6 @@ async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) 
         engine, queue, target, {one.receipt.address: one.reason for one, r in pairs if r is Result.DONE}
     )
     return results
-
-
-@contextmanager
-def _reporting_in_doubt(engine: Engine, queue: Queue, receipts: Sequence[Receipt]) -> Iterator[None]:
-    """If new ends of leases can't be stored, their messages may return at any time; the listener is told so."""
-    now_ms = engine.clock.now_ms()
-    try:
-        yield
-    except (StoreUnavailable, OutcomeUnknown, asyncio.CancelledError):
-        for receipt in receipts:
-            engine.listener.hidden(queue, receipt, now_ms)
-        raise
 
 
 async def _fence(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Outcome]:

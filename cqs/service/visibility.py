@@ -7,7 +7,8 @@ queue only the current lease may.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 import msgspec
 
@@ -46,25 +47,35 @@ async def change_batch(engine: Engine, queue: Queue, changes: Sequence[tuple[str
     errors: list[SqsError | None] = []
     done: list[tuple[Receipt, int]] = []
     try:
-        for handle, timeout_ms in changes:
-            try:
-                receipt = await _hide(engine, queue, handle, now_ms, timeout_ms)
-            except SqsError as error:
-                errors.append(error)
-            else:
-                errors.append(None)
-                done.append((receipt, now_ms + timeout_ms))
-        if done:
-            await engine.coherence.write_path.store_leases(queue, done)
+        with reporting_changes(engine, queue, done):
+            for handle, timeout_ms in changes:
+                try:
+                    receipt = await _hide(engine, queue, handle, now_ms, timeout_ms)
+                except SqsError as error:
+                    errors.append(error)
+                else:
+                    errors.append(None)
+                    done.append((receipt, now_ms + timeout_ms))
+            if done:
+                await engine.coherence.write_path.store_leases(queue, done)
     except QueuePurged as purged:
         return await change_batch(engine, purged.queue, changes)
+    return errors
+
+
+@contextmanager
+def reporting_changes(engine: Engine, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> Iterator[None]:
+    """Surrounds the storing of new ends (ms) of leases, and reports those that `changes` holds afterwards. If they
+    can't be stored, their messages may return at any time, and the listener is told that."""
+    now_ms = engine.clock.now_ms()
+    try:
+        yield
     except (StoreUnavailable, OutcomeUnknown, asyncio.CancelledError):
-        for receipt, _ in done:
+        for receipt, _ in changes:
             engine.listener.hidden(queue, receipt, now_ms)
         raise
-    for receipt, until_ms in done:
+    for receipt, until_ms in changes:
         engine.listener.hidden(queue, receipt, until_ms)
-    return errors
 
 
 async def _hide(engine: Engine, queue: Queue, handle: str, now_ms: int, timeout_ms: int) -> Receipt:

@@ -10,10 +10,5 @@ local function oldest_by_age()
   if addresses[#addresses] == BLANK then
     addresses[#addresses] = nil
   end
-  for _, m in ipairs(load(addresses)) do
-    if m.count < RECEIVES_BEFORE_BACK then
-      return sent_of(m)
-    end
-  end
-  return nil
+  return first_waiting(load(addresses))
 end

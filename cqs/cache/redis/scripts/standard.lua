@@ -159,12 +159,7 @@ local function plain_line(s)
         items[#items + 1] = item
       end
     end
-    for _, m in ipairs(fresh(items)) do
-      if m.count < RECEIVES_BEFORE_BACK then
-        return sent_of(m)
-      end
-    end
-    return nil
+    return first_waiting(fresh(items))
   end
 
   function line.standing()
