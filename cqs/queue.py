@@ -5,6 +5,9 @@ handle of a deleted queue never works on its successor. `generation` counts purg
 under which messages are stored and cached. A purge only switches the queue to the next storage id, in one small durable
 write; what is stored under the old one is garbage to be removed later. (In Cassandra the new generation also starts
 without any tombstones.)
+
+A queue with a layout has several storage ids (`cqs.layout`). Below the service a `Queue` stands for one of them: it is
+the same value with another `shard`. Its name and `uid` stay, so waiting receives, events and metrics see one queue.
 """
 
 from __future__ import annotations
@@ -16,10 +19,11 @@ from sys import intern
 import msgspec
 from msgspec.structs import force_setattr
 
+from cqs.layout import UID_BITS as UID_BITS
+from cqs.layout import Layout, derive_uid
 from cqs.pool import Pool
 
 GENERATION_BITS = 15
-UID_BITS = 48
 SHARED_MAX = 256
 """How many recent settings, and sets of tags, are kept to be shared."""
 
@@ -99,6 +103,12 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     tags: dict[str, str] = {}
     pool: Pool | None = None
     """Set if the queue is a pool."""
+    layout: Layout | None = None
+    """None: it has one shard, and never had more."""
+    is_single_delivery: bool = False
+    """A receive deletes the messages that it returns."""
+    shard: int = 0
+    """The shard that this value stands for; 0 in the registry and in the store."""
 
     def __post_init__(self) -> None:
         force_setattr(self, "account", intern(self.account))
@@ -113,7 +123,28 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def storage_id(self) -> int:
         """63 bits; messages are stored and cached under it."""
-        return self.uid << GENERATION_BITS | self.generation
+        return (derive_uid(self.uid, self.shard) if self.shard else self.uid) << GENERATION_BITS | self.generation
+
+    @property
+    def shard_uid(self) -> int:
+        """Identifies the shard across purges."""
+        return derive_uid(self.uid, self.shard) if self.shard else self.uid
+
+    @property
+    def readable_count(self) -> int:
+        return self.layout.readable if self.layout else 1
+
+    def with_shard(self, number: int) -> Queue:
+        """This queue, standing for that shard; it need not be in the layout."""
+        return self if number == self.shard else msgspec.structs.replace(self, shard=number)
+
+    def list_readable(self) -> list[Queue]:
+        """The shards that hold the queue's messages, in order."""
+        return [self.with_shard(number) for number in range(self.readable_count)]
+
+    def list_shards(self) -> list[Queue]:
+        """All its shards in order, also the retired ones."""
+        return [self.with_shard(number) for number in range(self.layout.extent if self.layout else 1)]
 
     @property
     def pool_version(self) -> int:

@@ -1,7 +1,7 @@
 """Receipt handles: they fence a lease, are opaque to clients, and are authenticated.
 
     ┌─────────────┬───────────────┬────────────────────┬───────────────────┬──────────┐
-    │ address 16  │ queue uid 6   │ receive number 7   │ received (ms) 6   │ MAC 10   │   45 bytes, base64
+    │ address 16  │ shard uid 6   │ receive number 7   │ received (ms) 6   │ MAC 10   │   45 bytes, base64
     └─────────────┴───────────────┴────────────────────┴───────────────────┴──────────┘
 
 The receive number is new for each receive and never repeats within a shard, so the cache can tell the current lease
@@ -19,6 +19,8 @@ import hmac
 from binascii import Error, a2b_base64, b2a_base64
 
 import msgspec
+
+from cqs.layout import find_number
 
 REMEMBERED_MAX = 2_048
 """Handles; about 300 bytes each."""
@@ -40,6 +42,7 @@ class Receipt(msgspec.Struct, frozen=True, gc=False):
 
     address: int
     queue_uid: int
+    """Of the message's shard (`cqs.layout`); for shard 0 that is the queue's."""
     receive_number: int
     received_ms: int
 
@@ -66,9 +69,11 @@ class Receipts:
         return handle
 
     def read(self, handle: str, queue_uid: int) -> Receipt | None:
-        """The content of the handle, or None if this cluster did not issue it for this queue."""
+        """The content of the handle, or None if this cluster did not issue it for a shard of this queue."""
         receipt = self._written.pop(handle, None) or self._verified(handle)
-        return receipt if receipt is not None and receipt.queue_uid == queue_uid else None
+        if receipt is None or (receipt.queue_uid != queue_uid and find_number(queue_uid, receipt.queue_uid) is None):
+            return None
+        return receipt
 
     def _verified(self, handle: str) -> Receipt | None:
         if len(handle) != TEXT_LENGTH or not handle.isascii():

@@ -93,7 +93,7 @@ class FailingCache(Failing, MemoryCache):
 
     CALLS = ("state", "begin_fill", "fill", "put", "take", "hide", "fence", "give_back", "remove", "reveal", "redelay",
               "peek", "browse", "lookup", "counts", "survey", "drop", "vesting", "next_vesting_ms", "configure",
-              "reserve_keys", "postpone", "list_backlogs", "scan_zones")  # fmt: skip
+              "reserve_keys", "postpone", "list_backlogs", "scan_zones", "find_ready")  # fmt: skip
 
     def cut(self) -> None:
         for name in self.CALLS:
@@ -115,10 +115,10 @@ class Bench:
     listener: RecordingListener
     seed: int
 
-    async def create(self, name: str, **changes: object) -> Queue:
+    async def create(self, name: str, tags: dict[str, str] | None = None, **changes: object) -> Queue:
         """Creates a queue with these settings; a FIFO queue if the name ends in `.fifo`."""
         fifo: dict[str, object] = {"is_fifo": True} if name.endswith(".fifo") else {}
-        return await queues.create(self.engine, QueueName(ACCOUNT, name), fifo | changes, {})
+        return await queues.create(self.engine, QueueName(ACCOUNT, name), fifo | changes, tags or {})
 
     async def activate(self, queue: Queue) -> Queue:
         """Gives an idle queue its shard, as its first send would."""
@@ -130,14 +130,14 @@ class Bench:
         self.store.slow("create", "save", "drop", "append", "find")
         self.cache.slow("begin_fill", "fill", "put", "drop")
 
-    async def send(self, queue: Queue, *bodies: str, group: str | None = None) -> None:
+    async def send(self, queue: Queue, *bodies: str, group: str | None = None, producer: str = "") -> None:
         """Sends the bodies in this order. On a FIFO queue they go to `group` (or "g"), each with a new deduplication
         id."""
         is_fifo = queue.settings.is_fifo
         for body in bodies:
             dedup_id = str(self.engine.rng.getrandbits(64)) if is_fifo else None
             draft = MessageInput(body, group=group or "g" if is_fifo else group, dedup_id=dedup_id)
-            await send_batch(self.engine, queue, [draft], "sender")
+            await send_batch(self.engine, queue, [draft], "sender", producer)
 
     async def send_same(self, queue: Queue, body: str) -> None:
         """Sends to a FIFO queue with content-based deduplication."""
@@ -157,8 +157,11 @@ class Bench:
 
     async def stored(self, queue: Queue) -> list[Message]:
         """Returns all messages of the queue in the store."""
-        addresses = [stored.address async for page in self.store.scan(queue) for stored in page]
-        return await self.store.read(queue, addresses)
+        messages = []
+        for shard in queue.list_shards():
+            addresses = [stored.address async for page in self.store.scan(shard) for stored in page]
+            messages += await self.store.read(shard, addresses)
+        return messages
 
     async def restart(self) -> Bench:
         """Returns a new engine on the same store and clock, with an empty cache that is filled as at a server's

@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter, OrderedDict
 
+from cqs.cache.ready_shards import ReadyShards
 from cqs.errors import RequestThrottled
 from cqs.util.plural import counted, plural
 
@@ -134,6 +135,8 @@ class Waiters:
         self._is_closed = False
         self.is_draining = False
         """Whether this node hands its receivers over to others; see `drain`."""
+        self.ready_shards = ReadyShards()
+        """Where a woken receive looks first."""
 
     def __len__(self) -> int:
         return sum(len(queue.waiters) for queue in self._queues.values())
@@ -222,6 +225,7 @@ class Waiters:
 
     def end_queue(self, queue_uid: int) -> None:
         """The queue is gone: its waiters stop looking."""
+        self.ready_shards.forget(queue_uid)
         queue = self._queues.get(queue_uid)
         for waiter in list(queue.waiters) if queue is not None else ():
             waiter.end()

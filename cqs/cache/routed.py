@@ -8,6 +8,7 @@ import contextlib
 from collections.abc import Awaitable, Iterable, Sequence
 from typing import TypeVar
 
+from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     Backlog,
     Counts,
@@ -61,6 +62,9 @@ class RoutedCache:
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         server, shard, _ = self._route(shard)
         return await server.cache.take(shard, request)
+
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
+        return await find_ready_by_counts(self, shards, request)
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         server, shard, _ = self._route(shard)

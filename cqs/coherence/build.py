@@ -28,6 +28,7 @@ from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.repair import Repair
 from cqs.coherence.row_heads import RowHeads
+from cqs.coherence.shard_router import ShardRouter
 from cqs.coherence.sweep import Sweep
 from cqs.coherence.transfer import Transfer
 from cqs.coherence.write_path import WritePath
@@ -166,6 +167,14 @@ class Coherence:
             entries=self.entries,
             epochs=self.epochs,
             filler=self.filler,
+        )
+        self.router = ShardRouter(
+            cache=cache,
+            registry_sync=self.registry_sync,
+            dirty=self.dirty,
+            marks=self.marks,
+            idle=self.idle,
+            ready=waiters.ready_shards,
         )
         self.write_path = WritePath(
             clock=clock,

@@ -122,17 +122,18 @@ class Filler:
         return Taken(received=[], residency=Residency.INITIALIZING) if taken.is_outdated else taken
 
     async def create_empty(self, queue: Queue) -> None:
-        """Creates an empty, ready shard; only for a storage id that has never been used. A cache that fails now is
-        filled later, and an idle queue gets its shard at the first write."""
-        if shard_of(queue) not in self.idle:
-            with contextlib.suppress(CacheUnavailable):
-                await create_empty_shard(self.cache, self.epochs, queue)
+        """Creates the queue's shards empty and ready; only for a generation that has never been used. A cache that
+        fails now is filled later, and an idle queue gets its shard at the first write."""
+        for shard in queue.list_readable():
+            if shard_of(shard) not in self.idle:
+                with contextlib.suppress(CacheUnavailable):
+                    await create_empty_shard(self.cache, self.epochs, shard)
 
     async def refill_all(self) -> None:
         """For the start of a standalone node: drops every shard, and fills those of queues that hold messages; the
         others are idle. One whose cache is unreachable is filled later. Raises StoreUnavailable, OutcomeUnknown."""
         storage_ids, problem = await self.store.list_nonempty(), ""
-        found = self.registry if storage_ids is None else map(self.registry.of_storage, storage_ids)
+        found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
         nonempty = [queue for queue in found if queue is not None]
         self.idle.begin(nonempty)
         for queue in nonempty:
@@ -191,8 +192,7 @@ class Filler:
     async def _copy(self, queue: Queue, shard: Shard, epoch: int) -> None:
         """The queue is read again while the shard is Initializing: a later purge or deletion drops the shard, and an
         earlier one is seen here."""
-        current = await self.registry_sync.read_current(queue.key)
-        if current is None or current.storage_id != queue.storage_id:
+        if not await self.registry_sync.is_current(queue):
             await self.cache.drop(shard)
             return
         queue = self.registry.of_storage(queue.storage_id) or queue

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     Backlog,
     Counts,
@@ -73,6 +74,9 @@ class HomeCache:
         if await self._is_here(shard):
             return await self._cache.take(shard, request)
         return Taken(received=[], residency=Residency.ABSENT)
+
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
+        return await find_ready_by_counts(self, shards, request)
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         if await self._is_here(shard):

@@ -68,7 +68,7 @@ class IdleQueues:
 
     async def drop_leftovers(self) -> None:
         """Drops what a cache server still has of idle queues. Tries all before it raises CacheUnavailable."""
-        queues, failure = list(self.registry), None
+        queues, failure = self.registry.list_shards(), None
         for start in range(0, len(queues), DROPPED_AT_ONCE):
             shards = [shard for shard in map(shard_of, queues[start : start + DROPPED_AT_ONCE]) if shard in self]
             try:

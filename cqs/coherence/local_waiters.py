@@ -30,7 +30,10 @@ class LocalWaiters:
 
     def wake(self, shard: Shard, count: int) -> int:
         queue = self._registry.of_storage(shard.storage_id)
-        return 0 if queue is None else self._waiters.wake_spare(queue.uid, count)
+        if queue is None:
+            return 0
+        self._waiters.ready_shards.add(queue)
+        return self._waiters.wake_spare(queue.uid, count)
 
     def wake_all(self, shard: Shard) -> None:
         queue = self._registry.of_storage(shard.storage_id)
@@ -39,7 +42,7 @@ class LocalWaiters:
 
     def wake_first(self, matches: Callable[[Shard], bool]) -> None:
         for queue in map(self._registry.of_uid, list(self._waiters.queues())):
-            if queue is not None and matches(shard_of(queue)):
+            if queue is not None and any(matches(shard_of(one)) for one in queue.list_readable()):
                 self._waiters.wake(queue.uid, 1)
 
     def end(self, queue_uid: int) -> None:

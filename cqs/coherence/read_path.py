@@ -107,8 +107,7 @@ class ReadPath:
             return []
         if cluster.homes is not None and not await cluster.homes.may_serve_from_store(shard):
             return []
-        current = await self.registry_sync.read_current(queue.key)
-        if current is None or current.storage_id != queue.storage_id:
+        if not await self.registry_sync.is_current(queue):
             return []
         return [received for _, received in await self.fallback.take(queue, request.count_max, request.visibility_ms)]
 
@@ -270,12 +269,15 @@ class ReadPath:
 
     def gets_wakeups(self, queue: Queue) -> bool:
         """Whether this node is notified when the queue's messages become ready."""
-        return self.wakeups.is_subscribed(shard_of(queue))
+        if queue.layout is None:
+            return self.wakeups.is_subscribed(shard_of(queue))
+        return all(self.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())
 
     def forward_wakeup(self, queue: Queue) -> None:
         """Passes an unused wake-up to another waiting receive, here or on another node."""
         if not self.waiters.wake_spare(queue.uid, 1):
-            self.wakeups.forward(shard_of(queue), 1)
+            for shard in queue.list_readable():
+                self.wakeups.forward(shard_of(shard), 1)
 
 
 def _is_foreign(received: Received, lease: Lease | None) -> bool:

@@ -21,6 +21,7 @@ from collections import OrderedDict
 from collections.abc import Collection, Iterator, Mapping
 
 from cqs.errors import QueueDoesNotExist
+from cqs.layout import derive_uid
 from cqs.queue import GENERATION_BITS, Queue, QueueName, name_of_arn
 
 DISCARDED_MAX = 1_000
@@ -36,6 +37,9 @@ class Registry:
     def __init__(self) -> None:
         self._by_account: dict[str, dict[str, Queue]] = {}
         self._by_uid: dict[int, Queue] = {}
+        self._shards: dict[int, tuple[int, int]] = {}
+        """By the uid of each shard above 0: its queue's uid, and its number."""
+        self._with_layout: dict[int, None] = {}
         self._names: dict[str, list[str]] = {}
         self._sources: dict[QueueName, list[str]] = {}
         self._discarded: OrderedDict[int, None] = OrderedDict()
@@ -50,6 +54,14 @@ class Registry:
     def uids(self) -> Collection[int]:
         """Of all queues; a live view."""
         return self._by_uid.keys()
+
+    def list_shards(self) -> list[Queue]:
+        """Every shard of every queue."""
+        further = [self._by_uid[uid].with_shard(number) for uid, number in self._shards.values()]
+        return [*self._by_uid.values(), *further]
+
+    def list_with_layout(self) -> list[Queue]:
+        return [self._by_uid[uid] for uid in self._with_layout]
 
     def get(self, key: QueueName) -> Queue | None:
         return self._by_account.get(key.account, _NONE).get(key.name)
@@ -86,14 +98,16 @@ class Registry:
 
     def get_newest(self, queue: Queue) -> Queue:
         """The newest version of the queue that this node knows; the one given if it is gone."""
-        return self._by_uid.get(queue.uid, queue)
+        return self._by_uid.get(queue.uid, queue).with_shard(queue.shard)
 
     def of_uid(self, uid: int) -> Queue | None:
         return self._by_uid.get(uid)
 
     def of_storage(self, storage_id: int) -> Queue | None:
-        """The queue whose current generation has this storage id; None if it was purged or deleted."""
+        """The shard whose current generation has this storage id; None if its queue was purged or deleted."""
         queue = self._by_uid.get(storage_id >> GENERATION_BITS)
+        if queue is None and (found := self._shards.get(storage_id >> GENERATION_BITS)):
+            queue = self._by_uid[found[0]].with_shard(found[1])
         return queue if queue is not None and queue.generation == storage_id & _GENERATION_MASK else None
 
     def put(self, queue: Queue) -> None:
@@ -111,7 +125,11 @@ class Registry:
             if old.uid != queue.uid:
                 self._by_uid.pop(old.uid, None)
             self._forget_source(old)
+            self._forget_shards(old)
         by_name[queue.name] = self._by_uid[queue.uid] = queue
+        if queue.layout is not None:
+            self._with_layout[queue.uid] = None
+            self._shards |= {derive_uid(queue.uid, k): (queue.uid, k) for k in range(1, queue.layout.extent)}
         target = _target_of(queue)
         if target is not None:
             insort(self._sources.setdefault(target, []), queue.name)
@@ -127,6 +145,7 @@ class Registry:
         del self._by_account[old.account][old.name]
         self._by_uid.pop(old.uid, None)
         self._forget_source(old)
+        self._forget_shards(old)
         names = self._names[queue.account]
         names.pop(bisect_left(names, queue.name))
         if not names:
@@ -157,6 +176,12 @@ class Registry:
         """Queues of the account whose dead-letter queue does not exist."""
         gone = [names for key, names in self._sources.items() if key.account == account and not self.has(key)]
         return [self._by_account[account][name] for names in gone for name in names]
+
+    def _forget_shards(self, queue: Queue) -> None:
+        if queue.layout is not None:
+            del self._with_layout[queue.uid]
+            for number in range(1, queue.layout.extent):
+                del self._shards[derive_uid(queue.uid, number)]
 
     def _forget_source(self, queue: Queue) -> None:
         target = _target_of(queue)

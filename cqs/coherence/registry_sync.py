@@ -113,11 +113,16 @@ class RegistrySync:
         return self.registry.get(key) if self.cluster.is_standalone else await self._refresh(key)
 
     async def reread(self, queue: Queue) -> Queue:
-        """This queue as it is now. Raises QueueDoesNotExist if it is gone, even if a new queue has its name."""
+        """The same shard, as the queue is now. Raises QueueDoesNotExist if it is gone, also if its name is reused."""
         found = await self.read_current(queue.key)
         if found is None or found.uid != queue.uid:
             raise QueueDoesNotExist
-        return found
+        return found.with_shard(queue.shard)
+
+    async def is_current(self, queue: Queue) -> bool:
+        """Whether no node has purged or deleted this generation of the queue."""
+        found = await self.read_current(queue.key)
+        return found is not None and (found.uid, found.generation) == (queue.uid, queue.generation)
 
     def is_stale(self, key: QueueName) -> bool:
         """Whether another node may have acknowledged a purge or deletion of the queue that this node has missed."""
@@ -230,11 +235,11 @@ class RegistrySync:
     async def _redelay(self, known: Queue, found: Queue) -> None:
         """Messages that this node sent to a FIFO queue with the old delay would be overtaken by later ones. A data
         centre that is not the queue's home sent none, and the home receives the same announcement."""
-        homes, shard = self.cluster.homes, shard_of(found)
-        is_delay_new = found.settings.is_fifo and found.settings.delay_ms != known.settings.delay_ms
-        if is_delay_new and (homes is None or homes.is_known_here(shard)):
-            with contextlib.suppress(CacheUnavailable):
-                await self.cache.redelay(shard, found.settings.delay_ms)
+        if found.settings.is_fifo and found.settings.delay_ms != known.settings.delay_ms:
+            for shard in map(shard_of, found.list_shards()):
+                if self.cluster.homes is None or self.cluster.homes.is_known_here(shard):
+                    with contextlib.suppress(CacheUnavailable):
+                        await self.cache.redelay(shard, found.settings.delay_ms)
 
     async def forget(self, queue: Queue) -> bool:
         """The queue is gone: ends its waiting receives and frees its memory. Returns as `drop_cached`."""
@@ -243,13 +248,17 @@ class RegistrySync:
         self.on_queue_gone()
         is_dropped = await self.drop_cached(queue)
         if self.cluster.homes is not None:
-            self.cluster.homes.forget(shard_of(queue))
+            for shard in queue.list_shards():
+                self.cluster.homes.forget(shard_of(shard))
         return is_dropped
 
     async def drop_cached(self, queue: Queue) -> bool:
         """Frees the cache of a generation that no queue refers to any more. Never raises. False: it may still be there,
         for nodes that have not received the announcement; or the one before it may, if that was purged just now."""
-        with contextlib.suppress(CacheUnavailable):
-            await self.cache.drop(shard_of(queue))
-            return self.clock.now_ms() - queue.purged_ms >= SYNC_MS
-        return False
+        is_dropped = True
+        for shard in queue.list_shards():
+            try:
+                await self.cache.drop(shard_of(shard))
+            except CacheUnavailable:
+                is_dropped = False
+        return is_dropped and self.clock.now_ms() - queue.purged_ms >= SYNC_MS

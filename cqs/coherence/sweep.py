@@ -120,7 +120,8 @@ class Sweep:
         while True:
             await self.clock.sleep(PASS_MS / 1_000)
             if self.cluster.maintenance.is_held:
-                queues = self.rng.sample(list(self.registry), len(self.registry))
+                shards = self.registry.list_shards()
+                queues = self.rng.sample(shards, len(shards))
                 await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 
     async def run_cold_pass(self) -> None:
@@ -148,7 +149,7 @@ class Sweep:
             await self.activity.read()
         queues = self.activity.list_marked()
         if not self.activity.is_complete:
-            queues = list({queue.uid: queue for queue in (*queues, *self.registry)}.values())
+            queues = list({one.shard_uid: one for one in (*queues, *self.registry.list_shards())}.values())
         await self._sweep(queues, 0 if is_urgent else QUEUE_PAUSE_MS, is_wanted)
 
     async def _sweep(self, queues: Sequence[Queue], pause_ms: int, is_wanted: Callable[[], bool]) -> list[Queue]:

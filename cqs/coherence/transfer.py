@@ -40,11 +40,13 @@ from cqs.coherence.expiry import Expiry
 from cqs.coherence.fill import Filler
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.shard_router import split_by_shard
 from cqs.coherence.write_path import WritePath
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
 from cqs.event_listener import EventListener
 from cqs.message import Message
 from cqs.queue import Queue
+from cqs.sharding.routing import find_shard
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, Store, Wanted
 from cqs.util.retry import retry_forever
@@ -111,10 +113,18 @@ class Transfer:
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         """Moves the messages in store and cache, wakes the target's long polls, and returns the messages that arrived.
-        A FIFO target's messages get their sequence numbers here. Raises QueueDoesNotExist or TargetGone if the target
-        was deleted or purged; what is still in the source stays there."""
-        target = await self.registry_sync.reread(target)
-        if target.settings.is_fifo and moves:
+        `source` stands for their shard; the target's shards, and sequence numbers if it is FIFO, are chosen here.
+        Raises QueueDoesNotExist or TargetGone if the target was deleted or purged; what is still in the source stays
+        there."""
+        target, producer = await self.registry_sync.reread(target), str(source.shard_uid)
+        numbers = [find_shard(target, producer, move.message.group) for move in moves]
+        arrived = []
+        for shard, indexes in split_by_shard(target, numbers):
+            arrived += await self._move_to_shard(source, shard, [moves[index] for index in indexes])
+        return arrived
+
+    async def _move_to_shard(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        if target.settings.is_fifo:
             moves = await self._assign_sequences(target, moves)
         target, epoch, arrived = await self._move_until_known(source, target, moves)
         new = {message.address for message in arrived}

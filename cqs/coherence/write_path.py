@@ -356,6 +356,8 @@ class WritePath:
             await self.marks.record_unconfirmed(shard_of(queue), [entry.address for entry in entries])
             return False
         finally:
+            if queue.layout is not None:
+                self.waiters.ready_shards.add(queue)
             self.waiters.wake(queue.uid, len(entries))
         if residency is Residency.ABSENT:
             self.idle.mark_written(shard_of(queue))

@@ -76,7 +76,7 @@ async def _check_cache_is_shared(engine: Engine) -> None:
 
 async def _drop_shards(engine: Engine) -> None:
     """Sends heartbeats meanwhile, or other nodes would take this one for dead."""
-    queues, beat_s = list(engine.registry), engine.clock.monotonic_s()
+    queues, beat_s = engine.registry.list_shards(), engine.clock.monotonic_s()
     problems: set[str] = set()
 
     async def drop(queue: Queue) -> None:

@@ -208,8 +208,7 @@ def _build_tuning(config: Config) -> Tuning:
         is_recreate_wait_on=behaviour.is_recreate_wait,
         is_auto_create_on=behaviour.is_auto_create,
         is_leases_on=config.storage.is_leases,
-        is_hint_on=not behaviour.is_strict,
-        is_pools_on=not behaviour.is_strict,
+        is_strict=behaviour.is_strict,
     )
 
 

@@ -22,16 +22,23 @@ from cqs.sharding.shard import shard_of
 
 FILL_WAITS_MS = (2, 5, 10, 20, 50, 100, 200, 400, 600, 600)
 """A count looks again after each of these, until its shard is filled."""
+_SUMMED = [name for name in Counts.__struct_fields__ if name != "oldest_ms"]
 
 
 async def count(engine: Engine, queue: Queue) -> Counts:
     """How many messages are ready, in flight and delayed, according to the cache; too few if `fill` gives up waiting.
     Raises CacheUnavailable."""
-    (snapshot,) = await _take_snapshots(engine, [queue])
-    if snapshot.state.residency is not Residency.READY:
+    snapshots = await _take_snapshots(engine, queue.list_readable())
+    if any(snapshot.state.residency is not Residency.READY for snapshot in snapshots):
         await fill(engine, [queue])
-        (snapshot,) = await _take_snapshots(engine, [queue])
-    return snapshot.counts
+        snapshots = await _take_snapshots(engine, queue.list_readable())
+    return add_counts([snapshot.counts for snapshot in snapshots])
+
+
+def add_counts(shards: Sequence[Counts]) -> Counts:
+    """The counts of a queue, from those of its shards."""
+    sums = {name: sum(getattr(one, name) for one in shards) for name in _SUMMED}
+    return Counts(**sums, oldest_ms=min((one.oldest_ms for one in shards if one.oldest_ms is not None), default=None))
 
 
 async def fill(engine: Engine, queues: Sequence[Queue]) -> None:
@@ -39,7 +46,7 @@ async def fill(engine: Engine, queues: Sequence[Queue]) -> None:
     raises."""
     filler, homes = engine.coherence.filler, engine.cluster.homes
     with suppress(CqsError):
-        unready = await _filter_unready(engine, list(filter(filler.has_room, queues)))
+        unready = await _filter_unready(engine, list(filter(filler.has_room, _list_readable(queues))))
         unready = [queue for queue in unready if homes is None or await homes.is_here(shard_of(queue))]
         for queue in unready:
             filler.start(queue)
@@ -58,17 +65,23 @@ async def _filter_unready(engine: Engine, queues: Sequence[Queue]) -> list[Queue
 async def filter_nonempty(engine: Engine, queues: Sequence[Queue]) -> list[Queue]:
     """The queues that hold messages in any state. Shards that the cache has lost are filled before they are counted; if
     that takes too long, the queue is assumed to hold some. Raises CacheUnavailable."""
-    snapshots = await _take_snapshots(engine, queues)
+    shards = _list_readable(queues)
+    snapshots = await _take_snapshots(engine, shards)
     lost = [
-        queue
-        for queue, one in zip(queues, snapshots, strict=True)
-        if engine.coherence.filler.is_lost(queue, one.state.residency)
+        shard
+        for shard, one in zip(shards, snapshots, strict=True)
+        if engine.coherence.filler.is_lost(shard, one.state.residency)
     ]
     if lost:
         with suppress(CqsError):
             await engine.coherence.filler.fill_lost(lost)
-        snapshots = await _take_snapshots(engine, queues)
-    return [queue for queue, one in zip(queues, snapshots, strict=True) if _may_hold(engine, queue, one)]
+        snapshots = await _take_snapshots(engine, shards)
+    holding = {shard.uid for shard, one in zip(shards, snapshots, strict=True) if _may_hold(engine, shard, one)}
+    return [queue for queue in queues if queue.uid in holding]
+
+
+def _list_readable(queues: Sequence[Queue]) -> list[Queue]:
+    return [shard for queue in queues for shard in queue.list_readable()]
 
 
 def _may_hold(engine: Engine, queue: Queue, snapshot: Sight) -> bool:

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.shard_router import call_by_shard
 from cqs.errors import (
     ReceiptHandleExpired,
     ReceiptHandleIsInvalid,
@@ -41,21 +42,35 @@ async def delete(engine: Engine, queue: Queue, handle: str) -> None:
 
 
 async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
-    """As `delete`, in one commit. Returns the error for each handle, or None if it was deleted."""
-    started_ns = perf_counter_ns()
+    """As `delete`, in one commit for each shard. Returns the error for each handle, or None if it was deleted."""
     read, uid = engine.receipts.read, queue.uid
     receipts = [read(handle, uid) for handle in handles]
+    for receipt in receipts:
+        if receipt is not None and receipt.queue_uid != uid:
+            numbers, pairs = (
+                await engine.coherence.router.locate(queue, receipts),
+                list(zip(handles, receipts, strict=True)),
+            )
+            return await call_by_shard(
+                queue, numbers, pairs, lambda shard, own: _delete(engine, shard, *zip(*own, strict=True))
+            )
+    return await _delete(engine, queue, handles, receipts)
+
+
+async def _delete(
+    engine: Engine, queue: Queue, handles: Sequence[str], receipts: Sequence[Receipt | None]
+) -> list[SqsError | None]:
+    started_ns = perf_counter_ns()
     errors: list[SqsError | None] = [None] * len(handles)
     if not all(receipts):
         errors = [None if receipts[index] else ReceiptHandleIsInvalid(handle) for index, handle in enumerate(handles)]
     if queue.settings.is_fifo:
         await _fence(engine, queue, handles, receipts, errors)
-        receipts = [receipt for receipt, error in zip(receipts, errors, strict=True) if error is None]
-    addresses = [receipt.address for receipt in receipts if receipt is not None]
+    addresses = [receipt.address for index, receipt in enumerate(receipts) if receipt and errors[index] is None]
     if addresses:
         current = await engine.coherence.write_path.delete(queue, addresses)
         if current.storage_id != queue.storage_id:  # purged through another node
-            return await delete_batch(engine, current, handles)
+            return await _delete(engine, current, handles, receipts)
         engine.metrics.queues.meet(queue).delete_times.observe(perf_counter_ns() - started_ns)
     return errors
 

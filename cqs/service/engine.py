@@ -40,10 +40,8 @@ class Tuning:
     in_flight_max: int = limits.IN_FLIGHT_MAX
     is_leases_on: bool = True
     """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""
-    is_hint_on: bool = True
-    """The tag `cqs:consistency-hint` is honoured; off in strict mode."""
-    is_pools_on: bool = True
-    """The tags and attributes of pools are honoured; off in strict mode."""
+    is_strict: bool = False
+    """Tags and message attributes whose names begin with `cqs` mean nothing, as on AWS."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +85,6 @@ class Engine:
             background=self.background,
             on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             is_leases_on=self.tuning.is_leases_on,
-            is_hint_on=self.tuning.is_hint_on,
+            is_hint_on=not self.tuning.is_strict,
         )
         object.__setattr__(self, "coherence", coherence)

@@ -19,7 +19,7 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     StoreUnavailable."""
     old_tags, old = ({}, None) if before is None else (before.tags, before.pool)
     pool = after.pool
-    if engine.tuning.is_pools_on and any(old_tags.get(tag) != after.tags.get(tag) for tag in pool_rules.TAGS):
+    if not engine.tuning.is_strict and any(old_tags.get(tag) != after.tags.get(tag) for tag in pool_rules.TAGS):
         pool = pool_rules.parse_tags(after.tags)
         if pool is not None and after.pool is not None:
             pool = replace(pool, version=after.pool.version, tenants=after.pool.tenants)
@@ -44,10 +44,11 @@ async def apply(engine: Engine, before: Queue, after: Queue) -> None:
     if before.pool == after.pool:
         return
     coherence, is_switched = engine.coherence, (before.pool is None) != (after.pool is None)
-    with contextlib.suppress(CqsError):
-        after = await coherence.filler.reconfigure(after)
-        if is_switched:
-            await coherence.filler.fill_for_peek(after)
+    for shard in after.list_shards():
+        with contextlib.suppress(CqsError):
+            current = await coherence.filler.reconfigure(shard)
+            if is_switched:
+                await coherence.filler.fill_for_peek(current)
     engine.waiters.wake_all(after.uid)
     if is_switched:
         await coherence.registry_sync.wait_until_synced(is_dropped=False)

@@ -20,7 +20,7 @@ import msgspec
 
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import pool_update
+from cqs.service import layout_update, pool_update
 from cqs.service.engine import Engine
 
 RACES_MAX = 100
@@ -45,10 +45,11 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
         if current is None or current.uid != queue.uid:
             await engine.coherence.registry_sync.forget(queue)
             raise QueueDoesNotExist
-        changed = await pool_update.derive(engine, current, change(current))
+        changed = await derive(engine, current, change(current))
         if changed == current:
             return current
         saved = msgspec.structs.replace(changed, version=current.version + 1)
+        await layout_update.prepare(engine, current, saved)
         await engine.coherence.registry_sync.announce_changing(current)
         if await _save(engine, saved):
             engine.registry.put(saved)
@@ -57,6 +58,12 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable
+
+
+async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+    """`after` with all that follows from its tags. `before` is None for a new queue. Raises InvalidParameterValue,
+    UnsupportedOperation, StoreUnavailable."""
+    return await layout_update.derive(engine, before, await pool_update.derive(engine, before, after))
 
 
 async def create(engine: Engine, queue: Queue) -> Queue:

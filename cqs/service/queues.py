@@ -40,7 +40,7 @@ from cqs.errors import (
     UnsupportedOperation,
 )
 from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings
-from cqs.service import pool_update, queue_rules, queue_update, revisibility
+from cqs.service import queue_rules, queue_update, revisibility
 from cqs.service.engine import Engine
 from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
 from cqs.service.tags import check_new_tags
@@ -70,7 +70,7 @@ async def create(
     _check_redrive(engine, key, region, settings)
     await _check_wait(engine, key)
     engine.cluster.membership.check()
-    queue = await pool_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
+    queue = await queue_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
     created = await _create_ready(engine, queue)
     return created if created.uid == queue.uid else _check_same(created, changes)
 
@@ -146,7 +146,9 @@ async def purge(engine: Engine, queue: Queue) -> None:
 
     with reporting_in_doubt(engine, before):
         after = await edit(engine, before, change)
-        is_dropped = await engine.coherence.registry_sync.drop_cached(before)
+        is_dropped = await engine.coherence.registry_sync.drop_cached(
+            msgspec.structs.replace(before, layout=after.layout)
+        )
         engine.waiters.wake_all(after.uid)
         await engine.coherence.registry_sync.wait_until_synced(is_dropped)
     engine.listener.purged(after)

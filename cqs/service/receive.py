@@ -7,7 +7,7 @@ Long polling follows `cqs.cache.long_poll`: register, poll, sleep.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from time import perf_counter_ns
 
 import msgspec
@@ -56,6 +56,7 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     message: Message
     received: Received
     handle: str
+    shard: int = 0
 
 
 class _Polled(msgspec.Struct, frozen=True):
@@ -79,7 +80,7 @@ async def receive(
     StoreUnavailable, and what `is_still_wanted` raises."""
     message_rules.check_attempt(queue.settings, request.attempt_id)
     wait_ms = queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
-    polled = await _poll(engine, queue, request)
+    polled = await _poll(engine, queue, request, will_wait=bool(wait_ms))
     deliveries = polled.deliveries
     if not deliveries and wait_ms:
         wait_ms = engine.waiters.limit_wait_ms(wait_ms)
@@ -93,7 +94,8 @@ async def receive(
 
 async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], attempt_id: str = "") -> None:
     """Undoes a receive whose response did not reach the client, unless it has an attempt id."""
-    await engine.coherence.read_path.release(queue, [delivery.received for delivery in deliveries], attempt_id)
+    shard = queue.with_shard(deliveries[0].shard) if deliveries else queue
+    await engine.coherence.read_path.release(shard, [delivery.received for delivery in deliveries], attempt_id)
 
 
 async def _wait(
@@ -140,10 +142,10 @@ async def _wait(
                 read_path.forward_wakeup(current)
 
 
-async def _poll(engine: Engine, queue: Queue, request: ReceiveRequest) -> _Polled:
-    """Takes messages without waiting for new ones. Its duration counts for the queue if it found some."""
-    started_ns = perf_counter_ns()
-    read_path, settings = engine.coherence.read_path, queue.settings
+def _poll(engine: Engine, queue: Queue, request: ReceiveRequest, *, will_wait: bool = False) -> Awaitable[_Polled]:
+    """Takes messages without waiting for new ones, all from one shard. `will_wait`: if it finds none, a waiting poll
+    follows."""
+    settings = queue.settings
     take = TakeRequest(
         count_max=request.count_max,
         visibility_ms=settings.visibility_ms if request.visibility_ms is None else request.visibility_ms,
@@ -155,6 +157,42 @@ async def _poll(engine: Engine, queue: Queue, request: ReceiveRequest) -> _Polle
         is_waiting=request.is_waiting,
         pool_version=queue.pool_version,
     )
+    if queue.layout is None or queue.layout.readable == 1:
+        return _poll_shard(engine, queue, request, take)
+    return _poll_any_shard(engine, queue, request, take, will_wait)
+
+
+async def _poll_any_shard(
+    engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest, will_wait: bool
+) -> _Polled:
+    """A short poll gives up when others were faster on a shard that had messages. A waiting one tries all such shards,
+    since only its take registers it there. A retry must first find the shard of its attempt."""
+    router = engine.coherence.router
+
+    async def poll(shard: Queue) -> _Polled:
+        polled = await _poll_shard(engine, shard, request, take)
+        if len(polled.deliveries) < request.count_max:
+            router.record_drained(shard)
+        return polled
+
+    first = None if request.attempt_id else router.pick(queue)
+    result = _Polled([]) if first is None else await poll(first)
+    if result.deliveries or will_wait:
+        return result
+    for shard in await router.find_ready(queue, take):
+        polled = await poll(shard)
+        if polled.deliveries:
+            return polled
+        if polled.is_from_store or polled.is_over_limit:
+            result = polled
+        elif not request.is_waiting:
+            break
+    return result
+
+
+async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest) -> _Polled:
+    """Its duration counts for the queue if it found messages."""
+    started_ns, read_path = perf_counter_ns(), engine.coherence.read_path
     for _ in range(_TAKES_MAX):
         taken = await read_path.take(queue, take)
         if isinstance(taken, FromStore):
@@ -179,9 +217,9 @@ def _deliver(
     is_from_store: bool,
 ) -> _Polled:
     """Gives each message the receipt handle of this receive, and reports it."""
-    write, uid = engine.receipts.write, queue.uid
+    write, uid, shard = engine.receipts.write, queue.shard_uid, queue.shard
     deliveries = [
-        Delivery(one.message, one, write(Receipt(one.address, uid, one.receive_number, one.received_ms)))
+        Delivery(one.message, one, write(Receipt(one.address, uid, one.receive_number, one.received_ms)), shard)
         for one in received
         if one.message is not None
     ]

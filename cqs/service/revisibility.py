@@ -73,11 +73,12 @@ async def settle(engine: Engine, queue: Queue, fields: Container[str]) -> None:
     """Applies these settings to existing messages and receives: a FIFO queue's delay, retention, waiting receives.
     Idempotent."""
     is_delay_new = queue.settings.is_fifo and "delay_ms" in fields
-    if is_delay_new:
-        await engine.cache.redelay(shard_of(queue), queue.settings.delay_ms)
-    if is_delay_new or "retention_ms" in fields:
-        with contextlib.suppress(CacheUnavailable):
-            await reveal(engine, shard_of(queue))
+    for shard in map(shard_of, queue.list_readable()):
+        if is_delay_new:
+            await engine.cache.redelay(shard, queue.settings.delay_ms)
+        if is_delay_new or "retention_ms" in fields:
+            with contextlib.suppress(CacheUnavailable):
+                await reveal(engine, shard)
     engine.waiters.wake_all(queue.uid)
 
 
@@ -94,6 +95,7 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
         revealed.visible + revealed.unblocked + (len(revealed.expired) if queue.settings.is_fifo or queue.pool else 0)
     )
     if freed:
+        engine.waiters.ready_shards.add(queue)
         engine.waiters.wake(queue.uid, freed)
     if revealed.visible:
         engine.listener.revealed(queue, revealed.visible)

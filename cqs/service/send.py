@@ -14,12 +14,14 @@ When a client disconnects, its send still completes. A send cancelled by a stopp
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
+from functools import partial
 from time import perf_counter_ns
 
 import msgspec
 
 from cqs import digests, limits
+from cqs.coherence.shard_router import call_by_shard
 from cqs.errors import (
     BatchRequestTooLong,
     InvalidParameterValue,
@@ -45,24 +47,24 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     sequence: int = 0
 
 
-async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str) -> Sent:
-    """Durable when it returns. Raises the SqsError of the rule that the message violates; StoreUnavailable if nothing
-    was stored; OutcomeUnknown if that is not known."""
+async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
+    """Durable when it returns. `producer` chooses the shard. Raises the SqsError of the rule that the message violates;
+    StoreUnavailable if nothing was stored; OutcomeUnknown if that is not known."""
     message_rules.check(given, queue.settings)
-    if queue.pool is not None and engine.tuning.is_pools_on:
+    if queue.pool is not None and not engine.tuning.is_strict:
         given = _check_for_pool(engine, queue, given)
-    (sent,) = await _send_checked(engine, queue, [given], sender_id)
+    (sent,) = await _route(engine, queue, [given], sender_id, producer)
     if isinstance(sent, SqsError):
         raise sent
     return sent
 
 
 async def send_batch(
-    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str = ""
 ) -> list[Sent | SqsError]:
-    """As `send`, for up to ten messages in one commit; results in order. A message that violates a rule fails alone,
-    except for too many bytes in all and, on a FIFO queue, a missing group or deduplication id: these fail the whole
-    call."""
+    """As `send`, for up to ten messages in one commit for each shard; results in order. A message that violates a rule
+    fails alone, except for too many bytes in all and, on a FIFO queue, a missing group or deduplication id: these fail
+    the whole call."""
     size = sum(map(message_rules.size_of, inputs))
     if size > limits.BATCH_SIZE_MAX:
         raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
@@ -74,14 +76,14 @@ async def send_batch(
     for given in inputs:
         try:
             message_rules.check(given, queue.settings)
-            if queue.pool is not None and engine.tuning.is_pools_on:
+            if queue.pool is not None and not engine.tuning.is_strict:
                 given = _check_for_pool(engine, queue, given)
         except SqsError as error:
             results.append(error)
         else:
             results.append(None)
             good.append(given)
-    sent = iter(await _send_checked(engine, queue, good, sender_id) if good else [])
+    sent = iter(await _route(engine, queue, good, sender_id, producer) if good else [])
     return [next(sent) if result is None else result for result in results]
 
 
@@ -96,7 +98,7 @@ def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
 
 def get_delay_s_max(engine: Engine, queue: Queue) -> int:
     """A pool allows a message to be delayed as far as its vesting time may lie ahead."""
-    if queue.pool is None or not engine.tuning.is_pools_on:
+    if queue.pool is None or engine.tuning.is_strict:
         return limits.DELAY_S_MAX
     return max(limits.DELAY_S_MAX, (queue.settings.retention_ms - pool_rules.RETENTION_MARGIN_MS) // 1_000)
 
@@ -107,6 +109,15 @@ def _check_for_pool(engine: Engine, queue: Queue, given: MessageInput) -> Messag
     pool_rules.check_message(given.attributes, queue.settings.retention_ms, now_ms)
     at_ms = pool_rules.read_deliver_at(given.attributes)
     return msgspec.structs.replace(given, delay_ms=max(at_ms - now_ms, given.delay_ms or 0)) if at_ms else given
+
+
+def _route(
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
+) -> Awaitable[Sequence[Sent | SqsError]]:
+    if queue.layout is None:
+        return _send_checked(engine, queue, inputs, sender_id)
+    numbers = engine.coherence.router.route(queue, producer, [given.group for given in inputs])
+    return call_by_shard(queue, numbers, inputs, partial(_send_checked, engine, sender_id=sender_id))
 
 
 async def _send_checked(
@@ -122,7 +133,7 @@ async def _send_checked(
         requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
         claims = await write_path.append_deduplicated(queue, messages, requests, limits.DEDUP_WINDOW_MS)
         sent = _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
-    elif queue.pool is not None and engine.tuning.is_pools_on:
+    elif queue.pool is not None and not engine.tuning.is_strict:
         stored = await pool_send.append(engine, queue, messages)
         sent = [
             one if isinstance(one, SqsError) else msgspec.structs.replace(own, message_id=one)

@@ -1,6 +1,6 @@
 """Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
-exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`) and those of pools
-(`cqs.service.pool_rules`)."""
+exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`) and those of pools and shards
+(`cqs.service.pool_rules`, `cqs.service.shard_rules`)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cqs import limits
 from cqs.coherence import consistency_hint
 from cqs.errors import InvalidParameterValue
 from cqs.queue import Queue
-from cqs.service import pool_rules
+from cqs.service import pool_rules, shard_rules
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 
@@ -37,10 +37,11 @@ def check_tags(tags: Mapping[str, str]) -> None:
 def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
     """As `check_tags`, and rejects invalid values of our own tags."""
     check_tags(tags)
-    if engine.tuning.is_pools_on:
+    if not engine.tuning.is_strict:
         pool_rules.parse_tags(tags)
+        shard_rules.parse_range(tags)
     value = tags.get(consistency_hint.TAG)
-    if value is not None and engine.tuning.is_hint_on and consistency_hint.parse(value) is None:
+    if value is not None and not engine.tuning.is_strict and consistency_hint.parse(value) is None:
         raise _invalid(
             value, "TagValue", f"{consistency_hint.TAG} is a whole number from 1 to {consistency_hint.K_MAX}, or auto."
         )

@@ -9,11 +9,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
+from typing import NamedTuple
 
 import msgspec
 
 from cqs import limits
 from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.shard_router import call_by_shard
 from cqs.coherence.write_path import QueuePurged
 from cqs.errors import (
     InvalidParameterValue,
@@ -32,6 +35,12 @@ _LOOKUPS_MAX = 3
 """For the present lease, which can be replaced between the lookup and the change."""
 
 
+class _Change(NamedTuple):
+    handle: str
+    receipt: Receipt | None
+    timeout_ms: int
+
+
 async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int) -> None:
     """Makes the message visible `timeout_ms` from now; 0 = at once. Raises ReceiptHandleIsInvalid,
     ReceiptHandleExpired (gone; FIFO: the lease is over), InvalidParameterValue (over 12 h after the receive),
@@ -42,24 +51,31 @@ async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int) -> 
 
 
 async def change_batch(engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]]) -> list[SqsError | None]:
-    """As `change`, with one durable write for all. Returns the error of each, or None."""
+    """As `change`, with one durable write for each shard. Returns the error of each, or None."""
+    receipts = [engine.receipts.read(handle, queue.uid) for handle, _ in changes]
+    numbers = await engine.coherence.router.locate(queue, receipts)
+    wanted = [_Change(handle, receipt, ms) for receipt, (handle, ms) in zip(receipts, changes, strict=True)]
+    return await call_by_shard(queue, numbers, wanted, partial(_change_in_shard, engine))
+
+
+async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Change]) -> list[SqsError | None]:
     now_ms = engine.clock.now_ms()
     errors: list[SqsError | None] = []
     done: list[tuple[Receipt, int]] = []
     try:
         with reporting_changes(engine, queue, done):
-            for handle, timeout_ms in changes:
+            for one in changes:
                 try:
-                    receipt = await _hide(engine, queue, handle, now_ms, timeout_ms)
+                    receipt = await _hide(engine, queue, one, now_ms)
                 except SqsError as error:
                     errors.append(error)
                 else:
                     errors.append(None)
-                    done.append((receipt, now_ms + timeout_ms))
+                    done.append((receipt, now_ms + one.timeout_ms))
             if done:
                 await engine.coherence.write_path.store_leases(queue, done)
     except QueuePurged as purged:
-        return await change_batch(engine, purged.queue, changes)
+        return await _change_in_shard(engine, purged.queue, changes)
     return errors
 
 
@@ -78,9 +94,9 @@ def reporting_changes(engine: Engine, queue: Queue, changes: Sequence[tuple[Rece
         engine.listener.hidden(queue, receipt, until_ms)
 
 
-async def _hide(engine: Engine, queue: Queue, handle: str, now_ms: int, timeout_ms: int) -> Receipt:
+async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> Receipt:
     """Changes one lease, not durably yet, and returns its receipt."""
-    receipt = engine.receipts.read(handle, queue.uid)
+    handle, receipt, timeout_ms = change
     if receipt is None:
         raise ReceiptHandleIsInvalid(handle)
     if timeout_ms and now_ms + timeout_ms > receipt.received_ms + limits.VISIBILITY_S_MAX * 1000:

@@ -1,4 +1,4 @@
-"""Shards: the parts into which the cache divides a queue. Today each queue has one."""
+"""A queue's shard (`cqs.layout`) as the cache names it."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 
 
 class Shard(msgspec.Struct, frozen=True, gc=False):
-    """The part of a queue that lives on one cache server. `storage_id` identifies the queue and its generation."""
+    """The part of a queue that lives on one cache server. `storage_id` identifies it and its generation."""
 
     storage_id: int
     is_fifo: bool = False
     number: int = 0
-    """On a cache server, the shard's term (`cqs.sharding.server_list`); everywhere else 0."""
+    """Its number in the queue's layout. On a cache server: its term (`cqs.sharding.server_list`)."""
 
 
 def shard_of(queue: Queue) -> Shard:
-    """The cache shard that holds the queue."""
-    return Shard(queue.storage_id, queue.settings.is_fifo)
+    """The shard that this value of the queue stands for."""
+    return Shard(queue.storage_id, queue.settings.is_fifo, queue.shard)
 
 
 def format_tag(shard: Shard) -> bytes:

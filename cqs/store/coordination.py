@@ -22,7 +22,8 @@ from cqs.clock import Clock
 from cqs.sharding.server_list import ServerList
 
 POOLS, ACTIVITY_MARKS, LIVE_SERVERS = "pools", "activity marks", "live servers"
-FEATURES = (POOLS, ACTIVITY_MARKS, LIVE_SERVERS)
+SHARDS, SINGLE_DELIVERY = "shards", "single delivery"
+FEATURES = (POOLS, ACTIVITY_MARKS, LIVE_SERVERS, SHARDS, SINGLE_DELIVERY)
 """What this version can do, and an older one would get wrong."""
 PERIOD_MS = 300_000
 """Activity marks are kept by period: the time divided by this. All versions must agree on it."""

@@ -95,7 +95,7 @@ class Claims:
 
     def _claim_one(self, queue: Queue, wish: Wanted, expires_ms: int) -> Claim:
         if not wish.dedup_id:
-            return Claim(wish.address, self._next_sequence(queue.uid), True)
+            return Claim(wish.address, self._next_sequence(queue.shard_uid), True)
         key = (queue.storage_id, wish.scope, wish.dedup_id)
         pending = self._pending.get(key)
         if pending is not None:
@@ -104,7 +104,7 @@ class Claims:
         known = self._confirmed.get(key)
         if known is not None and known.expires_ms > self._now_ms():
             return Claim(known.address, known.sequence, False)
-        held = Held(wish.address, self._next_sequence(queue.uid), expires_ms)
+        held = Held(wish.address, self._next_sequence(queue.shard_uid), expires_ms)
         self._pending[key] = self._pending_by_address[wish.address] = _Pending(key, held)
         return Claim(held.address, held.sequence, True)
 

@@ -6,8 +6,12 @@
 A row without a definition is dead: its cells are gone (by TTL, or by a delete that left its key). Lists skip such rows
 silently.
 
-A pool's definition is wrapped as `{"format": 2, "queue": …}`. Versions that know no pools can't decode that, so they
-neither serve it in the wrong way nor drop its settings when they save it.
+A queue that an older version would get wrong is wrapped as `{"format": 2, "queue": …}`. That version can't decode it,
+so it neither serves the queue in the wrong way nor drops settings when it saves it.
+
+    format 1 (not wrapped)   any other queue
+    format 2                 a pool
+    format 3                 a queue with a layout or single delivery
 """
 
 from __future__ import annotations
@@ -18,7 +22,8 @@ from typing import Any, Generic, Literal, TypeVar
 import msgspec
 import structlog
 
-from cqs.queue import Queue
+from cqs.layout import SHARDS_MAX, derive_uid
+from cqs.queue import GENERATION_BITS, Queue
 from cqs.store.interface import Unreadable
 
 T = TypeVar("T")
@@ -26,19 +31,35 @@ _log = structlog.get_logger("cqs.store")
 
 
 class _Wrapped(msgspec.Struct):
-    format: Literal[2]
+    format: Literal[2, 3]
     queue: Queue
 
 
 _decode_plain, _decode_wrapped = msgspec.json.Decoder(Queue).decode, msgspec.json.Decoder(_Wrapped).decode
 
 
+def choose_format(queue: Queue) -> Literal[1, 2, 3]:
+    return 3 if queue.layout or queue.is_single_delivery else 2 if queue.pool else 1
+
+
 def encode_queue(queue: Queue) -> str:
-    return msgspec.json.encode(queue if queue.pool is None else _Wrapped(2, queue)).decode()
+    number = choose_format(queue)
+    return msgspec.json.encode(queue if number == 1 else _Wrapped(number, queue)).decode()
 
 
 def decode_queue(text: str) -> Queue:
     return _decode_wrapped(text).queue if text.startswith('{"format"') else _decode_plain(text)
+
+
+def list_storage_ids(rows: Iterable[Sequence[Any]]) -> set[int]:
+    """Every storage id that is no garbage, from rows of uid, generation and definition. A definition that is not
+    plain may be unreadable, so it counts with all shards that it could have."""
+    return {
+        derive_uid(uid, shard) << GENERATION_BITS | (generation or 0)
+        for uid, generation, text in rows
+        if uid is not None
+        for shard in range(1 if str(text).startswith('{"account"') else SHARDS_MAX)
+    }
 
 
 class Definitions(Generic[T]):

@@ -31,7 +31,7 @@ class TargetGone(CqsError):
 
 def check_target(present: Queue | None, target: Queue) -> None:
     """Raises TargetGone unless the queue that has the target's name now is the target, in the same generation."""
-    if present is None or present.storage_id != target.storage_id:
+    if present is None or (present.uid, present.generation) != (target.uid, target.generation):
         raise TargetGone(target.name)
 
 

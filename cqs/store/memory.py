@@ -183,8 +183,8 @@ class MemoryStore:
         if known is None or known.uid != queue.uid or known.version != queue.version - 1:
             return False
         self._queues[queue.key] = queue
-        if known.storage_id != queue.storage_id:
-            self._forget(known.storage_id)
+        if known.generation != queue.generation:
+            self._forget(known)
         return True
 
     async def drop(self, queue: Queue, now_ms: int) -> bool:
@@ -196,13 +196,15 @@ class MemoryStore:
         self._dropped = {key: ms for key, ms in self._dropped.items() if ms > now_ms - DROPPED_KEPT_MS}
         self._dropped[queue.key] = now_ms
         self._tasks = {handle: task for handle, task in self._tasks.items() if task.source in self._queues}
-        self._claims.forget(queue.uid)
-        self._forget(known.storage_id)
+        for shard in known.list_shards():
+            self._claims.forget(shard.shard_uid)
+        self._forget(known)
         return True
 
-    def _forget(self, storage_id: int) -> None:
-        for address in self._messages.pop(storage_id, {}):
-            self._leases.pop(address, None)
+    def _forget(self, queue: Queue) -> None:
+        for shard in queue.list_shards():
+            for address in self._messages.pop(shard.storage_id, {}):
+                self._leases.pop(address, None)
 
     async def dropped_ms(self, key: QueueName) -> int:
         self._check_open()

@@ -142,7 +142,7 @@ async def _serve_until_reset(parent: _Parent, loaded: Loaded[Config], sockets: S
 async def _catch_up(engine: Engine) -> None:
     """Does now what timers would do later. Waiting receives sleep by the event loop's clock, so all are woken to read
     the engine's."""
-    for queue in list(engine.registry):
+    for queue in engine.registry.list_shards():
         while await revisibility.reveal(engine, shard_of(queue)):
             pass
     waiters = engine.waiters

@@ -309,7 +309,7 @@ async def test_wrong_call_is_told_what_is_allowed(jobs, action, members, text):
 
 
 async def test_tags_of_pools_mean_nothing_to_a_strict_server():
-    jobs = Jobs(await make_world(bench=await make_bench(tuning=Tuning(is_pools_on=False))))
+    jobs = Jobs(await make_world(bench=await make_bench(tuning=Tuning(is_strict=True))))
     await jobs.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true", "cqs:dequeue-max": "many"})
     assert jobs.queue.pool is None
 

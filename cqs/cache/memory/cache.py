@@ -16,6 +16,7 @@ from collections.abc import Sequence
 
 from cqs.cache import paths
 from cqs.cache.bodies import BodyBudget
+from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     Backlog,
     Counts,
@@ -96,6 +97,9 @@ class MemoryCache:
         return (
             Taken(received=[], residency=Residency.ABSENT) if held is None else held.take(request, self._clock.now_ms())
         )
+
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
+        return await find_ready_by_counts(self, shards, request)
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         held = self._shards.get(shard)

@@ -15,6 +15,7 @@ from itertools import count
 from typing import TypeVar, cast
 
 from cqs.cache import paths
+from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     BROWSED_MAX,
     RESERVATION_MS,
@@ -147,6 +148,9 @@ class RedisCache:
             residency=codec.RESIDENCY[cast(bytes, residency)],
             is_over_limit=bool(is_over),
         )
+
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
+        return await find_ready_by_counts(self, shards, request)
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         words = (*codec.encode_tickets([ticket]), max(0, until_ms))

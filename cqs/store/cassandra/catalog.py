@@ -19,12 +19,12 @@ import structlog
 from cqs.clock import Clock
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.limits import RETENTION_S_MAX
-from cqs.queue import GENERATION_BITS, Queue, QueueName
+from cqs.queue import Queue, QueueName
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.lwt import decide
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision, Write, whole
-from cqs.store.definitions import Definitions, decode_queue, encode_queue
+from cqs.store.definitions import Definitions, decode_queue, encode_queue, list_storage_ids
 from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
 
 _encode = msgspec.json.Encoder().encode
@@ -46,8 +46,7 @@ class Catalog:
 
     async def storage_ids(self) -> set[int]:
         """Storage ids of all queues, including those whose definition can't be read."""
-        rows = await self._session.all(cql.ALL_STORAGE_IDS)
-        return {uid << GENERATION_BITS | (generation or 0) for uid, generation in rows if uid is not None}
+        return list_storage_ids(await self._session.all(cql.ALL_STORAGE_IDS))
 
     async def find(self, key: QueueName) -> Queue | None:
         if key in self._in_doubt:
@@ -84,8 +83,8 @@ class Catalog:
             return queue
         return self._queues.one(decision.found[0]["definition"], queue.account, queue.name)
 
-    async def save(self, queue: Queue) -> int | None:
-        """The storage id that was replaced, possibly the same; None when the condition did not hold."""
+    async def save(self, queue: Queue) -> Queue | None:
+        """The version that was replaced; None when the condition did not hold."""
         known = await self.find(queue.key)
         if known is None or known.uid != queue.uid or known.version != queue.version - 1:
             return None
@@ -93,13 +92,13 @@ class Catalog:
         condition = (queue.account, queue.name, queue.uid, queue.version - 1)
         write = Write(cql.SAVE_QUEUE, (queue.version, queue.generation, definition, *condition))
         is_saved, _ = await self._decide(queue.key, write, lambda: self._is_now(queue))
-        return known.storage_id if is_saved else None
+        return known if is_saved else None
 
     async def _is_now(self, queue: Queue) -> bool:
         return await self.find(queue.key) == queue
 
-    async def drop(self, queue: Queue, now_ms: int) -> int | None:
-        """The storage id whose messages are now garbage; None when the queue was gone already."""
+    async def drop(self, queue: Queue, now_ms: int) -> Queue | None:
+        """Its last version; None when the queue was gone already."""
 
         async def is_gone() -> bool:
             known = await self.find(queue.key)
@@ -113,7 +112,7 @@ class Catalog:
             is_dropped, _ = await self._decide(queue.key, write, is_gone)
             if is_dropped:
                 await self._note_dropped(queue, now_ms)
-                return queue.uid << GENERATION_BITS | known.generation
+                return known
         raise StoreUnavailable(f"Queue {queue.name} changes too often to be deleted.")
 
     async def _note_dropped(self, queue: Queue, now_ms: int) -> None:

@@ -150,7 +150,7 @@ READ_LATE = _read("SELECT row, at, incarnation FROM late_arrivals WHERE queue_id
 DROP_LATE = _write("DELETE FROM late_arrivals WHERE queue_id = ?")
 
 ALL_QUEUES = _read("SELECT account, name, definition FROM queues")
-ALL_STORAGE_IDS = _read("SELECT uid, generation FROM queues")
+ALL_STORAGE_IDS = _read("SELECT uid, generation, definition FROM queues")
 FIND_QUEUE = _read("SELECT definition FROM queues WHERE account = ? AND name = ?")
 PROBE = _read("SELECT account FROM queues WHERE account = ? AND name = ?")
 CREATE_QUEUE = _decide(

@@ -217,16 +217,17 @@ class CassandraStore:
     async def save(self, queue: Queue) -> bool:
         self._check_open()
         replaced = await self._catalog.save(queue)
-        if replaced is not None and replaced != queue.storage_id:
-            await self._sweeping.sweep(replaced)
+        if replaced is not None and replaced.generation != queue.generation:
+            for shard in replaced.list_shards():
+                await self._sweeping.sweep(shard.storage_id)
         return replaced is not None
 
     async def drop(self, queue: Queue, now_ms: int) -> bool:
         self._check_open()
-        garbage = await self._catalog.drop(queue, now_ms)
-        if garbage is not None:
-            await self._sweeping.sweep(garbage, is_queue_gone=True)
-        return garbage is not None
+        dropped = await self._catalog.drop(queue, now_ms)
+        for shard in dropped.list_shards() if dropped else ():
+            await self._sweeping.sweep(shard.storage_id, is_queue_gone=True)
+        return dropped is not None
 
     async def dropped_ms(self, key: QueueName) -> int:
         self._check_open()

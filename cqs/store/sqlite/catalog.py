@@ -10,7 +10,7 @@ import sqlite3
 import msgspec
 
 from cqs.queue import GENERATION_BITS, Queue, QueueName
-from cqs.store.definitions import Definitions, decode_queue, encode_queue
+from cqs.store.definitions import Definitions, choose_format, decode_queue, encode_queue, list_storage_ids
 from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
 from cqs.store.sqlite import schema
 
@@ -25,8 +25,7 @@ def queues(connection: sqlite3.Connection) -> list[Queue]:
 
 def read_storage_ids(connection: sqlite3.Connection) -> set[int]:
     """Of all queues, also those whose definitions can't be read: their messages are no garbage."""
-    rows = connection.execute("SELECT uid, generation FROM queues")
-    return {uid << GENERATION_BITS | generation for uid, generation in rows}
+    return list_storage_ids(connection.execute("SELECT uid, generation, definition FROM queues"))
 
 
 def find(connection: sqlite3.Connection, key: QueueName) -> Queue | None:
@@ -36,11 +35,10 @@ def find(connection: sqlite3.Connection, key: QueueName) -> Queue | None:
     return None if row is None else _queues.one(row[0], key.account, key.name)
 
 
-def storage_id(connection: sqlite3.Connection, key: QueueName) -> int | None:
-    row = connection.execute(
-        "SELECT uid, generation FROM queues WHERE account = ? AND name = ?", (key.account, key.name)
-    ).fetchone()
-    return None if row is None else int(row[0]) << GENERATION_BITS | int(row[1])
+def has_storage_id(connection: sqlite3.Connection, key: QueueName, storage_id: int) -> bool:
+    """Whether it belongs to the queue of that name, in its present generation."""
+    select = "SELECT uid, generation, definition FROM queues WHERE account = ? AND name = ?"
+    return storage_id in list_storage_ids(connection.execute(select, (key.account, key.name)))
 
 
 def create(connection: sqlite3.Connection, queue: Queue) -> Queue:
@@ -51,45 +49,42 @@ def create(connection: sqlite3.Connection, queue: Queue) -> Queue:
     )
     found = find(connection, queue.key)
     assert found is not None
-    if found.pool is not None:
-        schema.require_pools(connection)
+    schema.raise_version(connection, choose_format(found))
     return found
 
 
 def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
-    """The storage id that was replaced, possibly the same; None when the condition did not hold."""
+    """The generation that was replaced, possibly the same; None when the condition did not hold."""
     row = connection.execute(
         "SELECT generation FROM queues WHERE account = ? AND name = ? AND uid = ? AND version = ?",
         (queue.account, queue.name, queue.uid, queue.version - 1),
     ).fetchone()
     if row is None:
         return None
-    if queue.pool is not None:
-        schema.require_pools(connection)
+    schema.raise_version(connection, choose_format(queue))
     connection.execute(
         "UPDATE queues SET generation = ?, version = ?, definition = ? WHERE account = ? AND name = ?",
         (queue.generation, queue.version, encode_queue(queue), queue.account, queue.name),
     )
-    return queue.uid << GENERATION_BITS | int(row[0])
+    return int(row[0])
 
 
-def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> int | None:
-    """The storage id whose messages are now garbage; None when the queue was gone already. Also deletes the move
+def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> set[int]:
+    """The storage ids whose messages are now garbage; none when the queue was gone already. Also deletes the move
     tasks of all deleted queues: a task that runs now is saved once more, when it fails."""
     key = (queue.account, queue.name)
-    row = connection.execute(
-        "DELETE FROM queues WHERE account = ? AND name = ? AND uid = ? RETURNING generation", (*key, queue.uid)
-    ).fetchone()
-    if row is None:
-        return None
-    connection.execute("DELETE FROM sequences WHERE queue_uid = ?", (queue.uid,))
+    delete = "DELETE FROM queues WHERE account = ? AND name = ? AND uid = ? RETURNING uid, generation, definition"
+    garbage = list_storage_ids(connection.execute(delete, (*key, queue.uid)))
+    if not garbage:
+        return garbage
+    connection.executemany("DELETE FROM sequences WHERE queue_uid = ?", [(one >> GENERATION_BITS,) for one in garbage])
     connection.execute(
         "DELETE FROM move_tasks WHERE NOT EXISTS"
         " (SELECT 1 FROM queues WHERE account = move_tasks.account AND name = move_tasks.name)"
     )
     connection.execute("DELETE FROM dropped WHERE dropped_ms <= ?", (now_ms - DROPPED_KEPT_MS,))
     connection.execute("INSERT OR REPLACE INTO dropped VALUES (?, ?, ?)", (*key, now_ms))
-    return queue.uid << GENERATION_BITS | int(row[0])
+    return garbage
 
 
 def dropped_ms(connection: sqlite3.Connection, key: QueueName, now_ms: int) -> int:

@@ -9,17 +9,16 @@ from cqs import ids
 from cqs.queue import GENERATION_BITS
 from cqs.store.dedup import Claims
 from cqs.store.interface import Expired, Held
-from cqs.store.sqlite import sql
-
-_IS_LIVING = "queue_uid IN (SELECT uid FROM queues)"
+from cqs.store.sqlite import catalog, sql
 
 
 def load(connection: sqlite3.Connection, living: Collection[int], claims: Claims) -> list[int]:
     """For a read before the store serves: fills `claims`; returns ids of rows whose queue is gone."""
     gone: list[int] = []
     uids = {storage_id >> GENERATION_BITS for storage_id in living}
-    for queue_uid, last in connection.execute(f"SELECT queue_uid, last FROM sequences WHERE {_IS_LIVING}"):
-        claims.raise_sequence(queue_uid, last)
+    for queue_uid, last in connection.execute("SELECT queue_uid, last FROM sequences"):
+        if queue_uid in uids:
+            claims.raise_sequence(queue_uid, last)
     for key, storage_id, tail, sequence, expires_ms, scope, dedup_id in connection.execute(
         "SELECT id, queue, tail, sequence, expires_ms, scope, dedup_id FROM claims ORDER BY id"
     ):
@@ -49,4 +48,6 @@ def delete_claims(keys: Sequence[int], connection: sqlite3.Connection) -> None:
 
 def delete_gone_sequences(connection: sqlite3.Connection) -> None:
     """For a `Work`: those of deleted queues."""
-    connection.execute(f"DELETE FROM sequences WHERE NOT {_IS_LIVING}")
+    kept = {uid for (uid,) in connection.execute("SELECT queue_uid FROM sequences")}
+    living = {storage_id >> GENERATION_BITS for storage_id in catalog.read_storage_ids(connection)} if kept else kept
+    connection.executemany("DELETE FROM sequences WHERE queue_uid = ?", [(uid,) for uid in kept - living])

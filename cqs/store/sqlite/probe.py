@@ -14,7 +14,7 @@ from cqs.queue import Queue
 from cqs.store.sqlite import catalog
 from cqs.store.sqlite.data_dir import wal_fault
 from cqs.store.sqlite.identity import read_identities
-from cqs.store.sqlite.schema import FILE_NAME, POOLS_VERSION, SCHEMA_VERSION
+from cqs.store.sqlite.schema import FILE_NAME, VERSIONS
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +71,8 @@ def _problem(path: Path) -> str:
         if not {"meta", "messages"} <= tables:
             return "it is an SQLite file of another program"
         (version,) = connection.execute("SELECT value FROM meta WHERE name = 'schema_version'").fetchone()
-        if version in (SCHEMA_VERSION, POOLS_VERSION):
+        if version in VERSIONS:
             return ""
-        return f"it has schema version {version}, and {SCHEMA_VERSION} or {POOLS_VERSION} is expected"
+        return f"it has schema version {version}, and at most {VERSIONS[-1]} is expected"
     finally:
         connection.close()

@@ -24,9 +24,10 @@ from pathlib import Path
 from cqs.errors import StoreUnavailable
 from cqs.util import files
 
-SCHEMA_VERSION, POOLS_VERSION = 1, 2
-"""A file has the second from its first pool on, so that a program without pools refuses it. That program would take the
-messages of a queue whose definition it can't read for garbage."""
+SCHEMA_VERSION = 1
+VERSIONS = (1, 2, 3)
+"""A file's version is the highest format of a definition that it ever held (`cqs.store.definitions`). An older program
+must refuse it: it would take the messages of a queue that it can't read for garbage."""
 FILE_NAME = "messages.db"
 PAGE_BYTES = 8_192
 CACHE_KIB = 4_096
@@ -145,17 +146,17 @@ def create_or_check(connection: sqlite3.Connection, path: Path) -> None:
     )
     if row is None:
         raise StoreUnavailable(f"{path} is an SQLite file of another program: choose another data directory.")
-    if row[0] not in (SCHEMA_VERSION, POOLS_VERSION):
+    if row[0] not in VERSIONS:
         raise StoreUnavailable(
-            f"{path} has schema version {row[0]}, this cqs-server reads version {SCHEMA_VERSION} or {POOLS_VERSION}: "
+            f"{path} has schema version {row[0]}, this cqs-server reads versions up to {VERSIONS[-1]}: "
             "use the version of cqs-server that wrote it, or another data directory."
         )
     connection.executescript(INDEXES)
 
 
-def require_pools(connection: sqlite3.Connection) -> None:
-    """For the transaction that stores a pool."""
-    connection.execute("UPDATE meta SET value = ? WHERE name = 'schema_version'", (POOLS_VERSION,))
+def raise_version(connection: sqlite3.Connection, version: int) -> None:
+    """For the transaction that stores a definition of this format."""
+    connection.execute("UPDATE meta SET value = ? WHERE name = 'schema_version' AND value < ?", (version, version))
 
 
 def read_secret(connection: sqlite3.Connection) -> bytes:

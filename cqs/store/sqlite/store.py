@@ -11,10 +11,12 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
-from cqs.queue import Queue, QueueName
+from cqs.queue import GENERATION_BITS, Queue, QueueName
 from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, CommitStats
 from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted
@@ -222,21 +224,22 @@ class SqliteStore:
 
     async def save(self, queue: Queue) -> bool:
         replaced = await self.executors.write(partial(catalog.save, queue=queue))
-        if replaced is not None and replaced != queue.storage_id:
-            self._sweep(replaced)
+        if replaced is not None and replaced != queue.generation:
+            self._sweep([one.storage_id for one in replace(queue, generation=replaced).list_shards()])
         return replaced is not None
 
     async def drop(self, queue: Queue, now_ms: int) -> bool:
         garbage = await self.executors.write(partial(catalog.drop, queue=queue, now_ms=now_ms))
-        self._claims.forget(queue.uid)
-        if garbage is not None:
-            self._sweep(garbage)
-        return garbage is not None
+        for storage_id in garbage:
+            self._claims.forget(storage_id >> GENERATION_BITS)
+        self._sweep(sorted(garbage))
+        return bool(garbage)
 
-    def _sweep(self, storage_id: int) -> None:
-        self._parts.pop(storage_id, None)
-        if self._maintenance is not None:
-            self._maintenance.sweep([storage_id])
+    def _sweep(self, storage_ids: list[int]) -> None:
+        for storage_id in storage_ids:
+            self._parts.pop(storage_id, None)
+        if storage_ids and self._maintenance is not None:
+            self._maintenance.sweep(storage_ids)
 
     async def dropped_ms(self, key: QueueName) -> int:
         now_ms = self._clock.now_ms()

@@ -230,7 +230,7 @@ class Writer:
             self._db.execute("RELEASE work")
 
     def _move(self, job: Relocate) -> list[Message]:
-        if catalog.storage_id(self._db, job.target) != job.target_id:
+        if not catalog.has_storage_id(self._db, job.target, job.target_id):
             raise TargetGone(job.target.name)
         there = self._existing(job.source_id, [move.old_address for move in job.moves])
         leaving = [move for move in job.moves if move.old_address in there]

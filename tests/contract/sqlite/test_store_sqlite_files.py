@@ -149,7 +149,7 @@ async def test_a_file_of_another_version_is_refused(home: SqliteHome, store: Sql
     await store.close()
     home.ask("UPDATE meta SET value = 7 WHERE name = 'schema_version'")
 
-    with pytest.raises(StoreUnavailable, match=r"schema version 7, this cqs-server reads version 1"):
+    with pytest.raises(StoreUnavailable, match=r"schema version 7, this cqs-server reads versions up to 3"):
         await home.open()
 
 

@@ -281,7 +281,7 @@ async def test_bad_hint_is_refused_when_tagged_and_when_created(value: str) -> N
 
 
 async def test_strict_mode_takes_any_value_and_heeds_none() -> None:
-    bench = await make_bench(tuning=Tuning(is_hint_on=False))
+    bench = await make_bench(tuning=Tuning(is_strict=True))
     queue = await hinted(bench, "as you like")
     await tags.tag(bench.engine, queue, {consistency_hint.TAG: "1000"})
     await bench.send(queue, *BODIES)
@@ -291,7 +291,7 @@ async def test_strict_mode_takes_any_value_and_heeds_none() -> None:
 
 
 async def test_queue_tagged_in_strict_mode_keeps_its_other_tags_changeable() -> None:
-    strict = await make_bench(tuning=Tuning(is_hint_on=False))
+    strict = await make_bench(tuning=Tuning(is_strict=True))
     queue = await hinted(strict, "as you like")
     bench = await make_bench(store=strict.store, clock=strict.clock)
 

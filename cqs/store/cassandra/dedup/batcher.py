@@ -57,7 +57,7 @@ class ClaimBatcher:
         """Raises StoreUnavailable; any claims it may have made expire."""
         loop = asyncio.get_running_loop()
         call.answer = loop.create_future()
-        key = (call.queue.uid, call.queue.generation)
+        key = (call.queue.shard_uid, call.queue.generation)
         line = self._lines.get(key)
         if line is None:
             self._lines[key] = [call]
@@ -138,9 +138,9 @@ class _Round:
             refused += 1
             if now_s() - began_s >= ROUND_S_MAX:
                 raise StoreUnavailable("Too many nodes send to this FIFO queue at once; nothing was written.")
-            self._last[self._queue.uid] = rows.last_sequence(found, self._last.get(self._queue.uid))
+            self._last[self._queue.shard_uid] = rows.last_sequence(found, self._last.get(self._queue.shard_uid))
             if not found:
-                self._last[self._queue.uid] = None
+                self._last[self._queue.shard_uid] = None
             if plan.takes and (self._old or any(row.get("dedup_id") is not None for row in found)):
                 await self._look(plan)  # An old claim may have been given up since it was seen.
 
@@ -157,7 +157,7 @@ class _Round:
 
     def _plan(self) -> Plan:
         now_ms = self._clock.now_ms()
-        last = self._last.get(self._queue.uid)
+        last = self._last.get(self._queue.shard_uid)
         plan = Plan(self._queue, self._taken, self._confirmed, self._old, now_ms, last)
         for call in self._calls:
             if not call.answer.done():
@@ -168,7 +168,7 @@ class _Round:
 
     def _answer(self, plan: Plan) -> None:
         if plan.writes:
-            self._last[self._queue.uid] = plan.sequence
+            self._last[self._queue.shard_uid] = plan.sequence
         for call in self._calls:
             if not call.answer.done():
                 call.answer.set_result(plan.answers.get(id(call), Refused.BY_THIS_PROCESS))

@@ -46,14 +46,14 @@ class Take(NamedTuple):
 
 
 def set_sequence(queue: Queue, old: int | None, new: int) -> Write:
-    return Write(cql.SET_SEQUENCE, (new, queue.uid, old))
+    return Write(cql.SET_SEQUENCE, (new, queue.shard_uid, old))
 
 
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
     """Writes the claim into an empty place, or into that of `old`."""
     wish = one.wish
     address = (ids.key_of(wish.address), ids.tail_of(wish.address))
-    key = (queue.uid, queue.generation, wish.scope, wish.dedup_id)
+    key = (queue.shard_uid, queue.generation, wish.scope, wish.dedup_id)
     ttl_s = max(1, (one.expires_ms - now_ms + TTL_MARGIN_MS) // 1_000)
     if one.old is None:
         return Write(cql.TAKE_CLAIM, (*key, *address, one.sequence, now_ms, one.expires_ms, ttl_s))
@@ -63,7 +63,9 @@ def take(queue: Queue, one: Take, now_ms: int) -> Write:
 
 def give_up(queue: Queue, key: Id, address: int) -> Write:
     """Deletes the claim, if this address still holds it."""
-    return Write(cql.GIVE_UP_CLAIM, (queue.uid, queue.generation, *key, ids.key_of(address), ids.tail_of(address)))
+    return Write(
+        cql.GIVE_UP_CLAIM, (queue.shard_uid, queue.generation, *key, ids.key_of(address), ids.tail_of(address))
+    )
 
 
 def last_sequence(rows: Sequence[Named], known: int | None) -> int | None:
@@ -76,13 +78,13 @@ def last_sequence(rows: Sequence[Named], known: int | None) -> int | None:
 
 async def keys_in(session: Session, queue: Queue, scope: str) -> list[Id]:
     """The ids with a claim in this scope."""
-    pages = session.pages(cql.CLAIMS_IN_SCOPE, (queue.uid, queue.generation, scope))
+    pages = session.pages(cql.CLAIMS_IN_SCOPE, (queue.shard_uid, queue.generation, scope))
     return [(scope, dedup_id) async for page in pages for (dedup_id,) in page]
 
 
 async def read(session: Session, queue: Queue, keys: Sequence[Id]) -> dict[Id, Found]:
     """The claims that exist."""
-    rows = await session.read(cql.READ_CLAIMS, (queue.uid, queue.generation, list(keys)))
+    rows = await session.read(cql.READ_CLAIMS, (queue.shard_uid, queue.generation, list(keys)))
     return {
         (scope, dedup_id): Found(ids.pack(at, tail), sequence, claimed_ms, expires_ms)
         for scope, dedup_id, at, tail, sequence, claimed_ms, expires_ms in whole(rows)

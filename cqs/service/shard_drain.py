@@ -1,0 +1,75 @@
+"""Retires the shards that take no sends once they are empty, and has one read again if a message turns up in it.
+
+    writable ── scale in ──► draining ── GRACE_MS later, empty in cache and store ──► retired
+                                ▲                                                        │
+                                └───────────────── the cache has a message ◄─────────────┘
+
+No live node sends to a shard GRACE_MS after the layout changed. A send that was stalled for longer, or one that another
+data centre replicates late, is not lost: its put, a fill or the sweep brings it into the cache, as on any other shard.
+"""
+
+from __future__ import annotations
+
+import structlog
+from msgspec.structs import replace
+
+from cqs.cache.interface import Sight
+from cqs.cluster.membership import NODE_TTL_MS
+from cqs.errors import CqsError
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.service.queue_update import edit
+from cqs.sharding.shard import shard_of
+
+STEP_S = 2.0
+GRACE_MS = 2 * NODE_TTL_MS
+_log = structlog.get_logger("cqs.shards")
+
+
+async def run(engine: Engine) -> None:
+    """Runs for ever; works on the node that maintains the caches of its data centre."""
+    while True:
+        await engine.clock.sleep(STEP_S)
+        if engine.cluster.maintenance.is_held:
+            await step(engine)
+
+
+async def step(engine: Engine) -> None:
+    """Looks at each queue that has had more shards than it writes to. Never raises: the next step tries again."""
+    for queue in engine.registry.list_with_layout():
+        try:
+            await _adjust(engine, queue)
+        except CqsError as error:
+            _log.debug("drain_postponed", queue=queue.name, reason=str(error))
+
+
+async def _adjust(engine: Engine, queue: Queue) -> None:
+    layout = queue.layout
+    if layout is None or layout.writable == layout.extent:
+        return
+    unwritten = queue.list_shards()[layout.writable :]
+    sights = await engine.coherence.idle.survey(list(map(shard_of, unwritten)))
+    is_settled = abs(engine.clock.now_ms() - layout.changed_ms) >= GRACE_MS
+    readable = layout.writable
+    for shard, sight in reversed(list(zip(unwritten, sights, strict=True))):
+        is_draining = shard.shard < layout.readable
+        if _has_messages(sight) or (is_draining and (not is_settled or await _is_stored(engine, shard))):
+            readable = shard.shard + 1
+            break
+    if readable != layout.readable:
+        wanted = replace(layout, readable=readable)
+        saved = await edit(engine, queue, lambda now: replace(now, layout=wanted) if now.layout == layout else now)
+        engine.waiters.wake_all(queue.uid)
+        if saved.layout == wanted:
+            _log.info("readable_shards_changed", queue=queue.name, before=layout.readable, after=readable)
+
+
+def _has_messages(sight: Sight | None) -> bool:
+    return sight is not None and bool(sight.counts.ready or sight.counts.in_flight or sight.counts.delayed)
+
+
+async def _is_stored(engine: Engine, shard: Queue) -> bool:
+    async for page in engine.store.scan(shard):
+        if page:
+            return True
+    return False

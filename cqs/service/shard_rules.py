@@ -1,0 +1,67 @@
+"""The tag that gives a queue shards, and which queues may have them. Violations raise InvalidParameterValue."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from cqs import limits
+from cqs.errors import InvalidParameterValue
+from cqs.layout import SHARDS_MAX
+from cqs.queue import DedupScope, Queue, ThroughputLimit
+from cqs.sharding.routing import is_routed_by_group
+
+SHARDS_TAG = "cqs:shards"
+_RANGE = re.compile(r"([1-9][0-9]?)(?:-([1-9][0-9]?))?")
+
+
+class ShardRange(NamedTuple):
+    """How many shards may take sends; a fixed count if both are equal."""
+
+    low: int = 1
+    high: int = 1
+
+    def clamp(self, count: int) -> int:
+        return min(max(count, self.low), self.high)
+
+
+def parse_range(tags: Mapping[str, str]) -> ShardRange:
+    value = tags.get(SHARDS_TAG)
+    if value is None:
+        return ShardRange()
+    found = _RANGE.fullmatch(value)
+    if found is None or not int(found[1]) <= int(found[2] or found[1]) <= SHARDS_MAX:
+        raise _invalid(value, f"{SHARDS_TAG} is a count from 1 to {SHARDS_MAX}, or a range such as 1-{SHARDS_MAX}.")
+    return ShardRange(int(found[1]), int(found[2] or found[1]))
+
+
+def check_change(before: Queue | None, after: Queue, wanted: ShardRange) -> None:
+    """For a queue whose tag has changed, or that has just become a pool. `before` is None for a new queue."""
+    if not is_routed_by_group(after):
+        return
+    value = after.tags.get(SHARDS_TAG, "1")
+    kind, unit = ("a pool", "tenant") if after.pool else ("a FIFO queue", "message group")
+    reason = f"The number of shards of {kind} is chosen when it is created, since each {unit} must stay on one shard."
+    if wanted.low != wanted.high:
+        raise _invalid(value, f"{reason} Give a count, not a range.")
+    if before is not None:
+        count = before.layout.extent if before.layout else 1
+        if wanted.low != count or (count > 1 and not is_routed_by_group(before)):
+            raise _invalid(value, f"{reason} Create a new queue.")
+
+
+def check_settings(queue: Queue) -> None:
+    """Each shard of a FIFO queue deduplicates only its own groups."""
+    settings = queue.settings
+    is_by_group = settings.dedup_scope is DedupScope.GROUP and settings.throughput_limit is ThroughputLimit.GROUP
+    if settings.is_fifo and queue.layout is not None and not is_by_group:
+        raise _invalid(
+            str(queue.layout.extent),
+            "A FIFO queue with several shards needs high throughput mode: DeduplicationScope messageGroup and "
+            "FifoThroughputLimit perMessageGroupId.",
+        )
+
+
+def _invalid(value: str, reason: str) -> InvalidParameterValue:
+    return InvalidParameterValue.of(value[: limits.TAG_VALUE_MAX], "TagValue", reason)

@@ -1,0 +1,37 @@
+"""Which shard of a queue takes a message. All nodes that know the same layout give the same answer."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from hashlib import blake2b
+
+from cqs.pool import tenant_of
+from cqs.queue import Queue
+
+_KEYS_MAX = 8_192
+_MASK_64 = (1 << 64) - 1
+
+
+def is_routed_by_group(queue: Queue) -> bool:
+    """Whether the order or the limits of a group need its messages in one shard, so that the count can't change."""
+    return queue.settings.is_fifo or queue.pool is not None
+
+
+def find_shard(queue: Queue, producer: str, group: str | None) -> int:
+    """On a FIFO queue the group's shard, in a pool the tenant's, on any other queue the producer's."""
+    if queue.layout is None:
+        return 0
+    if is_routed_by_group(queue):
+        return hash_to_shard(tenant_of(group) if queue.pool else group or "", queue.layout.writable)
+    return hash_to_shard(producer, queue.layout.writable)
+
+
+@lru_cache(_KEYS_MAX)
+def hash_to_shard(key: str, count: int) -> int:
+    """Jump consistent hashing (Lamping and Veach): one more shard takes a share of each other shard's keys, and no
+    other key moves. Stored data depends on the result."""
+    state, shard, candidate = int.from_bytes(blake2b(key.encode(errors="replace"), digest_size=8).digest()), 0, 0
+    while candidate < count:
+        shard, state = candidate, (state * 2_862_933_555_777_941_757 + 1) & _MASK_64
+        candidate = ((shard + 1) << 31) // ((state >> 33) + 1)
+    return shard
