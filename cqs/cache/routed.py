@@ -160,11 +160,11 @@ class RoutedCache:
         """Drops what is left of earlier terms, which would be due again and again."""
         shards = []
         for found in await server.cache.vesting(limit):
-            shard = Shard(found.storage_id, found.is_fifo)
+            shard = Shard(found.storage_id, found.is_fifo, found.number)
             place = self._router.locate(shard)
             if place.server is server and place.shard == found:
                 shards.append(shard)
-            elif found.number <= place.shard.number and self._router.is_settled:
+            elif found.term <= place.shard.term and self._router.is_settled:
                 await server.cache.drop(found)
         return shards
 

@@ -31,7 +31,7 @@ _OUT = "is out: its queues are served by the other servers"
 
 
 class Place(NamedTuple):
-    """Where a shard lives. `shard` is what the server calls it: its number is the term."""
+    """Where a shard lives. `shard` is what the server calls it: it has the term."""
 
     server: CacheServer
     shard: Shard
@@ -68,7 +68,7 @@ class Router:
     @property
     def is_settled(self) -> bool:
         """No shard is moving, and each server has been tried."""
-        return self._settled >= self.list.term and not self._starting
+        return self._settled >= self.list.newest_term and not self._starting
 
     async def start(self) -> None:
         """Connects to all servers; keeps retrying those that can't be reached."""
@@ -96,7 +96,7 @@ class Router:
         place = self._places.get(shard) or self._find(shard)
         if self.refusal:
             raise CacheUnavailable(f"Redis {place.name}: {self.refusal}")
-        if place.shard.number > self._settled:
+        if place.shard.term > self._settled:
             raise CacheUnavailable(f"The queue is moving to Redis {place.name}.")
         if self._now_s() >= self._until_s and (shard.is_fifo or not self.is_store_failing):
             raise CacheUnavailable("This node has not read the list of Redis servers lately.")
@@ -124,7 +124,7 @@ class Router:
     def settle(self, revision: int) -> None:
         """No live node uses a list older than this."""
         self._settled = max(self._settled, revision)
-        if self._settled >= self.list.term:
+        if self._settled >= self.list.newest_term:
             self._free_former_places()
 
     def _free_former_places(self) -> None:
@@ -174,7 +174,7 @@ class Router:
         if len(self._places) >= _PLACES_MAX:
             self._places.clear()
         name, term = self.list.place(shard)
-        place = self._places[shard] = Place(self._connected[name], Shard(shard.storage_id, shard.is_fifo, term), name)
+        place = self._places[shard] = Place(self._connected[name], msgspec.structs.replace(shard, term=term), name)
         return place
 
 

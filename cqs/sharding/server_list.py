@@ -9,6 +9,10 @@ there, and is filled from the store:
     rank y, x   y, term 0  y, term 0      y, term 0     y, term 0
 
 For that, removed servers stay in the list.
+
+Shard k of a queue begins at rank k of its queue's ranking of the *members*: the servers that are in, or out after
+having been in. So a queue's shards have a server each while there are enough, and a failure moves only those of the
+failed server. When the members change, all ranks may shift, and every shard above 0 begins a new term.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ from hashlib import blake2b
 import msgspec
 
 from cqs.sharding.rendezvous import Ring
-from cqs.sharding.shard import Shard, format_tag
+from cqs.sharding.shard import Shard, find_first, format_tag
 
 REMOVED_MAX = 16
 """Beyond this many removed servers, all are forgotten and every shard begins a new term."""
@@ -57,11 +61,27 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
     revision: int = 0
     """Grows with each change; 0 = not stored yet."""
     servers: tuple[ListedServer, ...]
+    members_revision: int | msgspec.UnsetType = msgspec.UNSET
+    """The revision at which the members last changed. Older versions drop it when they write the list."""
 
     @property
     def term(self) -> int:
-        """The newest term of any shard."""
+        """The newest term of any shard 0."""
         return max(server.term for server in self.servers)
+
+    @property
+    def newest_term(self) -> int:
+        """The newest term of any shard."""
+        return max(self.term, self._members_term)
+
+    @property
+    def _members_term(self) -> int:
+        """A revision that an older version wrote may have changed the members."""
+        return self.revision if self.members_revision is msgspec.UNSET else self.members_revision
+
+    @property
+    def _members(self) -> set[str]:
+        return {name for name, server in self.listed.items() if server.state is ServerState.IN or server.term}
 
     @property
     def configuration(self) -> str:
@@ -85,7 +105,12 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         """The name of the shard's server, and its term."""
         by_name, term = {server.name: server for server in self.servers}, 0
         # Nodes of all versions hash these bytes.
-        for name in Ring(dict.fromkeys(by_name, 1.0)).rank(b"cqs:{%b}:state" % format_tag(shard)):
+        key = b"cqs:{%b}:state" % format_tag(find_first(shard))
+        ranked = Ring(dict.fromkeys(self._members if shard.number else by_name, 1.0)).rank(key)
+        if shard.number:
+            start = shard.number % len(ranked)
+            ranked, term = ranked[start:] + ranked[:start], self._members_term
+        for name in ranked:
             term = max(term, by_name[name].term)
             if by_name[name].state is ServerState.IN:
                 return name, term
@@ -101,7 +126,9 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         kept = [server for server in servers.values() if server.state is not ServerState.REMOVED or server.term]
         if sum(server.state is ServerState.REMOVED for server in kept) > REMOVED_MAX:
             kept = [msgspec.structs.replace(one, term=revision) for one in kept if one.state is not ServerState.REMOVED]
-        return msgspec.structs.replace(self, revision=revision, servers=tuple(kept))
+        revised = msgspec.structs.replace(self, revision=revision, servers=tuple(kept))
+        members_revision = self._members_term if revised._members == self._members else revision
+        return msgspec.structs.replace(revised, members_revision=members_revision)
 
     def reconfigure(self, configured: ServerList) -> ServerList:
         """The next revision, with the configured servers. Added ones stay, unless the version changes."""
@@ -119,4 +146,5 @@ def build_configured(version: int, urls: Mapping[str, str]) -> ServerList:
         version=version,
         digest=blake2b("\n".join(names).encode(), digest_size=8).hexdigest(),
         servers=tuple(ListedServer(name=name, url=urls[name]) for name in urls),
+        members_revision=0,
     )

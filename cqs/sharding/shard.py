@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
-from cqs.queue import Queue
+from cqs.layout import derive_uid
+from cqs.queue import GENERATION_BITS, Queue
 
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
+_ID_BITS = 64
 
 
 class Shard(msgspec.Struct, frozen=True, gc=False):
@@ -15,7 +17,9 @@ class Shard(msgspec.Struct, frozen=True, gc=False):
     storage_id: int
     is_fifo: bool = False
     number: int = 0
-    """Its number in the queue's layout. On a cache server: its term (`cqs.sharding.server_list`)."""
+    """Its number in the queue's layout."""
+    term: int = 0
+    """Set only on a cache server, see `cqs.sharding.server_list`."""
 
 
 def shard_of(queue: Queue) -> Shard:
@@ -23,9 +27,24 @@ def shard_of(queue: Queue) -> Shard:
     return Shard(queue.storage_id, queue.settings.is_fifo, queue.shard)
 
 
+def find_first(shard: Shard) -> Shard:
+    """Shard 0 of the same queue and generation."""
+    if not shard.number:
+        return shard
+    uid, generation = divmod(shard.storage_id, 1 << GENERATION_BITS)
+    return Shard(derive_uid(uid, -shard.number) << GENERATION_BITS | generation, shard.is_fifo)
+
+
 def format_tag(shard: Shard) -> bytes:
-    """The shard's name in the keys of a cache server."""
-    return f"{_base_36(shard.storage_id)}:{shard.number}".encode()
+    """The shard's name in the keys of a cache server. Older versions read number and storage id as one unknown id."""
+    return f"{_base_36(shard.number << _ID_BITS | shard.storage_id)}:{shard.term}".encode()
+
+
+def parse_tag(tag: bytes, *, is_fifo: bool) -> Shard:
+    """The inverse of `format_tag`."""
+    name, term = tag.split(b":")
+    number, storage_id = divmod(int(name, 36), 1 << _ID_BITS)
+    return Shard(storage_id, is_fifo, number, int(term))
 
 
 def _base_36(number: int) -> str:

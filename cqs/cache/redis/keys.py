@@ -1,6 +1,6 @@
 """All Redis keys, in one place. `scripts/common.lua` and the files that it names describe their contents.
 
-    cqs:{<storage id, base 36>:<number>}:<name>     one shard; the braces put all its keys in one hash slot
+    cqs:{<shard, base 36>:<term>}:<name>            one shard; the braces put all its keys in one hash slot
     cqs:vesting   cqs:number   cqs:life             one of each per server; older versions also keep cqs:servers*
 
 Scripts get the shard's `state` key and derive the others from it. Redis Cluster is out of scope: the vesting index is
@@ -9,7 +9,7 @@ one key for all shards of a server. Every key has an expiry.
 
 from __future__ import annotations
 
-from cqs.sharding.shard import Shard, format_tag
+from cqs.sharding.shard import Shard, format_tag, parse_tag
 
 SHARD_KEYS = (
     "state", "meta", "body", "hidden", "due", "tomb", "replays", "replayed",
@@ -51,5 +51,5 @@ def vesting_name(shard: Shard) -> bytes:
 
 def parse_shard(name: bytes) -> Shard:
     """The shard with this name in the vesting index."""
-    storage_id, number, letter = name.split(b":")
-    return Shard(int(storage_id, 36), letter == _FIFO, int(number))
+    tag, _, letter = name.rpartition(b":")
+    return parse_tag(tag, is_fifo=letter == _FIFO)

@@ -17,7 +17,7 @@ FOLDER = ROOT / "cqs" / "cache" / "redis" / "scripts"
 FILES = {path.stem: path.read_text() for path in FOLDER.glob("*.lua")}
 INCLUDE = re.compile(r"^ *-- include: (.+)$", re.MULTILINE)
 INCLUDES = {name: set(" ".join(INCLUDE.findall(text)).split()) for name, text in FILES.items()}
-SHARDS = st.builds(Shard, st.integers(0, 2**64), st.booleans(), st.integers(0, 1_000))
+SHARDS = st.builds(Shard, st.integers(0, 2**63 - 1), st.booleans(), st.integers(0, 63), st.integers(min_value=0))
 
 
 def test_every_file_is_a_script_or_a_part_of_one() -> None:
@@ -66,10 +66,10 @@ def test_name_in_the_vesting_index_tells_the_shard(shard: Shard) -> None:
 
 @given(one=SHARDS, other=SHARDS)
 def test_shards_share_no_keys(one: Shard, other: Shard) -> None:
-    is_same = (one.storage_id, one.number) == (other.storage_id, other.number)
+    is_same = (one.storage_id, one.number, one.term) == (other.storage_id, other.number, other.term)
 
     assert (keys.state_key(one) == keys.state_key(other)) is is_same
 
 
 def test_keys_of_a_shard_are_one_hash_slot() -> None:
-    assert keys.state_key(Shard(36 * 36 + 35, number=7)) == b"cqs:{10z:7}:state"
+    assert keys.state_key(Shard(36 * 36 + 35, term=7)) == b"cqs:{10z:7}:state"
