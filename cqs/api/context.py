@@ -10,7 +10,9 @@ import msgspec
 
 from cqs.api import urls
 from cqs.api.auth.access import Access
-from cqs.api.request import Client, Head
+from cqs.api.auth.authenticator import Proxies
+from cqs.api.producers import name_producer
+from cqs.api.request import Client, Head, Request
 from cqs.api.urls import BaseUrls
 from cqs.errors import AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists
 from cqs.identity import Caller
@@ -38,6 +40,8 @@ class Context(msgspec.Struct, gc=False):
     caller: Caller
     head: Head
     client: Client
+    request: Request
+    proxies: Proxies
     undelivered: Callable[[], Awaitable[None]] | None = None
 
     async def queue(self, url: str) -> Queue:
@@ -94,6 +98,10 @@ class Context(msgspec.Struct, gc=False):
         """The region that the Authorization header is signed for, unverified; "" if it names none."""
         scope = _SCOPE.search(self.head.get(b"authorization", b""))
         return "" if scope is None else scope[1].decode()
+
+    def name_producer(self, queue: Queue) -> str:
+        """Who sends to this queue; "" for a queue without a layout, which has no use for it."""
+        return "" if queue.layout is None else name_producer(self.caller, self.request, self.head, self.proxies)
 
     def queue_url(self, queue: Queue) -> str:
         """The queue's URL for this client."""

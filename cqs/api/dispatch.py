@@ -18,6 +18,7 @@ import msgspec
 import structlog
 
 from cqs.api.auth.access import Access
+from cqs.api.auth.authenticator import Proxies
 from cqs.api.auth.cors import Origins
 from cqs.api.context import Context
 from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, to_wire_error
@@ -99,6 +100,7 @@ class Dispatcher:
         *,
         origins: Origins,
         base_urls: BaseUrls,
+        proxies: Proxies | None = None,
         rate_limiter: RateLimiter | None = None,
         catch_up: Callable[[], Awaitable[None]] = _do_nothing,
         is_logging_requests: bool = False,
@@ -111,6 +113,7 @@ class Dispatcher:
         self._request_ids = request_ids
         self._origins = origins
         self._base_urls = base_urls
+        self._proxies = proxies or Proxies()
         self._rate_limiter = rate_limiter
         self._catch_up = catch_up
         self._is_logging_requests = is_logging_requests
@@ -145,7 +148,17 @@ class Dispatcher:
                 operation, given = await codec.read(request, head)
                 action = operation.name
                 self._access.authorize_call(caller, action)
-                context = Context(self._engine, self._access, self._base_urls, action, caller, head, request.client)
+                context = Context(
+                    self._engine,
+                    self._access,
+                    self._base_urls,
+                    action,
+                    caller,
+                    head,
+                    request.client,
+                    request,
+                    self._proxies,
+                )
                 output = await operation.act(context, given)
                 reply = codec.write_result(operation, output, request_id, context.undelivered)
         except Exception as error:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from cqs import __version__
-from cqs.api.auth.authenticator import Mode, build_access
+from cqs.api.auth.authenticator import Mode, Proxies, build_access
 from cqs.api.auth.cors import Origins, Unsigned
 from cqs.api.dispatch import Dispatcher, RateLimiter
 from cqs.api.http.limits import HttpLimits
@@ -248,6 +248,7 @@ def build_dispatcher(
             is_forwarded_trusted=listening.is_forwarded_trusted,
             scheme="https" if listening.tls_cert else "http",
         ),
+        proxies=Proxies(security.trusted_proxies),
         catch_up=credentials.catch_up,
         rate_limiter=RateLimiter(engine.clock, bounds.request_rate, bounds.request_burst)
         if bounds.request_rate

@@ -44,7 +44,9 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
             parsed.append(entry)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))
-    answers = await send.send_batch(context.engine, queue, drafts, context.caller.sender_id)
+    answers = await send.send_batch(
+        context.engine, queue, drafts, context.caller.sender_id, context.name_producer(queue)
+    )
     successful = [
         SendMessageBatchResultEntry(
             id=entry.id,

@@ -50,7 +50,7 @@ async def send_message(context: Context, request: SendMessageRequest) -> SendMes
     """Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
     message = parse_message(context, queue, request, find_trace_header(context.head))
-    sent = await send.send(context.engine, queue, message, context.caller.sender_id)
+    sent = await send.send(context.engine, queue, message, context.caller.sender_id, context.name_producer(queue))
     return SendMessageResult(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,

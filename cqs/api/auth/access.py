@@ -53,8 +53,7 @@ class OpenAccess:
     def authenticate(self, request: Request, head: Head) -> Caller:
         text = head.get(b"authorization")
         if text is None:
-            text = request.target + b"&" + request.body if _is_form(head) else request.target
-            return self._identify(text)
+            return self._identify(_join_parameters(request, head))
         start = text[: text.find(b"/") + 1]
         caller = self._starts.get(start)
         if caller is None:
@@ -88,6 +87,16 @@ class OpenAccess:
 
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         """Everything is allowed."""
+
+
+def read_key(request: Request, head: Head) -> bytes:
+    """The access key ID that the request claims, unverified; b"" if it has none."""
+    match = _KEY.search(head.get(b"authorization") or _join_parameters(request, head))
+    return b"" if match is None else match[1] or match[2]
+
+
+def _join_parameters(request: Request, head: Head) -> bytes:
+    return request.target + b"&" + request.body if _is_form(head) else request.target
 
 
 def _is_form(head: Head) -> bool:
