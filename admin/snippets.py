@@ -39,6 +39,7 @@ EXTENSION_ACTIONS = frozenset(
         "ListTenants",
         "ListZones",
         "PeekMessages",
+        "PopMessages",
         "PurgeZone",
         "RemoveRedisServer",
         "ResendMessage",

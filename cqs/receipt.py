@@ -24,6 +24,8 @@ from cqs.layout import find_number
 
 REMEMBERED_MAX = 2_048
 """Handles; about 300 bytes each."""
+POPPED = 0
+"""The receive number in the handle of a message that its receive has deleted; no lease has it."""
 _MAC_BYTES = 10
 _NUMBERS_START_MS = 1_577_836_800_000
 _NUMBERS_PER_MS = 4_096

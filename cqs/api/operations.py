@@ -85,6 +85,7 @@ BY_TARGET = {(TARGET_PREFIX + operation.name).encode(): operation for operation 
 
 
 EXTENSIONS: tuple[Operation, ...] = (
+    define(messages.pop_messages),
     define(extensions.peek_messages),
     define(extensions.get_message),
     define(extensions.resend_message),

@@ -146,6 +146,8 @@ class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     receive_number: int
     received_ms: int
     hidden_until_ms: int
+    is_pop: bool = False
+    """The receive has deleted the message (`cqs.coherence.pop_path`); never set by a cache."""
 
     @property
     def ticket(self) -> Ticket:

@@ -70,6 +70,11 @@ class Router:
         """No shard is moving, and each server has been tried."""
         return self._settled >= self.list.newest_term and not self._starting
 
+    @property
+    def is_leased(self) -> bool:
+        """No other node can have moved a shard without this one."""
+        return self._now_s() < self._until_s
+
     async def start(self) -> None:
         """Connects to all servers; keeps retrying those that can't be reached."""
         await asyncio.gather(*(server.start() for server in self._connected.values()))

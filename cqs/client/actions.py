@@ -104,6 +104,25 @@ class Actions(BatchCaller):
         }
         return (await self._call("ReceiveMessage", ReceiveMessageResult, members, wait_time_seconds or 0)).messages
 
+    async def pop_messages(
+        self,
+        queue_url: str,
+        *,
+        max_number_of_messages: int | None = None,
+        wait_time_seconds: int | None = None,
+        message_system_attribute_names: Sequence[str] | None = None,
+        message_attribute_names: Sequence[str] | None = None,
+    ) -> list[Message]:
+        """Receives and deletes in one call. One in doubt is not repeated, and its messages may be lost."""
+        members = {
+            "QueueUrl": queue_url,
+            "MaxNumberOfMessages": max_number_of_messages,
+            "WaitTimeSeconds": wait_time_seconds,
+            "MessageSystemAttributeNames": message_system_attribute_names,
+            "MessageAttributeNames": message_attribute_names,
+        }
+        return (await self._call("PopMessages", ReceiveMessageResult, members, wait_time_seconds or 0)).messages
+
     async def delete_message(self, queue_url: str, receipt_handle: str) -> None:
         """Gathered."""
         await self._gather(_DELETE, queue_url, encode_members({"ReceiptHandle": receipt_handle or ""}), may_repeat=True)

@@ -79,6 +79,7 @@ class Client:
     call = _block(Actions.call)
     send_message = _block(Actions.send_message)
     receive_message = _block(Actions.receive_message)
+    pop_messages = _block(Actions.pop_messages)
     delete_message = _block(Actions.delete_message)
     change_message_visibility = _block(Actions.change_message_visibility)
     change_lease = _block(Actions.change_lease)

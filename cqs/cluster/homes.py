@@ -157,6 +157,12 @@ class Homes:
             home is not None and home.datacenter == self.datacenter and not self._may_be_served_elsewhere(shard, home)
         )
 
+    async def is_here_for_all(self, shard: Shard) -> bool:
+        """Whether no other data centre has taken the home, even one whose write has not been replicated yet."""
+        home = await self._coordination.home_everywhere(*_to_key(shard))
+        self._learn(shard, home)
+        return home is not None and home.datacenter == self.datacenter
+
     async def take(self, shard: Shard) -> bool:
         """Makes this data centre the home, by a conditional write. False: another node changed the home first."""
         home = await self.read(shard)

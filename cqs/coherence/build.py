@@ -23,6 +23,7 @@ from cqs.coherence.fill import Filler
 from cqs.coherence.handoff import Handoff
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.pools import Pools
+from cqs.coherence.pop_path import PopPath
 from cqs.coherence.read_path import ReadPath
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
@@ -215,6 +216,14 @@ class Coherence:
             write_path=self.write_path,
             idle=self.idle,
             is_leases_on=is_leases_on,
+        )
+        self.pop_path = PopPath(
+            clock=clock,
+            store=store,
+            cluster=cluster,
+            listener=listener,
+            read_path=self.read_path,
+            write_path=self.write_path,
         )
         self.pools = Pools(
             clock=clock,

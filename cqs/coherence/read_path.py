@@ -70,9 +70,10 @@ class ReadPath:
     is_leases_on: bool
     """Whether the leases of standard queues are stored, too."""
 
-    async def take(self, queue: Queue, request: TakeRequest) -> Taken | FromStore:
+    async def take(self, queue: Queue, request: TakeRequest, is_cache_only: bool = False) -> Taken | FromStore:
         """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
-        expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message."""
+        expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
+        `is_cache_only`: nothing is taken from the store."""
         shard = shard_of(queue)
         is_usable = shard not in self.dirty
         if is_usable and not (queue.settings.is_fifo and self.marks.is_suspect(shard)):
@@ -93,6 +94,8 @@ class ReadPath:
                     self.filler.start(queue)
         if shard in self.idle:
             return Taken(received=[])
+        if is_cache_only:
+            return FromStore([])
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
@@ -120,7 +123,7 @@ class ReadPath:
         A FIFO receive waits, since order within a group depends on it. So does one of a marked shard, which other nodes
         may be serving from the store; like them, it then reads whose lease is there (`cqs.coherence.fallback`).
         """
-        taken = leased = await self._drop_stale(queue, taken, attempt_id)
+        taken = leased = await self.drop_stale(queue, taken, attempt_id)
         if not taken:
             return taken
         is_complete = all([one.message for one in taken])
@@ -139,13 +142,13 @@ class ReadPath:
             await self.release(queue, taken, attempt_id)
             raise
         if is_contested:
-            leased = await self._drop_stale(queue, leased, attempt_id)
+            leased = await self.drop_stale(queue, leased, attempt_id)
         if is_complete:
             return leased
         await self.write_path.remove_from_cache(queue, [one.address for one in leased if one.message is None])
         return [one for one in leased if one.message is not None]
 
-    async def _drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
+    async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
         """Returns the messages that exist and that nobody else holds. While the cache is suspect, the store decides:
 
         node A, partitioned from the cache                node B, or A itself when the cache is back

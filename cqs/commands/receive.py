@@ -23,16 +23,21 @@ from cqs.util.terminal import escape_text
 )
 @click.option("--visibility", type=Seconds(), help="Visibility timeout.")
 @click.option("--delete", "is_deleting", is_flag=True, help="Delete the messages after printing them.")
-def command(session: Session, queue: str, count: int, wait: int, visibility: int | None, is_deleting: bool) -> None:
+@click.option("--pop", "is_pop", is_flag=True, help="Delete the messages as they are received: never twice.")
+def command(
+    session: Session, queue: str, count: int, wait: int, visibility: int | None, is_deleting: bool, is_pop: bool
+) -> None:
     """Receive messages and print their bodies; they are hidden for the visibility timeout.
 
     On a terminal, control characters are shown as escapes; files and pipes get bodies unchanged. With -o json
     everything is printed, including the receipt handles that `cqs delete` takes.
     """
+    if is_pop and (is_deleting or visibility is not None):
+        raise click.UsageError("--pop deletes at once; give it without --delete and --visibility.")
     client = session.client
     url = client.queue_url(queue)
     messages = client.call(
-        "ReceiveMessage",
+        "PopMessages" if is_pop else "ReceiveMessage",
         wait_s=wait,
         QueueUrl=url,
         MaxNumberOfMessages=count,

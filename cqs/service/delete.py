@@ -1,4 +1,4 @@
-"""DeleteMessage. Acknowledged when no node can deliver the message any more.
+"""DeleteMessage. Acknowledged when no node can deliver the message any more. With a pop's handle it does nothing.
 
 On a standard queue any receipt handle of the message deletes it, even an old one (as on SQS). On a FIFO queue only the
 current lease may. The lease is fenced first, so that it can't expire and the message go to another consumer while the
@@ -25,7 +25,7 @@ from cqs.errors import (
     SqsError,
 )
 from cqs.queue import Queue
-from cqs.receipt import Receipt
+from cqs.receipt import POPPED, Receipt
 from cqs.service.engine import Engine
 
 FENCE_MS = 10_000
@@ -66,7 +66,11 @@ async def _delete(
         errors = [None if receipts[index] else ReceiptHandleIsInvalid(handle) for index, handle in enumerate(handles)]
     if queue.settings.is_fifo:
         await _fence(engine, queue, handles, receipts, errors)
-    addresses = [receipt.address for index, receipt in enumerate(receipts) if receipt and errors[index] is None]
+    addresses = [
+        receipt.address
+        for index, receipt in enumerate(receipts)
+        if receipt and errors[index] is None and receipt.receive_number != POPPED
+    ]
     if addresses:
         current = await engine.coherence.write_path.delete(queue, addresses)
         if current.storage_id != queue.storage_id:  # purged through another node
@@ -82,8 +86,10 @@ async def _fence(
     receipts: Sequence[Receipt | None],
     errors: list[SqsError | None],
 ) -> None:
-    indexes = [index for index, receipt in enumerate(receipts) if receipt is not None]
-    tickets = [Ticket(r.address, r.receive_number) for r in receipts if r is not None]
+    indexes = [index for index, receipt in enumerate(receipts) if receipt and receipt.receive_number != POPPED]
+    tickets = [Ticket(r.address, r.receive_number) for r in receipts if r and r.receive_number != POPPED]
+    if not tickets:
+        return
     outcomes = await engine.coherence.write_path.fence(queue, tickets, FENCE_MS)
     for index, outcome in zip(indexes, outcomes, strict=True):
         if outcome is Outcome.STALE:

@@ -20,7 +20,7 @@ import msgspec
 
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import layout_update, pool_update
+from cqs.service import delivery_update, layout_update, pool_update
 from cqs.service.engine import Engine
 
 RACES_MAX = 100
@@ -55,6 +55,7 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
             engine.registry.put(saved)
             await engine.coherence.registry_sync.announce_changed(saved)
             await pool_update.apply(engine, current, saved)
+            await delivery_update.apply(engine, current, saved)
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable
@@ -63,6 +64,7 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` with all that follows from its tags. `before` is None for a new queue. Raises InvalidParameterValue,
     UnsupportedOperation, StoreUnavailable."""
+    after = await delivery_update.derive(engine, before, after)
     return await layout_update.derive(engine, before, await pool_update.derive(engine, before, after))
 
 

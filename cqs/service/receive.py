@@ -2,23 +2,26 @@
 
     take ──► received too often? to the dead-letter queue ──► lease ──► receipt handles ──► response
 
+A pop deletes the messages instead of leasing them (`cqs.coherence.pop_path`), and moves none to a dead-letter queue.
 Long polling follows `cqs.cache.long_poll`: register, poll, sleep.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from time import perf_counter_ns
 
 import msgspec
 
 from cqs import limits
 from cqs.cache.interface import Received, TakeRequest
+from cqs.coherence import pop_path
 from cqs.coherence.read_path import FromStore
 from cqs.errors import OverLimit, QueueDoesNotExist
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.receipt import Receipt
+from cqs.receipt import POPPED, Receipt
 from cqs.service import message_rules, redrive
 from cqs.service.engine import Engine
 
@@ -48,6 +51,8 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     """The account of the receive; the number of waiting receives per account is limited."""
     is_waiting: bool = False
     """The receive sleeps if this poll finds nothing."""
+    is_pop: bool = False
+    """As on a queue with single delivery: the messages are deleted; `visibility_ms` and `attempt_id` have no effect."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -67,6 +72,9 @@ class _Polled(msgspec.Struct, frozen=True):
     is_from_store: bool = False
 
 
+_PollShard = Callable[[Engine, Queue, ReceiveRequest, TakeRequest], Awaitable[_Polled]]
+
+
 async def receive(
     engine: Engine,
     queue: Queue,
@@ -75,12 +83,13 @@ async def receive(
     on_disconnect: OnDisconnect = _ignore_disconnect,
 ) -> list[Delivery]:
     """Returns up to `count_max` messages, now hidden; [] if none came in time, the client disconnected, or
-    `is_still_wanted`, called after each wait, returned False. Raises OverLimit (short poll, standard queue),
-    QueueDoesNotExist if the queue is deleted meanwhile, RequestThrottled if too many receives of the account wait,
-    StoreUnavailable, and what `is_still_wanted` raises."""
+    `is_still_wanted`, called after each wait and before a pop deletes, returned False. Raises OverLimit (short poll,
+    standard queue), QueueDoesNotExist if the queue is deleted meanwhile, RequestThrottled if too many receives of the
+    account wait, StoreUnavailable, and what `is_still_wanted` raises; a pop also OutcomeUnknown,
+    UnsupportedOperation."""
     message_rules.check_attempt(queue.settings, request.attempt_id)
     wait_ms = queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
-    polled = await _poll(engine, queue, request, will_wait=bool(wait_ms))
+    polled = await _poll(engine, queue, request, is_still_wanted, will_wait=bool(wait_ms))
     deliveries = polled.deliveries
     if not deliveries and wait_ms:
         wait_ms = engine.waiters.limit_wait_ms(wait_ms)
@@ -93,9 +102,14 @@ async def receive(
 
 
 async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], attempt_id: str = "") -> None:
-    """Undoes a receive whose response did not reach the client, unless it has an attempt id."""
+    """Undoes a receive whose response did not reach the client, unless it has an attempt id. What was popped is
+    lost, and only reported."""
     shard = queue.with_shard(deliveries[0].shard) if deliveries else queue
-    await engine.coherence.read_path.release(shard, [delivery.received for delivery in deliveries], attempt_id)
+    received = [delivery.received for delivery in deliveries]
+    if received and received[0].is_pop:
+        engine.listener.given_back(shard, received)
+    else:
+        await engine.coherence.read_path.release(shard, received, attempt_id)
 
 
 async def _wait(
@@ -121,7 +135,7 @@ async def _wait(
             current = engine.registry.get(queue.key)
             if current is None or current.uid != queue.uid:
                 raise QueueDoesNotExist
-            polled = await _poll(engine, current, request)
+            polled = await _poll(engine, current, request, is_still_wanted)
             owes_wakeup = bool(polled.deliveries) and not read_path.gets_wakeups(current)
             left_s = deadline_s - clock.monotonic_s()
             if polled.deliveries or left_s <= 0 or waiter.is_over:
@@ -142,7 +156,9 @@ async def _wait(
                 read_path.forward_wakeup(current)
 
 
-def _poll(engine: Engine, queue: Queue, request: ReceiveRequest, *, will_wait: bool = False) -> Awaitable[_Polled]:
+def _poll(
+    engine: Engine, queue: Queue, request: ReceiveRequest, is_wanted: Callable[[], bool], *, will_wait: bool = False
+) -> Awaitable[_Polled]:
     """Takes messages without waiting for new ones, all from one shard. `will_wait`: if it finds none, a waiting poll
     follows."""
     settings = queue.settings
@@ -157,25 +173,30 @@ def _poll(engine: Engine, queue: Queue, request: ReceiveRequest, *, will_wait: b
         is_waiting=request.is_waiting,
         pool_version=queue.pool_version,
     )
+    poll_shard: _PollShard = _poll_shard
+    if request.is_pop or queue.is_single_delivery:
+        engine.coherence.pop_path.check_possible()
+        take = msgspec.structs.replace(take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="")
+        poll_shard = partial(_pop_shard, is_wanted)
     if queue.layout is None or queue.layout.readable == 1:
-        return _poll_shard(engine, queue, request, take)
-    return _poll_any_shard(engine, queue, request, take, will_wait)
+        return poll_shard(engine, queue, request, take)
+    return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait)
 
 
 async def _poll_any_shard(
-    engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest, will_wait: bool
+    engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest, poll_shard: _PollShard, will_wait: bool
 ) -> _Polled:
     """A short poll gives up when others were faster on a shard that had messages. A waiting one tries all such shards,
     since only its take registers it there. A retry must first find the shard of its attempt."""
     router = engine.coherence.router
 
     async def poll(shard: Queue) -> _Polled:
-        polled = await _poll_shard(engine, shard, request, take)
+        polled = await poll_shard(engine, shard, request, take)
         if len(polled.deliveries) < request.count_max:
             router.record_drained(shard)
         return polled
 
-    first = None if request.attempt_id else router.pick(queue)
+    first = None if take.request_id else router.pick(queue)
     result = _Polled([]) if first is None else await poll(first)
     if result.deliveries or will_wait:
         return result
@@ -204,6 +225,34 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
                 return _deliver(engine, queue, request, received, started_ns, is_from_store=False)
         elif not may_have_more:
             return _Polled([], is_over_limit=taken.is_over_limit)
+    return _Polled([])
+
+
+async def _pop_shard(
+    is_wanted: Callable[[], bool], engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest
+) -> _Polled:
+    """As `_poll_shard`."""
+    started_ns, coherence = perf_counter_ns(), engine.coherence
+    for _ in range(_TAKES_MAX):
+        began_s = engine.clock.monotonic_s()
+        taken = await coherence.pop_path.take(queue, take)
+        if isinstance(taken, FromStore):
+            return _Polled([], is_from_store=True)
+        if not taken.received and not taken.expired:
+            return _Polled([], is_over_limit=taken.is_over_limit)
+        popped = await coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
+        if popped is None:
+            return _Polled([], is_from_store=True)
+        if popped:
+            engine.metrics.queues.meet(queue).receive_times.observe(perf_counter_ns() - started_ns)
+            write, uid, shard = engine.receipts.write, queue.shard_uid, queue.shard
+            return _Polled(
+                [
+                    Delivery(one.message, one, write(Receipt(one.address, uid, POPPED, one.received_ms)), shard)
+                    for one in popped
+                    if one.message is not None
+                ]
+            )
     return _Polled([])
 
 

@@ -1,6 +1,6 @@
 """Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
-exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`) and those of pools and shards
-(`cqs.service.pool_rules`, `cqs.service.shard_rules`)."""
+exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`) and those of pools, shards and single delivery
+(`cqs.service.pool_rules`, `cqs.service.shard_rules`, `cqs.service.delivery_update`)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cqs import limits
 from cqs.coherence import consistency_hint
 from cqs.errors import InvalidParameterValue
 from cqs.queue import Queue
-from cqs.service import pool_rules, shard_rules
+from cqs.service import delivery_update, pool_rules, shard_rules
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 
@@ -39,6 +39,7 @@ def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
     check_tags(tags)
     if not engine.tuning.is_strict:
         pool_rules.parse_tags(tags)
+        delivery_update.parse_tags(tags)
         shard_rules.parse_range(tags)
     value = tags.get(consistency_hint.TAG)
     if value is not None and not engine.tuning.is_strict and consistency_hint.parse(value) is None:

@@ -139,6 +139,9 @@ class Coordination(Protocol):
     async def home(self, queue_uid: int, shard: int) -> Home | None:
         """None = no data centre has served it yet."""
 
+    async def home_everywhere(self, queue_uid: int, shard: int) -> Home | None:
+        """As `home`; where deletes must reach every data centre, each of them is asked."""
+
     async def take_home(self, queue_uid: int, shard: int, known: Home | None) -> Home | None:
         """Makes this data centre the home, if the home is still `known`; otherwise None."""
 
@@ -214,6 +217,8 @@ class MemoryCoordination:
 
     async def home(self, queue_uid: int, shard: int) -> Home | None:
         return self._cluster.homes.get((queue_uid, shard))
+
+    home_everywhere = home
 
     async def take_home(self, queue_uid: int, shard: int, known: Home | None) -> Home | None:
         present = self._cluster.homes.get((queue_uid, shard))

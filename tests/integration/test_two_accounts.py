@@ -101,6 +101,7 @@ def test_other_accounts_queue_is_not_there(pair: Pair, action: str, lane: str) -
 
 
 EXTENSIONS: dict[str, dict[str, Any]] = {
+    "PopMessages": {"QueueUrl": "URL"},
     "PeekMessages": {"QueueUrl": "URL"},
     "GetMessage": {"QueueUrl": "URL", "MessageId": "00000000-0000-4000-8000-000000000000"},
     "ResendMessage": {"QueueUrl": "URL", "MessageId": "00000000-0000-4000-8000-000000000000"},

@@ -12,7 +12,7 @@ async def told(world: World, action: str, **members: Any) -> dict[str, Any]:
     """Returns the response of a call that must succeed. QueueUrl defaults to the standard queue."""
     reply = await world.json(action, **({"QueueUrl": STANDARD} | members))
     assert reply.status == 200, reply.body
-    answer: dict[str, Any] = json.loads(reply.body)
+    answer: dict[str, Any] = json.loads(reply.body or "{}")
     return answer
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from cqs.api.operations import ALL, BY_TARGET, EXTENDED, EXTENSIONS
 from cqs.auth.policy.actions import ALL as PERMISSIONS
+from cqs.auth.policy.actions import COMBINED
 from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.event_listener import CompositeListener
@@ -32,7 +33,7 @@ async def measured() -> Bench:
 
 
 def test_every_extension_has_a_permission() -> None:
-    assert set(OWN) <= PERMISSIONS
+    assert set(OWN) <= PERMISSIONS | COMBINED.keys()
 
 
 def test_nothing_of_aws_is_replaced_but_the_listing() -> None:

@@ -1,8 +1,10 @@
-"""SendMessage, ReceiveMessage, DeleteMessage, ChangeMessageVisibility."""
+"""SendMessage, ReceiveMessage, PopMessages, DeleteMessage, ChangeMessageVisibility."""
 
 from __future__ import annotations
 
 from functools import partial
+
+import msgspec
 
 from cqs import digests, ids
 from cqs.api.actions import parameters
@@ -15,6 +17,7 @@ from cqs.api.actions.message_attributes import (
 )
 from cqs.api.context import Context
 from cqs.api.shapes.batches import SendMessageBatchRequestEntry
+from cqs.api.shapes.extensions import PopMessagesRequest
 from cqs.api.shapes.messages import (
     DeleteMessageRequest,
     Message,
@@ -60,9 +63,12 @@ async def send_message(context: Context, request: SendMessageRequest) -> SendMes
     )
 
 
-async def receive_message(context: Context, request: ReceiveMessageRequest) -> ReceiveMessageResult:
+async def receive_message(
+    context: Context, request: ReceiveMessageRequest, is_pop: bool = False
+) -> ReceiveMessageResult:
     """Raises what `cqs.service.receive.receive` raises. The messages go back to the queue if the answer can't be
-    delivered. A receive that waited returns only what its caller may still receive at that time."""
+    delivered, unless they were popped. A receive that waited returns only what its caller may still receive at that
+    time."""
     queue = await context.queue(request.queue_url)
 
     def is_still_wanted() -> bool:
@@ -78,11 +84,17 @@ async def receive_message(context: Context, request: ReceiveMessageRequest) -> R
         attempt_id=(request.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
         receiver_id=context.caller.sender_id,
         account=context.caller.account,
+        is_pop=is_pop,
     )
     deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     if deliveries:
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)
     return ReceiveMessageResult(messages=_messages(deliveries, wanted_system, wanted))
+
+
+async def pop_messages(context: Context, request: PopMessagesRequest) -> ReceiveMessageResult:
+    """As `receive_message`, but the messages are deleted before they are returned."""
+    return await receive_message(context, ReceiveMessageRequest(**msgspec.structs.asdict(request)), is_pop=True)
 
 
 async def delete_message(context: Context, request: DeleteMessageRequest) -> None:

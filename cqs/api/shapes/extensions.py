@@ -16,6 +16,16 @@ _Count = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
 _Time = Annotated[int, msgspec.Meta(ge=0, lt=2**48)]
 
 
+class PopMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """The result is that of ReceiveMessage."""
+
+    queue_url: str
+    message_system_attribute_names: list[str] | None = None
+    message_attribute_names: list[str] | None = None
+    max_number_of_messages: Int32 | None = None
+    wait_time_seconds: Int32 | None = None
+
+
 class PeekMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
     """A message must match all filters."""
 

@@ -9,6 +9,8 @@ PERMISSION_OF_BATCH = {
     "DeleteMessageBatch": "DeleteMessage",
     "ChangeMessageVisibilityBatch": "ChangeMessageVisibility",
 }
+COMBINED = {"PopMessages": ("ReceiveMessage", "DeleteMessage")}
+"""Actions without a permission of their own, and those that they need."""
 ADMINISTRATOR_ONLY = frozenset({"AddRedisServer", "ListRedisServers", "RemoveRedisServer"})
 """Whoever adds a Redis server makes the nodes send it their password and their messages."""
 OWNER_ONLY = ADMINISTRATOR_ONLY | frozenset(
@@ -84,7 +86,9 @@ def to_permission(action: str) -> str:
 
 def required_permissions(permission: str) -> tuple[str, ...]:
     """What a queue's policy must admit for it. The role need not: a read-only user may peek, but not receive."""
-    return (permission, "ReceiveMessage") if permission in READS_BODIES else (permission,)
+    if permission in READS_BODIES:
+        return permission, "ReceiveMessage"
+    return COMBINED.get(permission, (permission,))
 
 
 def is_in_role(role: Role, permission: str) -> bool:

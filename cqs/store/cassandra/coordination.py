@@ -23,6 +23,7 @@ from cqs.sharding.server_list import ServerList
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import FAR_STAMP
 from cqs.store.cassandra.clock import store_ms
+from cqs.store.cassandra.driver.connect import MESSAGES, PLAIN
 from cqs.store.cassandra.driver.lwt import decide
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Write, whole
@@ -112,7 +113,13 @@ class CassandraCoordination:
         return None if text is None else self._server_lists.one(text, self._server_list_name)
 
     async def home(self, queue_uid: int, shard: int) -> Home | None:
-        rows = whole(await self._session.read(cql.READ_HOME, (queue_uid, shard)))
+        return await self._read_home(queue_uid, shard, PLAIN)
+
+    async def home_everywhere(self, queue_uid: int, shard: int) -> Home | None:
+        return await self._read_home(queue_uid, shard, MESSAGES)
+
+    async def _read_home(self, queue_uid: int, shard: int, profile: str) -> Home | None:
+        rows = whole(await self._session.read(cql.READ_HOME, (queue_uid, shard), profile))
         if not rows:
             return None
         datacenter, epoch, taken_us = rows[0]

@@ -64,6 +64,17 @@ def test_policy_lets_another_account_in_for_what_it_names_only() -> None:
         authorize_queue(caller_of("eve@999988887777"), "SendMessage", queue)
 
 
+@pytest.mark.parametrize("one", ["sqs:ReceiveMessage", "sqs:DeleteMessage"])
+def test_pop_needs_the_rights_to_receive_and_to_delete(one: str) -> None:
+    authorize_queue(BOB, "PopMessages", queue_with(grant(action=["sqs:ReceiveMessage", "sqs:DeleteMessage"])))
+    with pytest.raises(AccessDenied):
+        authorize_queue(BOB, "PopMessages", queue_with(grant(action=one)))
+    with pytest.raises(AccessDenied, match=one.lower()):
+        authorize_queue(ALICE, "PopMessages", queue_with(grant("Deny", action=one)))
+    with pytest.raises(AccessDenied):
+        authorize_queue(msgspec.structs.replace(ALICE, role=Role.READ_ONLY), "PopMessages", queue_with())
+
+
 @pytest.mark.parametrize("action", sorted(actions.OWNER_ONLY))
 def test_no_policy_gives_away_what_only_the_owner_may(action: str) -> None:
     with pytest.raises(AccessDenied):

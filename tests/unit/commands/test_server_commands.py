@@ -77,6 +77,13 @@ async def test_message_is_sent_peeked_received_and_deleted(shell: Shell) -> None
     assert await shell.json("peek", "orders", "--state", "in_flight") == []
 
 
+async def test_popped_message_is_gone(shell: Shell) -> None:
+    await shell.text("send", "orders", "hello")
+
+    assert await shell.text("receive", "orders", "--pop") == "hello\n"
+    assert await shell.json("peek", "orders", "--state", "in_flight") == []
+
+
 async def test_body_comes_from_standard_input(shell: Shell) -> None:
     await shell.text("send", "orders", given="two\nlines\n")
 
