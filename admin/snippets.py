@@ -30,6 +30,7 @@ EXTENSION_ACTIONS = frozenset(
         "CancelMessages",
         "ChangeLeases",
         "ChangeMessages",
+        "DescribeCluster",
         "DrainNode",
         "GetMessage",
         "GetNodeStatistics",

@@ -30,6 +30,7 @@ from cqs.api.request import Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
+from cqs.cluster.view import ViewVersion
 from cqs.errors import RequestThrottled, ServiceUnavailable, SqsError
 from cqs.identity import Caller
 from cqs.service.engine import Engine
@@ -119,6 +120,7 @@ class Dispatcher:
         self._is_logging_requests = is_logging_requests
         self._record = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
+        self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
         by_target = BY_TARGET if is_strict else EXTENDED
         self._json = JsonCodec(is_query_mode=False, by_target=by_target)
         self._json_in_query_mode = JsonCodec(is_query_mode=True, by_target=by_target)
@@ -161,6 +163,8 @@ class Dispatcher:
                 )
                 output = await operation.act(context, given)
                 reply = codec.write_result(operation, output, request_id, context.undelivered)
+                if self._view is not None and b"x-cqs-view" in head:
+                    reply = msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
         except Exception as error:
             action = action or codec.find_action(request, head)
             code, reply = self._error_reply(codec, error, request_id, action)

@@ -13,6 +13,7 @@ import msgspec
 
 from cqs.api.actions import (
     batches,
+    cluster,
     extensions,
     imports,
     messages,
@@ -100,6 +101,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(extensions.health_check, is_on_queue=False),
     define(extensions.get_node_statistics, is_on_queue=False),
     define(extensions.drain_node, is_on_queue=False),
+    define(cluster.describe_cluster, is_on_queue=False),
     define(redis_servers.list_redis_servers, is_on_queue=False),
     define(redis_servers.add_redis_server, is_on_queue=False),
     define(redis_servers.remove_redis_server, is_on_queue=False),

@@ -73,13 +73,13 @@ class BaseUrls:
     """The base of generated queue URLs. `public_url` "" = the host that the client used."""
 
     def __init__(self, public_url: str = "", *, is_forwarded_trusted: bool = True, scheme: str = "http") -> None:
-        self._public_url = public_url.rstrip("/")
+        self.public_url = public_url.rstrip("/")
         self._is_forwarded_trusted = is_forwarded_trusted
         self._scheme = scheme
 
     def of(self, head: Head) -> str:
-        if self._public_url:
-            return self._public_url
+        if self.public_url:
+            return self.public_url
         host = _valid_host(head.get(b"host", b""))
         scheme = self._scheme
         if self._is_forwarded_trusted and (b"x-forwarded-host" in head or b"x-forwarded-proto" in head):

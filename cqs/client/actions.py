@@ -11,7 +11,7 @@ from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 import msgspec
 
-from cqs.api.shapes import batches, extensions, move_tasks, permissions, pools, queues, redis_servers, tags
+from cqs.api.shapes import batches, cluster, extensions, move_tasks, permissions, pools, queues, redis_servers, tags
 from cqs.api.shapes.messages import Message, MessageAttributeValue, ReceiveMessageResult
 from cqs.api.shapes.shape import Output, Shape
 from cqs.client.batching import CALLS_MAX, BatchAction, BatchCaller, BatchResult
@@ -55,8 +55,10 @@ class Actions(BatchCaller):
         return await self._call(action, dict[str, Any], members, wait_s)
 
     async def _call(self, action: str, result: type[T], members: Mapping[str, object], wait_s: float = 0) -> T:
-        may_repeat = is_repeatable(action, members)
-        return await self._request(action, encode_members(members), result, may_repeat=may_repeat, wait_s=wait_s)
+        may_repeat, queue_url = is_repeatable(action, members), str(members.get("QueueUrl", ""))
+        return await self._request(
+            action, queue_url, encode_members(members), result, may_repeat=may_repeat, wait_s=wait_s
+        )
 
     async def send_message(
         self,
@@ -260,6 +262,7 @@ class Actions(BatchCaller):
     health_check = _derive(extensions.HealthCheckRequest, extensions.HealthCheckResult)
     get_node_statistics = _derive(extensions.GetNodeStatisticsRequest, extensions.GetNodeStatisticsResult)
     drain_node = _derive(extensions.DrainNodeRequest, extensions.DrainNodeResult)
+    describe_cluster = _derive(cluster.DescribeClusterRequest, cluster.DescribeClusterResult)
     list_redis_servers = _derive(redis_servers.ListRedisServersRequest, redis_servers.RedisServersResult)
     add_redis_server = _derive(redis_servers.AddRedisServerRequest, redis_servers.RedisServersResult)
     remove_redis_server = _derive(redis_servers.RemoveRedisServerRequest, redis_servers.RedisServersResult)

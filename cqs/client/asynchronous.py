@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from typing import Any, Self, TypeVar, Unpack, cast
 
 from cqs.client.actions import Actions
 from cqs.client.batching import Backlog, BatchAction, Entry
 from cqs.client.options import Options, Settings
-from cqs.client.wire import IDLE_S_MAX, TIMEOUT_S, Response, build_failure, is_closed
+from cqs.client.wire import IDLE_S_MAX, Response, build_failure, is_closed
 
 T = TypeVar("T")
 
 
 class AsyncClient(Actions):
-    """Calls one server, from one event loop at a time; close it before that loop ends. Each call under way has its own
-    connection. A cancelled call that was waiting for its batch is not made; otherwise it may have had its effect."""
+    """Calls one server or cluster, from one event loop at a time; close it before that loop ends. Each call under way
+    has its own connection. A cancelled call that was waiting for its batch is not made; otherwise it may have had its
+    effect."""
 
     def __init__(self, endpoint: str | None = None, **options: Unpack[Options]) -> None:
         """Raises ConfigError for an option that can't be used."""
         super().__init__(Settings(endpoint, options))
         self.endpoint = self._settings.endpoint
-        self._idle: list[_Connection] = []
+        self._idle: dict[str, list[_Connection]] = {}
+        self._refreshing: asyncio.Task[None] | None = None
         self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -38,44 +41,52 @@ class AsyncClient(Actions):
             while self._tasks:
                 await asyncio.wait(self._tasks)
         finally:
-            idle, self._idle = self._idle, []
-            for connection in idle:
-                connection.close()
+            if self._refreshing is not None and not self._refreshing.get_loop().is_closed():
+                self._refreshing.cancel()
+            self._disconnect()
         await asyncio.sleep(0)  # Transports close their sockets in the loop's next turn.
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def _exchange(self, request: bytes, timeout_s: float) -> Response:
-        idle = self._idle
-        connection = await self._connect()
+    def _start_refresh(self) -> None:
+        loop, last = asyncio.get_running_loop(), self._refreshing
+        if last is None or last.done() or last.get_loop() is not loop:
+            self._refreshing = loop.create_task(self._refresh())
+
+    def _disconnect(self, kept: Collection[str] = ()) -> None:
+        for endpoint in self._idle.keys() - kept:
+            for connection in self._idle.pop(endpoint):
+                connection.close()
+
+    async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
+        idle = self._idle.setdefault(route.endpoint, [])
+        connection = await self._connect(route, idle)
         try:
             response = await connection.exchange(request, timeout_s)
         except BaseException as error:
             connection.close()
             if isinstance(error, OSError):
-                raise build_failure(self._settings, error, was_sent=True) from error
+                raise build_failure(route, error, was_sent=True) from error
             raise
-        if response.keeps_alive and idle is self._idle:
+        if response.keeps_alive and idle is self._idle.get(route.endpoint):
             idle.append(connection)
         else:
             connection.close()
         return response
 
-    async def _connect(self) -> _Connection:
-        while self._idle:
-            connection = self._idle.pop()
+    async def _connect(self, route: Settings, idle: list[_Connection]) -> _Connection:
+        while idle:
+            connection = idle.pop()
             if connection.is_usable:
                 return connection
             connection.close()
-        settings, loop = self._settings, asyncio.get_running_loop()
+        loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(TIMEOUT_S):
-                _, connection = await loop.create_connection(
-                    _Connection, settings.host, settings.port, ssl=settings.tls
-                )
+            async with asyncio.timeout(route.connect_s):
+                _, connection = await loop.create_connection(_Connection, route.host, route.port, ssl=route.tls)
         except OSError as error:
-            raise build_failure(settings, error, was_sent=False) from error
+            raise build_failure(route, error, was_sent=False) from error
         return connection
 
     async def _gather(self, action: BatchAction[T], queue_url: str, members: bytes, *, may_repeat: bool) -> T:
@@ -87,12 +98,12 @@ class AsyncClient(Actions):
         backlog.waiting.append(Entry(members, may_repeat, outcome))
         if backlog.needs_call:
             backlog.calls += 1
-            task = loop.create_task(self._drain(backlog, queue_url))
+            task = loop.create_task(self._drain(backlog))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         return await outcome
 
-    async def _drain(self, backlog: Backlog, queue_url: str) -> None:
+    async def _drain(self, backlog: Backlog) -> None:
         """A task of its own, so that no caller's cancellation reaches the call."""
         try:
             while batch := backlog.take():
@@ -100,7 +111,7 @@ class AsyncClient(Actions):
         finally:
             backlog.calls -= 1
             if not backlog.calls:
-                del self._backlogs[backlog.action, queue_url]
+                del self._backlogs[backlog.action, backlog.queue_url]
                 for entry in backlog.waiting:  # Only if this task was cancelled, as when the loop shuts down.
                     cast("asyncio.Future[object]", entry.outcome).cancel()
 

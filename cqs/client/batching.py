@@ -61,6 +61,7 @@ class Backlog:
 
     def __init__(self, action: BatchAction[Any], queue_url: str) -> None:
         self.action = action
+        self.queue_url = queue_url
         self.head = encode_members({"QueueUrl": queue_url, "Entries": []}).rpartition(b"[")[0]
         self.waiting: deque[Entry] = deque()
         self.calls = 0
@@ -109,7 +110,9 @@ class BatchCaller(Caller):
         body = b"%b[%b]}" % (backlog.head, entries)
         repeatable = [entry for entry in batch if entry.may_repeat]
         try:
-            answer = await self._request(action.name, body, action.result, may_repeat=len(repeatable) == len(batch))
+            answer = await self._request(
+                action.name, backlog.queue_url, body, action.result, may_repeat=len(repeatable) == len(batch)
+            )
         except CallFailed as error:
             if error.code in _ENTRY_ERRORS and len(batch) > 1:
                 for entry in batch:

@@ -1,5 +1,5 @@
 """The blocking client. It runs the coroutines of `Actions` in the calling thread, over I/O that blocks instead of
-suspending them, so it needs neither an event loop nor a thread of its own."""
+suspending them, so it needs no event loop. Only a refresh of the cluster's nodes has a thread, while it lasts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast
 
 from cqs.client.actions import Actions
@@ -16,7 +16,6 @@ from cqs.client.batching import Backlog, BatchAction, Entry
 from cqs.client.options import Options, Settings
 from cqs.client.wire import (
     IDLE_S_MAX,
-    TIMEOUT_S,
     Response,
     build_failure,
     build_request,
@@ -29,21 +28,25 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
+def _finish(call: Coroutine[Any, Any, T]) -> T:
+    try:
+        call.send(None)
+    except StopIteration as stop:
+        return cast("T", stop.value)
+    raise AssertionError("a blocking call was suspended")
+
+
 def _block(method: Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Client, P], T]:
     @functools.wraps(method)
     def run(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        try:
-            method(self._get_actions(), *args, **kwargs).send(None)
-        except StopIteration as stop:
-            return cast("T", stop.value)
-        raise AssertionError("a blocking call was suspended")
+        return _finish(method(self._get_actions(), *args, **kwargs))
 
     return run
 
 
 class Client:
-    """Calls one server, from any number of threads, whose calls are gathered. Each call under way has its own
-    connection. A forked process opens its own."""
+    """Calls one server or cluster, from any number of threads, whose calls are gathered. Each call under way has its
+    own connection. A forked process opens its own."""
 
     def __init__(self, endpoint: str | None = None, **options: Unpack[Options]) -> None:
         """Raises ConfigError for an option that can't be used."""
@@ -64,7 +67,7 @@ class Client:
     def call_and_disconnect(self, action: str, **members: object) -> None:
         """Sends the request and closes the connection without reading the response. Raises CallFailed."""
         request = build_request(self._settings, action, encode_members(members))
-        with self._get_actions().connect() as connection:
+        with self._get_actions().connect(self._settings) as connection:
             try:
                 connection.sendall(request)
             except OSError as error:
@@ -114,6 +117,7 @@ class Client:
     health_check = _block(Actions.health_check)
     get_node_statistics = _block(Actions.get_node_statistics)
     drain_node = _block(Actions.drain_node)
+    describe_cluster = _block(Actions.describe_cluster)
     list_redis_servers = _block(Actions.list_redis_servers)
     add_redis_server = _block(Actions.add_redis_server)
     remove_redis_server = _block(Actions.remove_redis_server)
@@ -129,44 +133,61 @@ class _BlockingActions(Actions):
     def __init__(self, settings: Settings) -> None:
         super().__init__(settings)
         self.pid = os.getpid()
-        self._idle: list[tuple[socket.socket, float]] = []
+        self._idle: dict[str, list[tuple[socket.socket, float]]] = {}
+        self._refreshing = threading.Lock()
         self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
         self._call_ended = threading.Condition()
 
-    def connect(self) -> socket.socket:
+    def connect(self, route: Settings) -> socket.socket:
         """An idle connection, else a new one. Raises CallFailed."""
-        while idle := _pop(self._idle):
+        while idle := _pop(self._idle.get(route.endpoint, [])):
             connection, used_s = idle
             if time.monotonic() - used_s < IDLE_S_MAX and not is_closed(connection.fileno()):
                 return connection
             connection.close()
-        settings = self._settings
         try:
-            connection = socket.create_connection((settings.host, settings.port), TIMEOUT_S)
+            connection = socket.create_connection((route.host, route.port), route.connect_s)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return settings.tls.wrap_socket(connection, server_hostname=settings.host) if settings.tls else connection
+            return route.tls.wrap_socket(connection, server_hostname=route.host) if route.tls else connection
         except OSError as error:
-            raise build_failure(settings, error, was_sent=False) from error
+            raise build_failure(route, error, was_sent=False) from error
 
     def close(self) -> None:
-        connections, self._idle = self._idle, []
-        while idle := _pop(connections):
-            idle[0].close()
+        self._disconnect()
+
+    def _disconnect(self, kept: Collection[str] = ()) -> None:
+        for endpoint in self._idle.copy().keys() - kept:
+            connections = self._idle.pop(endpoint, [])
+            while idle := _pop(connections):
+                idle[0].close()
+
+    def _start_refresh(self) -> None:
+        def run() -> None:
+            try:
+                _finish(self._refresh())
+            finally:
+                self._refreshing.release()
+
+        if self._refreshing.acquire(blocking=False):
+            try:
+                threading.Thread(target=run, name="cqs-refresh", daemon=True).start()
+            except RuntimeError:  # The process has too many threads, or is ending.
+                self._refreshing.release()
 
     async def _sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
 
-    async def _exchange(self, request: bytes, timeout_s: float) -> Response:
-        idle, connection, response = self._idle, self.connect(), Response()
+    async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
+        idle, connection, response = self._idle.setdefault(route.endpoint, []), self.connect(route), Response()
         try:
             connection.settimeout(timeout_s)
             connection.sendall(request)
             while not response.is_complete:
                 response.feed(connection.recv(_READ_BYTES))
         except OSError as error:
-            raise build_failure(self._settings, error, was_sent=True) from error
+            raise build_failure(route, error, was_sent=True) from error
         finally:
-            if response.is_complete and response.keeps_alive and idle is self._idle:
+            if response.is_complete and response.keeps_alive and idle is self._idle.get(route.endpoint):
                 idle.append((connection, time.monotonic()))
             else:
                 connection.close()

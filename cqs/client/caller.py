@@ -13,19 +13,25 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TypeVar
 
+from cqs.api.shapes.cluster import DescribeClusterResult
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
+from cqs.client.routing import Routes
 from cqs.client.wire import TIMEOUT_S, Response, build_request, decode_result
 
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
 _REPEATABLE = (
-    *("Get", "List", "Peek", "HealthCheck", "DrainNode", "CreateQueue", "Set", "TagQueue", "UntagQueue"),
+    *("Get", "Describe", "List", "Peek", "HealthCheck", "DrainNode", "CreateQueue", "Set", "TagQueue", "UntagQueue"),
     *("ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility"),
 )
 """Prefixes of actions. What a lost receive has taken returns after its visibility timeout."""
+_ROUTED = ("SendMessage", "ReceiveMessage", "PopMessages", "DeleteMessage", "ChangeMessageVisibility", "ChangeLeases")
+"""Prefixes of the actions that go to a node. Others are rare, concern the node called, or return URLs with its host."""
+_ASK_VERSION = "X-CQS-View: ?\r\n"
+_DESCRIBE_S = 2.0
 T = TypeVar("T")
 
 
@@ -41,21 +47,35 @@ class Caller(ABC):
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
+        self._routes = Routes(settings)
 
     @abstractmethod
-    async def _exchange(self, request: bytes, timeout_s: float) -> Response:
+    async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
         """One attempt. Raises CallFailed without a response."""
 
     @abstractmethod
     async def _sleep(self, seconds: float) -> None: ...
 
-    async def _request(self, action: str, body: bytes, result: type[T], *, may_repeat: bool, wait_s: float = 0) -> T:
-        """Raises the last attempt's CallFailed, which is in doubt if any attempt was."""
+    @abstractmethod
+    def _start_refresh(self) -> None:
+        """Runs `_refresh` in the background, unless it is running."""
+
+    @abstractmethod
+    def _disconnect(self, kept: Collection[str] = ()) -> None:
+        """Closes the connections to all other endpoints; that of a call under way when it ends."""
+
+    async def _request(
+        self, action: str, queue_url: str, body: bytes, result: type[T], *, may_repeat: bool, wait_s: float = 0
+    ) -> T:
+        """`queue_url` "" = none. Raises the last attempt's CallFailed, which is in doubt if any attempt was."""
         settings, is_in_doubt, backoff_s = self._settings, False, _BACKOFF_S_FIRST
-        attempts_left = settings.attempts
+        attempts_left, timeout_s = settings.attempts, TIMEOUT_S + wait_s
+        is_routed = settings.is_zero_hop and action.startswith(_ROUTED)
         while True:
             try:
-                response = await self._exchange(build_request(settings, action, body), TIMEOUT_S + wait_s)
+                if is_routed:
+                    return await self._attempt_at_node(action, queue_url, body, result, timeout_s)
+                response = await self._exchange(settings, build_request(settings, action, body), timeout_s)
                 return decode_result(settings, response, result)
             except CallFailed as error:
                 error.is_in_doubt = is_in_doubt = is_in_doubt or error.is_in_doubt
@@ -64,3 +84,34 @@ class Caller(ABC):
                     raise
             await self._sleep(random.uniform(0, backoff_s))
             backoff_s = min(2 * backoff_s, _BACKOFF_S_MAX)
+
+    async def _attempt_at_node(self, action: str, queue_url: str, body: bytes, result: type[T], timeout_s: float) -> T:
+        """One attempt: it passes over nodes that take no connection, and so writes the request at most once."""
+        routes, passed = self._routes, []
+        if routes.is_refresh_due:
+            self._start_refresh()
+        while True:
+            route = routes.pick(queue_url)
+            if route in passed:
+                route = self._settings
+            try:
+                response = await self._exchange(route, build_request(route, action, body, _ASK_VERSION), timeout_s)
+                break
+            except BaseException as error:  # Also a cancellation: the caller may have given up on a node that hangs.
+                routes.note_failure(route)
+                if route is self._settings or not isinstance(error, CallFailed) or error.is_in_doubt:
+                    raise
+                passed.append(route)
+        routes.note_version(response.view_version)
+        if response.status >= 500:
+            routes.note_failure(route)
+        return decode_result(route, response, result)
+
+    async def _refresh(self) -> None:
+        await self._routes.refresh(self._describe)
+        self._disconnect(self._routes.list_endpoints())
+
+    async def _describe(self, route: Settings) -> DescribeClusterResult:
+        """Leaves no connection open, since it may outlast `close`."""
+        request = build_request(route, "DescribeCluster", b"{}", "Connection: close\r\n")
+        return decode_result(route, await self._exchange(route, request, _DESCRIBE_S), DescribeClusterResult)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 import ssl
@@ -14,6 +15,9 @@ from cqs.errors import ConfigError
 
 _ENDPOINT_DEFAULT = "http://127.0.0.1:9324"
 _ATTEMPTS_DEFAULT = 5
+_CONNECT_S, _NODE_CONNECT_S = 30.0, 1.0
+_PRODUCER_LENGTH_MAX = 128
+ZERO_HOP_VARIABLE = "CQS_ZERO_HOP"
 
 
 class Options(TypedDict, total=False):
@@ -29,6 +33,10 @@ class Options(TypedDict, total=False):
     """Of one call; 1 = no retries. AWS_MAX_ATTEMPTS, else 5."""
     auto_create: bool
     """False keeps a server that creates queues on first use from doing so."""
+    zero_hop: bool | None
+    """False keeps all calls at the endpoint, instead of the cluster's nodes. CQS_ZERO_HOP, else true."""
+    producer: str | None
+    """Who sends; chooses the shard and the node. Without it, the process chooses the node."""
     environ: Mapping[str, str]
 
 
@@ -46,6 +54,34 @@ class Settings:
         environ = options.get("environ", os.environ)
         if endpoint is None:
             endpoint = find_endpoint(environ) or _ENDPOINT_DEFAULT
+        self._ca_file = options.get("ca_file") or environ.get("AWS_CA_BUNDLE")
+        self.tls: ssl.SSLContext | None = None
+        self._set_endpoint(endpoint)
+        self.connect_s = _CONNECT_S
+        self.region = (
+            _check("region", options.get("region") or "")
+            or _read(environ, "AWS_REGION")
+            or _read(environ, "AWS_DEFAULT_REGION")
+            or "us-east-1"
+        )
+        self.keys = options.get("keys") or _read_keys(environ)
+        if self.keys is not None:
+            _check("keys", self.keys.key_id + self.keys.token)
+        self.attempts = _read_attempts(options.get("attempts"), environ)
+        self.auto_create = options.get("auto_create", True)
+        self.is_zero_hop = _read_zero_hop(options.get("zero_hop"), environ)
+        self.producer = _check("producer", options.get("producer") or "")
+        if len(self.producer) > _PRODUCER_LENGTH_MAX:
+            raise ConfigError(f"producer: can't be used; expected at most {_PRODUCER_LENGTH_MAX} characters")
+
+    def redirect(self, url: str) -> Settings:
+        """The same for a node, which is given up sooner because there are others. Raises ConfigError."""
+        node = copy.copy(self)
+        node._set_endpoint(url)
+        node.connect_s = _NODE_CONNECT_S
+        return node
+
+    def _set_endpoint(self, endpoint: str) -> None:
         wrong = ConfigError(f"endpoint: {endpoint!r} can't be used; expected a URL such as {_ENDPOINT_DEFAULT}")
         try:
             parts = urlsplit(endpoint)
@@ -61,18 +97,7 @@ class Settings:
         self.port = (443 if is_tls else 80) if port is None else port
         self.authority = parts.netloc.rpartition("@")[2]
         self.path = parts.path.rstrip("/") + "/"
-        self.region = (
-            _check("region", options.get("region") or "")
-            or _read(environ, "AWS_REGION")
-            or _read(environ, "AWS_DEFAULT_REGION")
-            or "us-east-1"
-        )
-        self.keys = options.get("keys") or _read_keys(environ)
-        if self.keys is not None:
-            _check("keys", self.keys.key_id + self.keys.token)
-        self.tls = _build_tls_context(options.get("ca_file") or environ.get("AWS_CA_BUNDLE")) if is_tls else None
-        self.attempts = _read_attempts(options.get("attempts"), environ)
-        self.auto_create = options.get("auto_create", True)
+        self.tls = (self.tls or _build_tls_context(self._ca_file)) if is_tls else None
 
 
 def _fits_header(value: str) -> bool:
@@ -102,6 +127,15 @@ def _read_attempts(given: int | None, environ: Mapping[str, str]) -> int:
     if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
         raise ConfigError(f"{name}: {text!r} can't be used; expected a whole number from 1 to 999")
     return int(text)
+
+
+def _read_zero_hop(given: bool | None, environ: Mapping[str, str]) -> bool:
+    if given is not None:
+        return given
+    text = environ.get(ZERO_HOP_VARIABLE) or "true"
+    if text.lower() not in ("true", "false", "1", "0"):
+        raise ConfigError(f"{ZERO_HOP_VARIABLE}: {text!r} can't be used; expected true or false")
+    return text.lower() in ("true", "1")
 
 
 def _build_tls_context(ca_file: str | None) -> ssl.SSLContext:

@@ -38,7 +38,8 @@ def encode_members(members: Mapping[str, object]) -> bytes:
         return json.dumps(present, default=msgspec.to_builtins).encode()
 
 
-def build_request(settings: Settings, action: str, body: bytes) -> bytes:
+def build_request(settings: Settings, action: str, body: bytes, unsigned: str = "") -> bytes:
+    """`unsigned`: further header lines, which a proxy may drop."""
     if not (action.isascii() and action.isalnum()):
         raise ValueError(f"{action!r} is not the name of an action")
     headers = {
@@ -49,10 +50,12 @@ def build_request(settings: Settings, action: str, body: bytes) -> bytes:
     }
     if not settings.auto_create:
         headers["X-CQS-Auto-Create"] = "false"
+    if settings.producer:
+        headers["X-CQS-Producer"] = settings.producer
     if settings.keys is not None:
         headers = sign_headers(settings.keys, settings.region, settings.path, headers, body, datetime.now(UTC))
     fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
-    return f"POST {settings.path} HTTP/1.1\r\n{fields}Content-Length: {len(body)}\r\n\r\n".encode() + body
+    return f"POST {settings.path} HTTP/1.1\r\n{fields}{unsigned}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
 
 class Response:
@@ -61,6 +64,7 @@ class Response:
     def __init__(self) -> None:
         self.status = 0
         self.code = ""
+        self.view_version = ""
         self.body = b""
         self.is_complete = False
         self.keeps_alive = False
@@ -88,6 +92,8 @@ class Response:
         name = name.lower()
         if name == b"x-amzn-query-error":
             self.code = value.partition(b";")[0].decode("latin-1")
+        elif name == b"x-cqs-view":
+            self.view_version = value.decode("latin-1")
         elif name in (b"content-length", b"transfer-encoding"):
             self._has_length = True
 

@@ -9,9 +9,9 @@ __all__ = ["TIMEOUT_S", "CallFailed", "Client", "client_of", "endpoint_of"]
 
 
 class Client(client.Client):
-    """As released: it reads no environment and repeats no call."""
+    """As released: it reads no environment, repeats no call, and calls only the endpoint."""
 
     def __init__(
         self, endpoint: str, *, region: str = "us-east-1", keys: Keys | None = None, ca_file: str = ""
     ) -> None:
-        super().__init__(endpoint, region=region, keys=keys, ca_file=ca_file, attempts=1, environ={})
+        super().__init__(endpoint, region=region, keys=keys, ca_file=ca_file, attempts=1, zero_hop=False, environ={})

@@ -28,5 +28,5 @@ def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> s
 
 def client_of(given: str | None, environ: Mapping[str, str] = os.environ) -> Client:
     """A client for the server that flag and environment select. It repeats no call, so that a command fails at once,
-    and creates no mistyped queue. Raises ConfigError for unusable values."""
-    return Client(endpoint_of(given, environ), attempts=1, auto_create=False, environ=environ)
+    creates no mistyped queue, and looks for no other node. Raises ConfigError for unusable values."""
+    return Client(endpoint_of(given, environ), attempts=1, auto_create=False, zero_hop=False, environ=environ)

@@ -15,6 +15,7 @@ import click
 import prometheus_client
 import structlog
 
+from cqs.client.options import ZERO_HOP_VARIABLE
 from cqs.commands.parameters import Seconds
 from cqs.consumer import App
 from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer, new_event_loop
@@ -40,6 +41,7 @@ _log = structlog.get_logger("cqs.consumer")
     "--grace", type=Seconds(click.IntRange(min=0)), default=GRACE_S, help="How long jobs may go on after SIGTERM."
 )
 @click.option("--until-idle", is_flag=True, help="Exit when no job is running or ready.")
+@click.option("--no-zero-hop", is_flag=True, help="Call only the endpoint, not the nodes of its cluster.")
 @click.option("--metrics-port", type=click.IntRange(0, 65_535), help="Serve Prometheus metrics on this port.")
 @click.option("--metrics-host", default="127.0.0.1", help="And on this address.")
 def command(
@@ -50,6 +52,7 @@ def command(
     lease: int,
     grace: int,
     until_idle: bool,
+    no_zero_hop: bool,
     metrics_port: int | None,
     metrics_host: str,
 ) -> None:
@@ -59,6 +62,8 @@ def command(
     within the grace period, and exits with 0; a second signal ends it at once.
     """
     _set_up_log()
+    if no_zero_hop:
+        os.environ[ZERO_HOP_VARIABLE] = "false"  # Also for the clients with which jobs enqueue others.
     app = _import_app(target)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     try:

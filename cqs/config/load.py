@@ -24,7 +24,7 @@ from cqs.util.text import read_text
 S = TypeVar("S", bound=Schema)
 _PREFIX = "CQS_"
 _FILE_VARIABLE = "CQS_CONFIG"
-_NO_SETTINGS = (_FILE_VARIABLE, "CQS_ENDPOINT")
+_NO_SETTINGS = (_FILE_VARIABLE, "CQS_ENDPOINT", "CQS_ZERO_HOP")
 _FILE = values.path("file", "the path of a file")
 _KUBERNETES = re.compile(r"CQS_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?)")
 _KUBERNETES_PORT = re.compile(r"(tcp|udp|sctp)://\S+")

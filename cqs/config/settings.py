@@ -96,7 +96,7 @@ class Clustering:
     node_url: str = setting(
         "",
         values.base_url(),
-        "URL of this node, which the consoles of the other nodes link to. Empty: public_url, or the host (the "
+        "URL of this node, which cqs.client calls and the other consoles link to. Empty: public_url, or the host (the "
         "host name, where it listens on all addresses) and the port.",
     )
     workers: int = setting(

@@ -80,7 +80,9 @@ class LossyClient:
     def __init__(self, endpoint: str, name: str, rng: random.Random, drop_probability: float = 0.0) -> None:
         """Raises CallRejected for an invalid endpoint."""
         try:
-            self._client = Client(endpoint, keys=Keys(name, "unchecked"), attempts=1, auto_create=False, environ={})
+            self._client = Client(
+                endpoint, keys=Keys(name, "unchecked"), attempts=1, auto_create=False, zero_hop=False, environ={}
+            )
         except ConfigError as error:
             raise CallRejected(str(error)) from error
         self._rng = rng

@@ -132,6 +132,14 @@ def test_other_accounts_queue_is_not_there_for_the_extensions_either(pair: Pair,
         assert refused.value.is_not_found
 
 
+def test_any_account_may_describe_the_cluster_but_no_stranger(pair: Pair) -> None:
+    with closing(Client(pair.server.endpoint, keys=Keys(*KEYS["bob"]))) as bob:
+        assert bob.call("DescribeCluster").keys() == {"ViewVersion", "WorkerId", "Ready"}
+    with closing(Client(pair.server.endpoint)) as stranger, pytest.raises(CallFailed) as refused:
+        stranger.describe_cluster()
+    assert refused.value.status == 403
+
+
 @pytest.mark.parametrize("lane", LANES)
 def test_lists_and_new_queues_are_of_the_own_account(pair: Pair, lane: str) -> None:
     bob = client(pair.server, "bob", lane)

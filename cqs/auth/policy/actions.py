@@ -21,6 +21,7 @@ OWNER_ONLY = ADMINISTRATOR_ONLY | frozenset(
         "ChangeMessages",
         "CreateQueue",
         "DeleteQueue",
+        "DescribeCluster",
         "DrainNode",
         "GetNodeStatistics",
         "HealthCheck",
@@ -63,6 +64,7 @@ READS_BODIES = frozenset({"GetMessage", "PeekMessages", "ResendMessage"})
 """Show a body without receiving it, or copy it to where it can be read: a policy must admit ReceiveMessage, too."""
 _READING = frozenset(
     {
+        "DescribeCluster",
         "GetMessage",
         "GetNodeStatistics",
         "GetQueueAttributes",

@@ -134,7 +134,7 @@ def test_read_only_user_changes_nothing_whatever_the_policy_says() -> None:
         may.add(action)
 
     assert may == {
-        "GetMessage", "GetNodeStatistics", "GetQueueAttributes", "GetQueueUrl", "HealthCheck",
+        "DescribeCluster", "GetMessage", "GetNodeStatistics", "GetQueueAttributes", "GetQueueUrl", "HealthCheck",
         "ListDeadLetterSourceQueues", "ListMessageMoveTasks", "ListQueueTags", "ListQueues", "ListTenants", "ListZones",
         "PeekMessages",
     }  # fmt: skip

@@ -208,5 +208,7 @@ def test_call_after_the_server_has_closed_the_idle_connection_opens_another() ->
             assert client.call("ListQueues") == json.loads(body)
 
             serving.join()
-            assert select.select([client._actions._idle[0][0]], [], [], 60)[0], "the server's end of it did not arrive"
+            assert select.select([client._actions._idle[client.endpoint][0][0]], [], [], 60)[0], (
+                "the server's end of it did not arrive"
+            )
         client.close()

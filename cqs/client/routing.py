@@ -1,0 +1,161 @@
+"""Zero hop: chooses the node for a call on a queue's messages. Does no I/O itself.
+
+    call ──► endpoint ──► the response has a view version ──► in the background: DescribeCluster at the endpoint,
+                                                              then at each node, to see that it is the one named
+    call ──► the first usable node in the rank of (queue, producer); without one, the endpoint
+
+Any node serves any queue, so a stale view is only slower, and no call waits for a new one. A server that sends no
+version (embedded, strict, older, Amazon's) is never asked.
+
+A process sends and receives at the same node, and a node wakes its own waiting receives first. Ranking by the queue
+alone would keep every wake-up in one process, but also all calls of a hot queue.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+import os
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from time import monotonic
+
+from cqs.api.shapes.cluster import DescribeClusterResult
+from cqs.client.errors import CallFailed
+from cqs.client.options import Settings
+from cqs.errors import ConfigError
+from cqs.sharding.rendezvous import Ring
+from cqs.util.net import parse_address
+
+REFRESH_S_MIN = 1.0
+"""Between two refreshes, whatever versions arrive."""
+RETRY_S = 30.0
+"""Until a node that could not be used, or an endpoint that refused to name the nodes, is asked again."""
+VIEW_S_MAX = 30.0
+"""A view that no response has confirmed for so long is not used: its addresses may have new owners."""
+_RANKS_CACHED_MAX = 4_096
+Describe = Callable[[Settings], Awaitable[DescribeClusterResult]]
+
+
+@dataclass(slots=True)
+class _Node:
+    settings: Settings
+    worker_ids: list[str]
+    route: Settings | None = None
+    """Where its calls go; None = to the next in rank."""
+    probe_s: float = 0.0
+    """Without a route, when to try it."""
+
+
+class Routes:
+    """Threads may share it, if only one refreshes at a time: a lost update costs one call a detour."""
+
+    def __init__(self, given: Settings) -> None:
+        self._given = given
+        self._producer = given.producer or f"{socket.gethostname()} {os.getpid()}"
+        self._nodes: dict[str, _Node] = {}
+        """By URL, without those that drain. Replaced, never changed."""
+        self._version = ""
+        self._confirmed_s = self._earliest_s = -math.inf
+        self._due_s = math.inf
+
+    @property
+    def is_refresh_due(self) -> bool:
+        return max(self._due_s, self._earliest_s) <= monotonic()
+
+    def list_endpoints(self) -> list[str]:
+        """Those that calls may go to."""
+        return [self._given.endpoint, *self._nodes]
+
+    def pick(self, queue_url: str) -> Settings:
+        nodes = self._nodes
+        if nodes and monotonic() - self._confirmed_s < VIEW_S_MAX:
+            for url in _rank(tuple(nodes), queue_url.rpartition("/")[2], self._producer):
+                if route := nodes[url].route:
+                    return route
+        return self._given
+
+    def note_version(self, version: str) -> None:
+        """Takes that of a response; "" = it had none."""
+        if version == self._version:
+            self._confirmed_s = monotonic()
+        elif version:
+            self._due_s = -math.inf
+
+    def note_failure(self, route: Settings) -> None:
+        """A node is avoided until it has answered a probe."""
+        if route is not self._given and (node := self._nodes.get(route.endpoint)):
+            node.route = None
+        if self._nodes:
+            self._due_s = -math.inf
+
+    async def refresh(self, describe: Describe) -> None:
+        """Reads the view, and probes the nodes that are not in use. Raises no CallFailed."""
+        self._earliest_s = monotonic() + REFRESH_S_MIN
+        try:
+            self._adopt(await self._read_view(describe))
+        except CallFailed as error:
+            self._earliest_s = monotonic() + (REFRESH_S_MIN if error.is_transient else RETRY_S)
+            return
+        self._due_s = math.inf
+        for node in self._nodes.values():
+            if node.route is None and node.probe_s <= monotonic():
+                node.route = await self._probe(node, describe)
+                node.probe_s = 0.0 if node.route else monotonic() + RETRY_S
+        self._due_s = min([self._due_s, *(node.probe_s for node in self._nodes.values() if node.route is None)])
+
+    async def _read_view(self, describe: Describe) -> DescribeClusterResult:
+        """From the endpoint, else from a node in use: the endpoint may be a node that died. Raises CallFailed."""
+        try:
+            return await describe(self._given)
+        except CallFailed:
+            for node in self._nodes.values():
+                if node.route is node.settings:
+                    with suppress(CallFailed):
+                        if (view := await describe(node.settings)).worker_id in node.worker_ids:
+                            return view
+            raise
+
+    def _adopt(self, view: DescribeClusterResult) -> None:
+        nodes = {}
+        for listed in view.nodes:
+            if not listed.draining and (settings := admit(self._given, listed.url)):
+                known = self._nodes.get(settings.endpoint)
+                is_same = known is not None and known.worker_ids == listed.worker_ids
+                nodes[settings.endpoint] = known if known and is_same else _Node(settings, listed.worker_ids)
+        self._nodes, self._version, self._confirmed_s = nodes, view.view_version, monotonic()
+
+    async def _probe(self, node: _Node, describe: Describe) -> Settings | None:
+        """The node's route. Behind NAT, its address may be that of another cluster's node, which must get no message.
+        The share of an older node goes to the endpoint, or the first node to be upgraded would get all calls."""
+        try:
+            view = await describe(node.settings)
+        except CallFailed as error:
+            return self._given if error.is_unknown_action else None
+        return node.settings if view.ready and view.worker_id in node.worker_ids else None
+
+
+def admit(given: Settings, url: str) -> Settings | None:
+    """The settings for a node that `given` named. None if credentials may not go there: over a weaker scheme, or to
+    this machine or its link on the word of another machine."""
+    try:
+        node = given.redirect(url)
+    except ConfigError:
+        return None
+    is_weaker = given.tls is not None and node.tls is None
+    return None if is_weaker or (_is_local(node.host) and not _is_local(given.host)) else node
+
+
+def _is_local(host: str) -> bool:
+    with suppress(OSError):
+        host = socket.inet_ntoa(socket.inet_aton(host))  # Also reads 127.1 and 0x7f000001, as the resolver does.
+    if (address := parse_address(host)) is None:
+        return host.rstrip(".").rpartition(".")[2] == "localhost"
+    return address.is_loopback or address.is_unspecified or address.is_link_local
+
+
+@functools.lru_cache(maxsize=_RANKS_CACHED_MAX)
+def _rank(urls: tuple[str, ...], queue: str, producer: str) -> list[str]:
+    return Ring(dict.fromkeys(urls, 1)).rank(f"{queue} {producer}".encode(errors="replace"))
