@@ -39,7 +39,8 @@ class Timing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Share(NamedTuple):
-    """What one cache server holds: queues, their share of all (0 to 1), and messages as last sampled."""
+    """What one cache server holds: queues with a shard there, their share of all (0 to 1), and messages as last
+    sampled."""
 
     queues: int = 0
     part: float = 0.0
@@ -105,11 +106,12 @@ async def _shares(context: RequestContext) -> Mapping[str, Share]:
         queues: Counter[str] = Counter()
         messages: Counter[str] = Counter()
         for queue in engine.registry:
-            server = cache_server(shard_of(queue))
-            queues[server] += 1
-            depth = engine.metrics.depths.get(queue.uid)
-            messages[server] += depth.messages if depth is not None else 0
-        whole = max(1, queues.total())
+            servers = [cache_server(shard_of(shard)) for shard in queue.list_readable()]
+            queues.update(set(servers))
+            if (depth := engine.metrics.depths.get(queue.uid)) is not None:
+                for server, counts in zip(servers, depth.shards, strict=False):
+                    messages[server] += counts.ready + counts.in_flight + counts.delayed
+        whole = max(1, len(engine.registry))
         return {server: Share(count, count / whole, messages[server]) for server, count in queues.items()}
 
     if context.console.about.servers is None:

@@ -9,8 +9,9 @@ from aiohttp import web
 
 from cqs.cache.interface import BROWSED_MAX, ShardState, State
 from cqs.errors import CacheUnavailable
+from cqs.node import statistics
 from cqs.queue import Queue
-from cqs.service import counts
+from cqs.service import counts, shard_pages
 from cqs.sharding.shard import shard_of
 
 from ..context import RequestContext
@@ -50,7 +51,9 @@ async def show(context: RequestContext) -> web.StreamResponse:
         url=queue_url(context, queue),
         where=where,
         state=await _state(context, queue) if where or not engine.cluster.datacenter else None,
-        shard=shard_of(queue),
+        cache_servers=sorted(
+            {context.console.about.cache_server(shard_of(one)) for one in queue.list_readable()} - {""}
+        ),
         groups=await context.console.result_cache.get(
             ("groups", queue.storage_id), lambda: _groups(context, queue), is_fresh=not context.is_refresh
         ),
@@ -64,11 +67,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def _state(context: RequestContext, queue: Queue) -> ShardState | None:
-    try:
-        (sight,) = await context.console.engine.coherence.idle.survey([shard_of(queue)])
-        return None if sight is None else sight.state
-    except CacheUnavailable:
-        return None
+    (sight,) = await statistics.survey(context.console.engine, [queue])
+    return None if sight is None else sight.state
 
 
 async def _groups(context: RequestContext, queue: Queue) -> list[Group]:
@@ -88,7 +88,7 @@ async def _by_group(context: RequestContext, queue: Queue, state: State) -> Coun
     found: Counter[str] = Counter()
     after = None
     for _ in range(GROUPS_SCANNED_MAX // BROWSED_MAX):
-        page = await context.console.engine.cache.browse(shard_of(queue), state, after, BROWSED_MAX, is_bare=True)
+        page, _ = await shard_pages.browse(context.console.engine.cache, queue, state, after, BROWSED_MAX, is_bare=True)
         found.update(entry.group for entry in page.entries if entry.group)
         after = page.after
         if after is None:

@@ -90,13 +90,14 @@ def _build_row(context: RequestContext, queue: Queue, sight: Sight | None) -> Ro
     redrive = queue.settings.redrive
     target = name_of_arn(redrive.target_arn) if redrive is not None else None
     residency = sight.state.residency.value if sight is not None else ""
-    if sight is not None and engine.coherence.filler.is_idle(queue, sight.state.residency):
+    shards = queue.list_readable()
+    if sight is not None and all(engine.coherence.filler.is_idle(shard, sight.state.residency) for shard in shards):
         residency = "idle"
     return Row(
         queue=queue,
         counts=sight.counts if sight is not None and residency != Residency.ABSENT else None,
         residency=residency,
-        is_dirty=(shard_of(queue) in engine.coherence.dirty),
+        is_dirty=any(shard_of(shard) in engine.coherence.dirty for shard in shards),
         in_rate=in_rate,
         out_rate=out_rate,
         sent=sent,

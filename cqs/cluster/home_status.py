@@ -30,12 +30,18 @@ class HomeStatus(NamedTuple):
 
 async def read_home_status(homes: Homes | None, queue: Queue) -> HomeStatus | None:
     """From this node's knowledge if it is at most `homes.BELIEVED_MS` old, else from the store. None = the store has
-    one data centre, so there are no homes. Raises StoreUnavailable, OutcomeUnknown."""
-    return HomeStatus(homes.datacenter, await homes.read(shard_of(queue))) if homes is not None else None
+    one data centre, so there are no homes. Each shard has its own home; the one that was taken last is given, and one
+    elsewhere before any here. Raises StoreUnavailable, OutcomeUnknown."""
+    if homes is None:
+        return None
+    found = await run_concurrently([partial(homes.read, shard_of(shard)) for shard in queue.list_readable()], READS)
+    home = max(filter(None, found), key=lambda one: (one.datacenter != homes.datacenter, one.taken_ms), default=None)
+    return HomeStatus(homes.datacenter, home)
 
 
 async def read_homes(homes: Homes | None, queues: Sequence[Queue]) -> list[tuple[Queue, Home | None]]:
-    """Reads the homes that are not known to be here; none is returned if the store does not answer within WAIT_S."""
+    """Reads the homes of these shards that are not known to be here; none is returned if the store does not answer
+    within WAIT_S."""
     if homes is None or not (unsure := [queue for queue in queues if not homes.is_known_here(shard_of(queue))]):
         return []
     reads = [partial(homes.read, shard_of(queue)) for queue in unsure]

@@ -21,6 +21,8 @@ class Depth(msgspec.Struct, frozen=True, kw_only=True):
     is_dead_letter: bool
     is_pool: bool = False
     paused_tenants: int = 0
+    shards: tuple[Counts, ...] = ()
+    """What `counts` is the sum of: the readable shards, in order."""
 
     @property
     def messages(self) -> int:

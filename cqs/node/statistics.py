@@ -19,7 +19,7 @@ from collections.abc import Coroutine, Iterable, Iterator, Sequence
 from itertools import islice
 from operator import length_hint
 
-from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, Sight
+from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight
 from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.metrics import declarations as d
@@ -30,6 +30,7 @@ from cqs.metrics.node import ring_of
 from cqs.metrics.queues import OTHER
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.queue import Queue, QueueName
+from cqs.service.counts import add_counts
 from cqs.service.engine import Engine
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
@@ -163,38 +164,70 @@ def _admit(engine: Engine) -> None:
 
 
 async def survey(engine: Engine, queues: Sequence[Queue]) -> list[Sight | None]:
-    """Counts these queues now; None = cache unreachable. Records depths, and epochs, which saves the next send a
-    lookup. Queues that the cache has lost are refilled and keep their last depth. An empty one has a depth only if it
+    """Counts these queues now, each over its readable shards; None = the cache of one is unreachable. Records depths.
+    A queue of which the cache has lost a shard is absent, and keeps its last depth. An empty one has a depth only if it
     has series."""
+    shards = [shard for queue in queues for shard in queue.list_shards()]
     try:
-        snapshots = await engine.coherence.idle.survey([shard_of(queue) for queue in queues])
+        sights, lost = await _survey_shards(engine, shards)
     except CacheUnavailable:
         return [None] * len(queues)
-    absent = [q for q, one in zip(queues, snapshots, strict=True) if one and one.state.residency is Residency.ABSENT]
-    # Only a queue that is known to be at home here counts as lost.
-    await read_homes(engine.cluster.homes, [queue for queue in absent if queue in engine.coherence.activity])
+    found: list[Sight | None] = []
+    for queue in queues:
+        readable = queue.list_readable()
+        own = [sight for shard in readable if (sight := sights[shard.storage_id]) is not None]
+        if len(own) < len(readable):
+            found.append(None)
+            continue
+        is_lost = any(shard.storage_id in lost for shard in readable)
+        found.append(own[0] if len(own) == 1 else _combine(own, is_lost))
+        if is_lost:
+            continue
+        if (
+            any(shard in engine.coherence.activity for shard in readable)
+            or engine.metrics.queues.get(queue.key) is not None
+        ):
+            engine.metrics.depths.put(depth_of(engine, queue, [sight.counts for sight in own]))
+        else:
+            engine.metrics.depths.forget(queue.uid)
+    return found
+
+
+async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[int, Sight | None], set[int]]:
+    """By storage id: what the cache has of each shard, and which it has lost; those are refilled. Records activity,
+    and epochs, which saves the next send a lookup."""
+    coherence = engine.coherence
+    seen = list(zip(shards, await coherence.idle.survey(list(map(shard_of, shards))), strict=True))
+    absent = [shard for shard, sight in seen if sight and sight.state.residency is Residency.ABSENT]
+    # Only a shard that is known to be at home here counts as lost.
+    await read_homes(engine.cluster.homes, [shard for shard in absent if shard in coherence.activity])
     lost = []
-    for queue, snapshot in zip(queues, snapshots, strict=True):
-        if snapshot is not None and engine.coherence.filler.is_lost(queue, snapshot.state.residency):
-            lost.append(queue)
-        elif snapshot is not None:
-            if snapshot.state.epoch:
-                engine.coherence.epochs.record(shard_of(queue), snapshot.state.epoch)
-            engine.coherence.activity.record(queue, snapshot)
-            if queue in engine.coherence.activity or engine.metrics.queues.get(queue.key) is not None:
-                engine.metrics.depths.put(depth_of(engine, queue, snapshot.counts))
-            else:
-                engine.metrics.depths.forget(queue.uid)
-    engine.coherence.filler.start_lost(lost)
-    return snapshots
+    for shard, sight in seen:
+        if sight is not None and coherence.filler.is_lost(shard, sight.state.residency):
+            lost.append(shard)
+        elif sight is not None:
+            if sight.state.epoch:
+                coherence.epochs.record(shard_of(shard), sight.state.epoch)
+            coherence.activity.record(shard, sight)
+    coherence.filler.start_lost(lost)
+    return {shard.storage_id: sight for shard, sight in seen}, {shard.storage_id for shard in lost}
 
 
-def depth_of(engine: Engine, queue: Queue, counts: Counts) -> Depth:
-    """The queue's depth in the form that metrics keep."""
+def _combine(shards: Sequence[Sight], is_lost: bool) -> Sight:
+    """Several shards as one, without an epoch. Those that are absent and not lost are taken for empty."""
+    present = set() if is_lost else {one.state.residency for one in shards}
+    residency = next((one for one in (Residency.INITIALIZING, Residency.READY) if one in present), Residency.ABSENT)
+    counts = add_counts([one.counts for one in shards])
+    return Sight(ShardState(residency, 0), counts, sum(one.stranded for one in shards))
+
+
+def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
+    """The queue's depth in the form that metrics keep, from the counts of its readable shards."""
     return Depth(
         name=queue.key,
         uid=queue.uid,
-        counts=counts,
+        counts=shards[0] if len(shards) == 1 else add_counts(shards),
+        shards=tuple(shards),
         retention_ms=queue.settings.retention_ms,
         is_dead_letter=bool(engine.registry.sources(queue, "", 1)),
         is_pool=queue.pool is not None,
@@ -237,15 +270,17 @@ def _reports_depths(engine: Engine) -> bool:
 
 
 async def admitted_depths(engine: Engine) -> list[Depth]:
-    """The depth of every existing queue with its own series, then the sum of all other queues, named `_other`. A queue
+    """The depth of every existing queue with its own series, then the sum of all other queues, named `_other`. A shard
     that another data centre serves counts as empty."""
     metrics = engine.metrics
     found = [engine.registry.get(QueueName(stats.account, stats.name)) for stats in metrics.queues]
     queues = [queue for queue in found if queue is not None]
     await survey(engine, queues)
     full = [queue for queue in queues if (depth := metrics.depths.get(queue.uid)) is not None and depth.messages]
-    for queue in await served_elsewhere(engine.cluster.homes, full):
-        metrics.depths.put(depth_of(engine, queue, Counts()))
+    for shard in await served_elsewhere(engine.cluster.homes, [one for queue in full for one in queue.list_readable()]):
+        if (depth := metrics.depths.get(shard.uid)) is not None:
+            here = [Counts() if number == shard.shard else one for number, one in enumerate(depth.shards)]
+            metrics.depths.put(depth_of(engine, shard, here))
     own = [depth for queue in queues if (depth := metrics.depths.get(queue.uid)) is not None]
     rest = metrics.depths.totals(without={depth.uid for depth in own})
     other = Depth(name=QueueName("", OTHER), uid=-1, counts=rest, retention_ms=0, is_dead_letter=False)

@@ -77,13 +77,13 @@ async def resend(
     if not (is_original_deleted and is_new):
         return Resent(sent, False)
     with after_a_write(f"It was sent to {target.name} as {sent.message_id}, but the original is still there:"):
-        await discard(engine, source, original.message.address)
+        await discard(engine, source.with_shard(original.shard), original.message.address)
     return Resent(sent, True)
 
 
 async def discard(engine: Engine, queue: Queue, address: int) -> None:
-    """Deletes the message in any state, without a receipt handle. Idempotent. Raises StoreUnavailable,
-    OutcomeUnknown."""
+    """Deletes the message in any state, without a receipt handle; `queue` stands for its shard. Idempotent. Raises
+    StoreUnavailable, OutcomeUnknown."""
     await engine.coherence.write_path.delete(queue, [address])
 
 
@@ -159,7 +159,7 @@ async def change(
 
 async def _change_one(engine: Engine, queue: Queue, found: Peeked, what: Change, sender_id: str, hide_ms: int) -> None:
     if what is Change.DELETE:
-        await discard(engine, queue, found.message.address)
+        await discard(engine, queue.with_shard(found.shard), found.message.address)
     elif what is Change.HASTEN:
         await _hasten(engine, queue, found, sender_id)
     else:
@@ -176,9 +176,9 @@ async def _hasten(engine: Engine, queue: Queue, found: Peeked, sender_id: str) -
 
 async def _hide(engine: Engine, queue: Queue, found: Peeked, hide_ms: int) -> None:
     """Uses the current lease: its holder loses or keeps the message as if it had changed the visibility itself."""
-    address = found.message.address
-    entry = (await engine.cache.lookup(shard_of(queue), [address]))[0]
+    address, shard = found.message.address, queue.with_shard(found.shard)
+    entry = (await engine.cache.lookup(shard_of(shard), [address]))[0]
     if entry is None or entry.state is not State.IN_FLIGHT:
         raise InvalidParameterValue("It is not in flight.")
-    receipt = Receipt(address, queue.uid, entry.receive_number, engine.clock.now_ms())
+    receipt = Receipt(address, shard.shard_uid, entry.receive_number, engine.clock.now_ms())
     await visibility.change(engine, queue, engine.receipts.write(receipt), hide_ms)

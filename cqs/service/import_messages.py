@@ -8,16 +8,19 @@ kept but not compared, since two messages that were sent more than five minutes 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 import msgspec
 
 from cqs import digests, limits
-from cqs.errors import InvalidParameterValue, OutcomeUnknown
+from cqs.coherence.shard_router import split_by_shard
+from cqs.errors import InvalidParameterValue, OutcomeUnknown, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue, Settings
 from cqs.service import message_rules, pool_rules, pool_send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
+from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
 
 
@@ -45,8 +48,17 @@ def check_time(queue: Queue, visible_ms: int, now_ms: int) -> None:
 
 
 async def store(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[str]:
-    """Stores checked messages in their order and in one commit, and returns their ids. Durable when it returns. Raises
-    StoreUnavailable if nothing was stored, OutcomeUnknown if that is not known."""
+    """Stores checked messages in their order and in one commit for each shard, and returns their ids. Durable when
+    it returns. Raises StoreUnavailable if nothing was stored, OutcomeUnknown if that is not known."""
+    stored: dict[int, str] = {}
+    for shard, indexes in split_by_shard(queue, [find_shard(queue, sender_id, one.given.group) for one in imports]):
+        with after_a_write("Only some of the messages were stored.") if stored else nullcontext():
+            message_ids = await _store_in_shard(engine, shard, [imports[index] for index in indexes], sender_id)
+        stored.update(zip(indexes, message_ids, strict=True))
+    return [stored[index] for index in range(len(imports))]
+
+
+async def _store_in_shard(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[str]:
     write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
     addresses = write_path.allocate_addresses(queue, len(imports))
     messages = [

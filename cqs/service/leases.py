@@ -13,7 +13,9 @@ from functools import partial
 import msgspec
 
 from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.shard_router import call_by_shard
 from cqs.coherence.write_path import QueuePurged
+from cqs.errors import SqsError
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import redrive
@@ -55,17 +57,25 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
         return Ticket(self.receipt.address, self.receipt.receive_number)
 
 
-async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
+async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
     """Durable when it returns; completing a message that is gone succeeds. A failed call may be partly done, and can be
-    repeated. Raises UnsupportedOperation, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+    repeated; if only some shards fail, their changes do. Raises UnsupportedOperation, QueueDoesNotExist,
+    StoreUnavailable, OutcomeUnknown."""
     require_pool(queue)
+    if queue.layout is None:
+        return await _change(engine, queue, changes)
+    numbers = await engine.coherence.router.locate(queue, [one.receipt for one in changes])
+    return await call_by_shard(queue, numbers, changes, partial(_change, engine))
+
+
+async def _change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
     results: dict[Change, Result] = {}
     try:
         for kind, act in _ACTS.items():
             if some := list(dict.fromkeys(one for one in changes if one.kind is kind)):
                 results.update(zip(some, await act(engine, queue, some), strict=True))
     except QueuePurged as purged:
-        return await change(engine, purged.queue, changes)
+        return await _change(engine, purged.queue, changes)
     return [results[one] for one in changes]
 
 

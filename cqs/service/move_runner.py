@@ -15,6 +15,7 @@ after the store has moved them     crash: the next fill or sweep finds them in t
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Coroutine, Sequence
 from typing import TypeVar
 
@@ -97,7 +98,8 @@ async def _begin(engine: Engine, handle: str) -> int:
     source = source_of(task, engine.registry)
     if source is None:
         return 0
-    return min(await engine.coherence.transfer.remove_moved(source), engine.clock.now_ms() + LEASE_MS)
+    held_until_ms = [await engine.coherence.transfer.remove_moved(shard) for shard in source.list_readable()]
+    return min(max(held_until_ms), engine.clock.now_ms() + LEASE_MS)
 
 
 async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | None:
@@ -145,14 +147,28 @@ async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_m
         retention_ms=source.settings.retention_ms,
         in_flight_max=_UNBOUNDED,
     )
-    taken = await engine.coherence.transfer.take(source, request)
-    if not taken.received and not taken.expired:
-        if engine.clock.now_ms() >= held_until_ms:
-            return MoveStatus.COMPLETED, ""
-        await engine.clock.sleep(HELD_POLL_MS / 1_000)
-        await revisibility.reveal(engine, shard_of(source))
-    failure = await move_batch(engine, source, task, taken.received)
-    return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
+    shards = await _list_oldest_first(engine, source)
+    for shard in shards:
+        taken = await engine.coherence.transfer.take(shard, request)
+        if taken.received or taken.expired:
+            failure = await move_batch(engine, shard, task, taken.received)
+            return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
+    if engine.clock.now_ms() >= held_until_ms:
+        return MoveStatus.COMPLETED, ""
+    await engine.clock.sleep(HELD_POLL_MS / 1_000)
+    for shard in shards:
+        await revisibility.reveal(engine, shard_of(shard))
+    return MoveStatus.RUNNING, ""
+
+
+async def _list_oldest_first(engine: Engine, source: Queue) -> list[Queue]:
+    """The shards by their oldest ready message, so that what comes back to one does not overtake the others'."""
+    shards = source.list_readable()
+    if len(shards) == 1:
+        return shards
+    sights = await engine.coherence.idle.survey(list(map(shard_of, shards)))
+    sent_ms = [(one.counts.oldest_ms or 0) if one and one.counts.ready else math.inf for one in sights]
+    return sorted(shards, key=lambda shard: sent_ms[shard.shard])
 
 
 async def _end(engine: Engine, task: MoveTask, status: MoveStatus, failure: str) -> None:
@@ -175,9 +191,9 @@ async def _finish_on_cancel(work: Coroutine[object, object, _T]) -> _T:
 
 
 async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Sequence[Received]) -> str:
-    """Moves the taken messages and counts them in the table. Returns why the task must fail, or "". Messages without a
-    target queue become ready again. Raises CqsError if the store or cache failed; what was not moved then becomes ready
-    again, too."""
+    """Moves the messages taken from the shard `source`, and counts them in the table. Returns why the task must fail,
+    or "". Messages without a target queue become ready again. Raises CqsError if the store or cache failed; what was
+    not moved then becomes ready again, too."""
     pending = {one.address: one for one in received}
     failure = ""
     batches: dict[int, tuple[Queue, list[Move]]] = {}

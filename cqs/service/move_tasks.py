@@ -134,9 +134,10 @@ async def _save_new(engine: Engine, task: MoveTask) -> None:
 
 async def _fill(engine: Engine, source: Queue) -> None:
     """A task moves as many messages as there are when it begins, so the count must be complete."""
-    await engine.coherence.filler.fill(source)
-    if (await engine.cache.state(shard_of(source))).residency is not Residency.READY:
-        raise ServiceUnavailable(f"The messages of {source.name} are still being counted. Try again in a moment.")
+    for shard in source.list_readable():
+        await engine.coherence.filler.fill(shard)
+        if (await engine.cache.state(shard_of(shard))).residency is not Residency.READY:
+            raise ServiceUnavailable(f"The messages of {source.name} are still being counted. Try again in a moment.")
 
 
 @contextlib.asynccontextmanager

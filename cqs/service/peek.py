@@ -11,17 +11,18 @@ message wherever it stands now, and may show a message twice if it moved to the 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 import msgspec
 
 from cqs import ids, limits
 from cqs.cache.interface import Entry, State
+from cqs.coherence.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ResourceNotFound
 from cqs.message import Message
 from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue
-from cqs.service import zones
+from cqs.service import shard_pages, zones
 from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
@@ -80,6 +81,7 @@ class Peeked(msgspec.Struct, frozen=True):
     visible_ms: int
     receive_count: int
     first_receive_ms: int
+    shard: int = 0
 
 
 class PeekPage(msgspec.Struct, frozen=True):
@@ -112,30 +114,35 @@ async def peek(
     StoreUnavailable."""
     _check("MaxResults", count_max, COUNT_MAX)
     _check("ScanLimit", scan_max, SCAN_MAX)
-    await engine.coherence.filler.fill_for_peek(queue)
     limit = count_max if wanted.is_empty and not is_browsing else scan_max
     if is_by_zone(queue, wanted):
         is_whole = msgspec.structs.replace(wanted, group=None, tenant=None).is_empty
         selection = Selection(tenant=wanted.tenant, zone=wanted.group)
-        page = await zones.read_page(engine, queue, selection, state, after, count_max if is_whole else limit)
+        (shard,) = zones.select_shards(queue, selection)
+        await engine.coherence.filler.fill_for_peek(shard)
+        page = await zones.read_page(engine, shard, selection, state, after, count_max if is_whole else limit)
+        page, shards = shard_pages.Listing.of_shard(shard, page)
     else:
-        look = engine.cache.browse if is_browsing else engine.cache.peek
-        page = await look(shard_of(queue), state, after, limit)
+        await _fill(engine, queue)
+        look = shard_pages.browse if is_browsing else shard_pages.peek
+        page, shards = await look(engine.cache, queue, state, after, limit)
+    placed = list(zip(page.entries, shards, strict=True))
     found: list[Peeked] = []
     scanned = size = 0
     for start in range(0, len(page.entries), BODIES_A_READ):
-        batch = page.entries[start : start + BODIES_A_READ]
-        contents = await _contents(engine, queue, [entry for entry in batch if wanted.admits(entry)])
-        for entry in batch:
+        batch = placed[start : start + BODIES_A_READ]
+        loaded = await _load(engine, queue, [(entry, number) for entry, number in batch if wanted.admits(entry)])
+        for entry, _ in batch:
             scanned += 1
-            message = contents.get(entry.address)
-            if message is None:
+            peeked = loaded.get(entry.address)
+            if peeked is None:
                 continue
+            message = peeked.message
             size += len(message.body)
             if size // TURN_BYTES > (size - len(message.body)) // TURN_BYTES:
                 await asyncio.sleep(0)
             if wanted.matches(message):
-                found.append(_peeked(entry, message))
+                found.append(peeked)
             if len(found) >= count_max or size >= PAGE_BYTES_MAX:
                 is_end = scanned == len(page.entries)
                 return PeekPage(found, scanned, page.after if is_end else page.after_entry(scanned - 1))
@@ -146,17 +153,17 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
     """The first `count` messages in that state, or those of the first BROWSES_MAX pages, and whether there are more.
     Their bodies are in memory all at once, so it ends early at PAGE_BYTES_MAX. Raises CacheUnavailable,
     StoreUnavailable."""
-    await engine.coherence.filler.fill_for_peek(queue)
+    await _fill(engine, queue)
     found: list[Peeked] = []
     size = 0
     after: int | None = None
     for _ in range(BROWSES_MAX):
-        page = await engine.cache.browse(shard_of(queue), state, after, count - len(found))
-        for start in range(0, len(page.entries), BODIES_A_READ):
-            batch = page.entries[start : start + BODIES_A_READ]
-            contents = await _contents(engine, queue, batch)
-            found += [_peeked(entry, contents[entry.address]) for entry in batch if entry.address in contents]
-            size += sum(len(message.body) for message in contents.values())
+        page, shards = await shard_pages.browse(engine.cache, queue, state, after, count - len(found))
+        placed = list(zip(page.entries, shards, strict=True))
+        for start in range(0, len(placed), BODIES_A_READ):
+            loaded = (await _load(engine, queue, placed[start : start + BODIES_A_READ])).values()
+            found += loaded
+            size += sum(len(one.message.body) for one in loaded)
             if size >= PAGE_BYTES_MAX:
                 return found, True
         after = page.after
@@ -169,15 +176,12 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
     """The message with this id or with this address as text. A moved message, looked up by its id, is searched for
     among the first SCAN_MAX of each state. `is_acting`: to change it, which may move the queue's home here. Raises
     ResourceNotFound, CacheUnavailable, StoreUnavailable."""
-    filler = engine.coherence.filler
-    await (filler.fill if is_acting else filler.fill_for_peek)(queue)
-    address = ids.parse(message_id.lower())
-    if address is not None:
-        entry = (await engine.cache.lookup(shard_of(queue), [address]))[0]
-        if entry is not None:
-            contents = await _contents(engine, queue, [entry])
-            if address in contents:
-                return _peeked(entry, contents[address])
+    filler, address = engine.coherence.filler, ids.parse(message_id.lower())
+    for shard in queue.list_readable():
+        await (filler.fill if is_acting else filler.fill_for_peek)(shard)
+        entry = None if address is None else (await engine.cache.lookup(shard_of(shard), [address]))[0]
+        if entry is not None and (loaded := await _load(engine, queue, [(entry, shard.shard)])):
+            return loaded[entry.address]
     wanted = Filter(message_id=message_id)
     for state in State:
         if (found := await _first(engine, queue, state, wanted)) is not None:
@@ -199,21 +203,24 @@ async def _first(engine: Engine, queue: Queue, state: State, wanted: Filter) -> 
     return None
 
 
-async def _contents(engine: Engine, queue: Queue, entries: Iterable[Entry]) -> dict[int, Message]:
-    known: dict[int, Message] = {}
-    missing: list[int] = []
-    for entry in entries:
-        if entry.message is not None:
-            known[entry.address] = entry.message
-        else:
-            missing.append(entry.address)
-    if missing:
-        known.update((message.address, message) for message in await engine.store.read(queue, missing))
-    return known
+async def _fill(engine: Engine, queue: Queue) -> None:
+    for shard in queue.list_readable():
+        await engine.coherence.filler.fill_for_peek(shard)
 
 
-def _peeked(entry: Entry, message: Message) -> Peeked:
-    return Peeked(message, entry.state, entry.visible_ms, entry.receive_count, entry.first_receive_ms)
+async def _load(engine: Engine, queue: Queue, placed: Sequence[tuple[Entry, int]]) -> dict[int, Peeked]:
+    """The messages of these entries, each given with its shard: by address, in order, and without those that are
+    gone."""
+    known = {entry.address: entry.message for entry, _ in placed if entry.message is not None}
+    missing = [(entry.address, number) for entry, number in placed if entry.message is None]
+    for shard, indexes in split_by_shard(queue, [number for _, number in missing]):
+        stored = await engine.store.read(shard, [missing[index][0] for index in indexes])
+        known.update((message.address, message) for message in stored)
+    return {
+        one.address: Peeked(known[one.address], one.state, one.visible_ms, one.receive_count, one.first_receive_ms, at)
+        for one, at in placed
+        if one.address in known
+    }
 
 
 def _check(parameter: str, value: int, value_max: int) -> None:

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from cqs import limits
 from cqs.cache.interface import Backlog, Page, State
+from cqs.cache.paths import encode_zone
 from cqs.errors import InvalidParameterValue
 from cqs.pool import Selection
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.pool_rules import require_pool
+from cqs.sharding.routing import find_shard
 from cqs.sharding.shard import shard_of
 
 PAGE_MAX = 100
@@ -32,7 +34,16 @@ def _check_name(parameter: str, name: str) -> None:
         raise InvalidParameterValue.of(name[:200], parameter, reason)
 
 
+def select_shards(queue: Queue, selection: Selection) -> list[Queue]:
+    """The shards that may hold the selected zones: one, if the selection stays within a tenant."""
+    for name in (selection.tenant, selection.zone, selection.prefix if "/" in selection.prefix else None):
+        if name is not None:
+            return [queue.with_shard(find_shard(queue, "", name))]
+    return queue.list_readable()
+
+
 async def _open(engine: Engine, queue: Queue, selection: Selection, *, is_acting: bool = False) -> None:
+    """Waits for the shard that `queue` stands for."""
     require_pool(queue)
     check_tenant(selection.tenant or "")
     _check_name("Zone", selection.zone or "")
@@ -40,19 +51,27 @@ async def _open(engine: Engine, queue: Queue, selection: Selection, *, is_acting
     await engine.coherence.pools.wait_until_ready(queue, is_acting=is_acting)
 
 
+async def _list_backlogs(
+    engine: Engine, queue: Queue, selection: Selection, after: str | None, limit: int, *, is_zone: bool
+) -> list[Backlog]:
+    """As `QueueCache.list_backlogs`, with up to `limit` of each shard."""
+    found: list[Backlog] = []
+    for shard in select_shards(queue, selection):
+        await _open(engine, shard, selection)
+        found += await engine.cache.list_backlogs(shard_of(shard), selection, after, limit, is_zone)
+    return sorted(found, key=lambda one: encode_zone(one.name))
+
+
 async def list_tenants(
     engine: Engine, queue: Queue, prefix: str, after: str | None, limit: int
 ) -> tuple[list[Backlog], bool]:
     """Tenants that have messages or limits of their own, by name from above `after`; and whether there are more."""
-    selection = Selection(prefix=prefix)
-    await _open(engine, queue, selection)
+    held = await _list_backlogs(engine, queue, Selection(prefix=prefix), after, limit + 1, is_zone=False)
     if "/" in prefix:
         return [], False
     limited = (name for name in require_pool(queue).tenants if name.startswith(prefix))
     found = {name: Backlog(name) for name in limited if after is None or name > after}
-    found |= {
-        one.name: one for one in await engine.cache.list_backlogs(shard_of(queue), selection, after, limit + 1, False)
-    }
+    found |= {one.name: one for one in held}
     return [found[name] for name in sorted(found)[:limit]], len(found) > limit
 
 
@@ -60,15 +79,15 @@ async def list_zones(
     engine: Engine, queue: Queue, selection: Selection, after: str | None, limit: int
 ) -> tuple[list[Backlog], bool]:
     """Zones that have messages, by tenant and name from above `after`; and whether there are more."""
-    await _open(engine, queue, selection)
-    found = await engine.cache.list_backlogs(shard_of(queue), selection, after, limit + 1, True)
+    found = await _list_backlogs(engine, queue, selection, after, limit + 1, is_zone=True)
     return found[:limit], len(found) > limit
 
 
 async def read_page(
     engine: Engine, queue: Queue, selection: Selection, state: State, after: int | None, limit: int
 ) -> Page:
-    """The selected messages in that state, zone by zone. A cursor is a position of the cache, behind a leading 1."""
+    """The selected messages in that state on the shard that `queue` stands for, zone by zone. A cursor is a position
+    of the cache, behind a leading 1."""
     await _open(engine, queue, selection)
     shard = shard_of(queue)
     start = b"" if after is None else after.to_bytes((after.bit_length() + 7) // 8)[1:]
@@ -83,13 +102,17 @@ async def purge(engine: Engine, queue: Queue, selection: Selection) -> tuple[int
     """Deletes the selected messages in every state, about PURGED_MAX at most. Returns how many, and whether there are
     more. A failed call may be partly done; also raises OutcomeUnknown."""
     count = 0
-    while True:
-        await _open(engine, queue, selection, is_acting=True)
-        positions = await engine.cache.scan_zones(shard_of(queue), selection, list(State), b"", PURGED_AT_ONCE)
-        if not positions or count >= PURGED_MAX:
-            return count, bool(positions)
-        queue = await engine.coherence.write_path.delete(queue, list(map(_to_address, positions)))
-        count += len(positions)
+    for shard in select_shards(queue, selection):
+        while True:
+            await _open(engine, shard, selection, is_acting=True)
+            positions = await engine.cache.scan_zones(shard_of(shard), selection, list(State), b"", PURGED_AT_ONCE)
+            if not positions:
+                break
+            if count >= PURGED_MAX:
+                return count, True
+            shard = await engine.coherence.write_path.delete(shard, list(map(_to_address, positions)))
+            count += len(positions)
+    return count, False
 
 
 def _to_address(position: bytes) -> int:

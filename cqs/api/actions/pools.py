@@ -44,7 +44,9 @@ async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -
         context.access.authorize(context.caller, permission, queue)
     successful = []
     for entry, result in zip(entries, await leases.change(context.engine, queue, changes), strict=True):
-        if result is leases.Result.LOST:
+        if isinstance(result, SqsError):
+            failed.append(parameters.failed_entry(entry.id, result))
+        elif result is leases.Result.LOST:
             failed.append(parameters.failed_entry(entry.id, ReceiptHandleExpired(entry.receipt_handle, _LOST)))
         else:
             successful.append(shapes.ChangeLeasesResultEntry(id=entry.id, dropped=result is leases.Result.DROPPED))
@@ -56,8 +58,12 @@ async def cancel_messages(context: Context, request: shapes.CancelMessagesReques
     queue = await context.queue(request.queue_url)
     context.access.authorize(context.caller, "DeleteMessage", queue)
     entries, wanted, failed = _parse_entries(request.entries, _parse_cancel)
-    results = zip(entries, await cancel.cancel(context.engine, queue, wanted), strict=True)
-    successful = [shapes.CancelMessagesResultEntry(id=entry.id, outcome=result.value) for entry, result in results]
+    successful = []
+    for entry, result in zip(entries, await cancel.cancel(context.engine, queue, wanted), strict=True):
+        if isinstance(result, SqsError):
+            failed.append(parameters.failed_entry(entry.id, result))
+        else:
+            successful.append(shapes.CancelMessagesResultEntry(id=entry.id, outcome=result.value))
     return shapes.CancelMessagesResult(successful=successful, failed=failed)
 
 
@@ -152,7 +158,7 @@ def _parse_change(context: Context, queue: Queue, entry: shapes.ChangeLeasesRequ
     return leases.Change(receipt=receipt, kind=kind, for_ms=for_ms, is_counted=entry.count_attempt, reason=reason)
 
 
-def _parse_cancel(entry: shapes.CancelMessagesRequestEntry) -> int | tuple[str | None, str]:
+def _parse_cancel(entry: shapes.CancelMessagesRequestEntry) -> cancel.Wanted:
     """A text that is no id of ours becomes the address 0, which no message has."""
     if (entry.key is None) == (entry.message_id is None):
         raise InvalidParameterValue("An entry must contain either MessageId or Key.")
