@@ -14,13 +14,14 @@ from tests.contract.store_catalog_suite import CatalogContract
 from tests.contract.store_dedup_suite import ClaimContract
 from tests.contract.store_home import Home, Maker, Store
 from tests.contract.store_leases_suite import LeaseContract, MoveContract
+from tests.contract.store_shards_suite import ShardContract
 from tests.contract.store_suite import StoreContract
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 
 
-class TestCassandraStore(StoreContract, LeaseContract, MoveContract, ClaimContract, CatalogContract):
+class TestCassandraStore(StoreContract, LeaseContract, MoveContract, ClaimContract, CatalogContract, ShardContract):
     @pytest.fixture
     def home(self, keyspace: Options, clock: ManualClock) -> CassandraHome:
         return CassandraHome(keyspace, clock)

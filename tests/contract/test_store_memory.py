@@ -11,6 +11,7 @@ from tests.contract.store_catalog_suite import CatalogContract
 from tests.contract.store_dedup_suite import ClaimContract
 from tests.contract.store_home import Store
 from tests.contract.store_leases_suite import LeaseContract, MoveContract
+from tests.contract.store_shards_suite import ShardContract
 from tests.contract.store_suite import StoreContract
 
 
@@ -33,7 +34,7 @@ class MemoryHome:
         await self._store.close()
 
 
-class TestMemoryStore(StoreContract, LeaseContract, MoveContract, ClaimContract, CatalogContract):
+class TestMemoryStore(StoreContract, LeaseContract, MoveContract, ClaimContract, CatalogContract, ShardContract):
     @pytest.fixture
     def home(self, clock: ManualClock) -> MemoryHome:
         return MemoryHome(clock)

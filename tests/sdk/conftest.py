@@ -21,20 +21,26 @@ from tests.needs import needs
 from tests.sdk.interpreters import query_python
 from tests.sdk.query_client import QueryBridge, QueryClient
 from tests.sdk.server_process import ServerProcess
+from tests.sdk.sharded import SHARDED, give_shards
 
 ACCOUNT = "000000000000"
+ALWAYS_SHARDED = ("test_flow.py", "test_many_producers.py", "test_purge.py")
+"""Files of the behaviour suite that `make test` also runs with shards."""
 _serial = itertools.count(1)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """A test of `sqs` runs in both protocols. In `make test-all`, the behaviour suite also runs on Redis and Cassandra:
-    in one protocol, since backends know none."""
+    in one protocol, since backends know none; and on both backends with queues of four shards."""
     if "protocol" not in metafunc.fixturenames:
         return
     cases = [pytest.param(None, protocol, id=protocol) for protocol in ("json", "query")]
     if metafunc.definition.path.parent.name == "behaviour":
         marks = pytest.mark.extended, needs("java", "mvn", "redis-server")
         cases.append(pytest.param("cassandra_ring", "json", id="cluster", marks=marks))
+        cases.append(pytest.param("cassandra_ring", SHARDED, id="cluster-shards", marks=marks))
+        is_always = metafunc.definition.path.name in ALWAYS_SHARDED
+        cases.insert(2, pytest.param(None, SHARDED, id="shards", marks=() if is_always else pytest.mark.extended))
     metafunc.parametrize(("server", "protocol"), cases, indirect=True, scope="session")
 
 
@@ -90,6 +96,8 @@ def connect(
     """Makes clients in the protocol under test: `connect(access_key=…, endpoint=…, region=…)`."""
     if protocol == "json":
         return json_client
+    if protocol == SHARDED:
+        return lambda **options: give_shards(json_client(**options))
     bridge: QueryBridge = request.getfixturevalue("query_bridge")
     exceptions = json_client().exceptions
 

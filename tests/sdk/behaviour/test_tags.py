@@ -39,6 +39,7 @@ def test_tags_are_added_replaced_and_removed(sqs: Any, new_queue: NewQueue) -> N
 
 def test_fifty_tags_fit_and_fifty_one_do_not(sqs: Any, new_queue: NewQueue) -> None:
     url = new_queue()
+    sqs.untag_queue(QueueUrl=url, TagKeys=["cqs:shards"])  # where the suite has set it, it counts
     fifty = {f"k{number}": "v" for number in range(50)}
     sqs.tag_queue(QueueUrl=url, Tags=fifty)
     with refused("InvalidParameterValue"):
