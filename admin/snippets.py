@@ -31,6 +31,7 @@ EXTENSION_ACTIONS = frozenset(
         "ChangeLeases",
         "ChangeMessages",
         "DescribeCluster",
+        "DescribeShards",
         "DrainNode",
         "GetMessage",
         "GetNodeStatistics",

@@ -39,6 +39,7 @@ _COMMANDS = {
     "delete": "Delete received messages, or a queue.",
     "redrive": "Move messages out of a dead-letter queue.",
     "purge": "Delete all messages of a queue.",
+    "shards": "Show the shards of a queue, their load, and scaling decisions.",
     "tenants": "List the tenants or zones of a pool, or set a tenant's limits.",
     "move-tenant": "Move a tenant to another pool or server.",
     "export": "Write queues and their messages to a file.",

@@ -14,6 +14,8 @@ layout version.
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 import msgspec
 
 SHARDS_MAX = 64
@@ -22,6 +24,35 @@ UID_MASK = (1 << UID_BITS) - 1
 UID_STEP = 0x9E37_79B9_7F4B
 """From the uid of one shard to the next; odd, so it can be divided by. Stored data depends on it."""
 _STEP_INVERSE = pow(UID_STEP, -1, 1 << UID_BITS)
+SPREAD = -1
+"""In place of a producer's shard: its sends go to all writable shards."""
+RELOCATED_MAX, DECISIONS_MAX = 64, 20
+
+
+class Step(StrEnum):
+    SCALE_OUT = "scale-out"
+    SCALE_IN = "scale-in"
+    RELOCATE = "relocate"
+    SPREAD = "spread"
+    AT_CAP = "at-cap"
+    """More shards are needed than the queue may have. Changes nothing."""
+
+
+class Decision(msgspec.Struct, frozen=True, kw_only=True):
+    """A step of the autoscaler, and why."""
+
+    at_ms: int
+    step: Step
+    writable: int
+    """After the step."""
+    reason: str
+    is_dry_run: bool = False
+    slow_rate: float = 0
+    """If latency was the reason to scale out: the queue's messages a second then."""
+
+    @property
+    def is_applied(self) -> bool:
+        return not self.is_dry_run and self.step is not Step.AT_CAP
 
 
 class Layout(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,14 +62,29 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
     readable: int = 1
     extent: int = 1
     changed_ms: int = 0
-    """When `writable` last changed."""
+    """When `writable` or `relocated` last changed."""
+    relocated: dict[str, int] = {}
+    """The producers that are not on the shard of their hash: a writable shard, or SPREAD. Never change it."""
+    decisions: tuple[Decision, ...] = ()
+    """The last ones, oldest first."""
 
     def resize(self, writable: int, now_ms: int) -> Layout:
-        """The layout in which so many shards take sends; those above them drain."""
+        """The layout in which so many shards take sends; those above them drain. Relocations to a shard end."""
         if writable == self.writable:
             return self
         readable, extent = max(self.readable, writable), max(self.extent, writable)
-        return msgspec.structs.replace(self, writable=writable, readable=readable, extent=extent, changed_ms=now_ms)
+        spread = {name: SPREAD for name, shard in self.relocated.items() if shard == SPREAD and writable > 1}
+        return msgspec.structs.replace(
+            self, writable=writable, readable=readable, extent=extent, changed_ms=now_ms, relocated=spread
+        )
+
+    def record(self, decision: Decision, relocated: dict[str, int]) -> Layout:
+        """The layout after a decision. Of too many relocations, the first ones count."""
+        layout = msgspec.structs.replace(self, decisions=(*self.decisions, decision)[-DECISIONS_MAX:])
+        if not decision.is_applied:
+            return layout
+        layout, kept = layout.resize(decision.writable, decision.at_ms), list(relocated.items())[:RELOCATED_MAX]
+        return msgspec.structs.replace(layout, changed_ms=decision.at_ms, relocated=dict(kept))
 
 
 def derive_uid(queue_uid: int, shard: int) -> int:

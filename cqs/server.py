@@ -47,7 +47,7 @@ from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
-from cqs.service import move_runner, revisibility, shard_drain
+from cqs.service import autoscaler, move_runner, revisibility, shard_drain
 from cqs.service.engine import Engine
 
 if TYPE_CHECKING:
@@ -139,6 +139,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.fallback.run(),
         move_runner.run(engine),
         shard_drain.run(engine),
+        autoscaler.run(engine),
         statistics.run(engine),
         coherence.sweep.run(),
         coherence.idle.run(),

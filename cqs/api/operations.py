@@ -22,6 +22,7 @@ from cqs.api.actions import (
     pools,
     queues,
     redis_servers,
+    shards,
     tags,
 )
 from cqs.api.shapes.shape import Shape
@@ -98,6 +99,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(pools.list_zones),
     define(pools.set_tenant),
     define(pools.purge_zone),
+    define(shards.describe_shards),
     define(extensions.health_check, is_on_queue=False),
     define(extensions.get_node_statistics, is_on_queue=False),
     define(extensions.drain_node, is_on_queue=False),

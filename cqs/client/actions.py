@@ -11,7 +11,18 @@ from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 import msgspec
 
-from cqs.api.shapes import batches, cluster, extensions, move_tasks, permissions, pools, queues, redis_servers, tags
+from cqs.api.shapes import (
+    batches,
+    cluster,
+    extensions,
+    move_tasks,
+    permissions,
+    pools,
+    queues,
+    redis_servers,
+    shards,
+    tags,
+)
 from cqs.api.shapes.messages import Message, MessageAttributeValue, ReceiveMessageResult
 from cqs.api.shapes.shape import Output, Shape
 from cqs.client.batching import CALLS_MAX, BatchAction, BatchCaller, BatchResult
@@ -269,6 +280,7 @@ class Actions(BatchCaller):
     change_leases = _derive(pools.ChangeLeasesRequest, pools.ChangeLeasesResult)
     cancel_messages = _derive(pools.CancelMessagesRequest, pools.CancelMessagesResult)
     list_tenants = _derive(pools.ListTenantsRequest, pools.ListTenantsResult)
+    describe_shards = _derive(shards.DescribeShardsRequest, shards.DescribeShardsResult)
     list_zones = _derive(pools.ListZonesRequest, pools.ListZonesResult)
     set_tenant = _derive(pools.SetTenantRequest, pools.SetTenantResult)
     purge_zone = _derive(pools.PurgeZoneRequest, pools.PurgeZoneResult)

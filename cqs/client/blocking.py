@@ -124,6 +124,7 @@ class Client:
     change_leases = _block(Actions.change_leases)
     cancel_messages = _block(Actions.cancel_messages)
     list_tenants = _block(Actions.list_tenants)
+    describe_shards = _block(Actions.describe_shards)
     list_zones = _block(Actions.list_zones)
     set_tenant = _block(Actions.set_tenant)
     purge_zone = _block(Actions.purge_zone)

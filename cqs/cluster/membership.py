@@ -20,6 +20,7 @@ from cqs.clock import Clock
 from cqs.cluster.clock_skew import ClockSkew
 from cqs.cluster.server_lists import ServerLists
 from cqs.errors import CqsError, ServiceUnavailable
+from cqs.sharding.load import Report
 from cqs.store.coordination import Coordination, Node, keep_newest
 
 HEARTBEAT_MS = 1_000
@@ -166,6 +167,10 @@ class Membership:
     def drain(self, is_draining: bool) -> None:
         """The others learn of it at the next heartbeat."""
         self.me = msgspec.structs.replace(self.me, is_draining=is_draining)
+
+    def report_load(self, load: Report) -> None:
+        """The others learn of it at the next heartbeat."""
+        self.me = msgspec.structs.replace(self.me, load=load)
 
     async def leave(self) -> None:
         """Ends this node's membership at once, so that the others need not wait for its heartbeats to expire. It sends

@@ -42,10 +42,12 @@ class ShardRouter:
     marks: DirtyMarks
     idle: IdleQueues
     ready: ReadyShards
+    _turn: int = 0
 
     def route(self, queue: Queue, producer: str, groups: Sequence[str | None]) -> list[int]:
         """The number of the shard for each message of one call, given their groups."""
-        return [find_shard(queue, producer, group) for group in groups]
+        self._turn += 1
+        return [find_shard(queue, producer, group, self._turn) for group in groups]
 
     async def locate(self, queue: Queue, receipts: Sequence[Receipt | None]) -> list[int]:
         """The number of the shard for each receipt of the queue; 0 for None. Reads the layout again if another node

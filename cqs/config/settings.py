@@ -105,6 +105,17 @@ class Clustering:
         "Server processes on one port. Each is a node of its own with its own limits. More than one needs Redis and "
         "Cassandra.",
     )
+    scale_out_after_ms: int = setting(
+        60_000,
+        values.duration(1_000, 600_000),
+        "A queue gets more shards, or its producers move, when a shard's mean load over this time exceeds a limit. "
+        "The leader's value counts.",
+    )
+    scale_in_after_ms: int = setting(
+        300_000,
+        values.duration(1_000, 3_600_000),
+        "A queue gives up a shard when the others could have carried its load at half their limits for this long.",
+    )
 
 
 _MINUTE_MS = 60_000

@@ -138,6 +138,16 @@ QUEUE_NOISY = _depth(
 POOL_TENANTS = _depth("pool_ready_tenants", "Tenants that are waiting for their turn; pools.")
 POOL_ZONES = _depth("pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants; pools.")
 POOL_PAUSED = _depth("pool_paused_tenants", "Tenants that are paused; pools.")
+SHARD_GAUGES: dict[str, Metric] = {
+    "wanted": _depth("shards_wanted", "Shards that the load asks for, also above the cap; queues with shards."),
+    "writable": _depth("shards_writable", "Shards that take sends; queues with shards."),
+    "readable": _depth("shards_readable", "Shards that are read: writable or draining; queues with shards."),
+    "is_at_cap": _depth("shards_at_cap", "1 if the load needs more shards than cqs:shards allows; queues with shards."),
+    "needs_servers": _depth(
+        "shards_need_servers", "1 if more Redis servers would help: the load needs more shards than there are servers."
+    ),
+}
+"""By the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
 QUEUES = _declare("cqs_queues", Kind.GAUGE, "Number of queues.", scope=Scope.SHARED)
 MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tasks.", scope=Scope.SHARED)

@@ -11,6 +11,19 @@ from cqs.cache.interface import Counts
 from cqs.queue import QueueName
 
 
+class Scale(msgspec.Struct, frozen=True, kw_only=True):
+    """How a queue's shards compare with its load."""
+
+    wanted: int
+    """How many the load asks for, also above the cap."""
+    writable: int
+    readable: int
+    is_at_cap: bool
+    """It has as many as it may, and needs more."""
+    needs_servers: bool
+    """It needs, and may have, more shards than there are Redis servers."""
+
+
 class Depth(msgspec.Struct, frozen=True, kw_only=True):
     """The depth of one queue."""
 
@@ -23,6 +36,8 @@ class Depth(msgspec.Struct, frozen=True, kw_only=True):
     paused_tenants: int = 0
     shards: tuple[Counts, ...] = ()
     """What `counts` is the sum of: the readable shards, in order."""
+    scale: Scale | None = None
+    """Only in a scrape, and only of a queue with a layout."""
 
     @property
     def messages(self) -> int:

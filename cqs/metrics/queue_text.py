@@ -59,6 +59,11 @@ def depths(found: Sequence[Depth], now_ms: int, *, is_openmetrics: bool) -> Iter
         for depth, labels in labelled:
             if _applies(metric, depth):
                 yield f"{metric.name}{{{labels}}} {_number(read(depth))}\n"
+    for field, metric in d.SHARD_GAUGES.items():
+        yield _head(metric, is_openmetrics)
+        for depth, labels in labelled:
+            if depth.scale is not None:
+                yield f"{metric.name}{{{labels}}} {_number(int(getattr(depth.scale, field)))}\n"
 
 
 def _head(metric: d.Metric, is_openmetrics: bool) -> str:

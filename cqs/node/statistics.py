@@ -19,6 +19,8 @@ from collections.abc import Coroutine, Iterable, Iterator, Sequence
 from itertools import islice
 from operator import length_hint
 
+from msgspec.structs import replace
+
 from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, Sight
 from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
@@ -30,6 +32,7 @@ from cqs.metrics.node import ring_of
 from cqs.metrics.queues import OTHER
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.queue import Queue, QueueName
+from cqs.service import shard_status
 from cqs.service.counts import add_counts
 from cqs.service.engine import Engine
 from cqs.sharding.server_list import ServerState
@@ -281,7 +284,9 @@ async def admitted_depths(engine: Engine) -> list[Depth]:
         if (depth := metrics.depths.get(shard.uid)) is not None:
             here = [Counts() if number == shard.shard else one for number, one in enumerate(depth.shards)]
             metrics.depths.put(depth_of(engine, shard, here))
+    scales = await shard_status.assess_all(engine, queues)
     own = [depth for queue in queues if (depth := metrics.depths.get(queue.uid)) is not None]
+    own = [replace(depth, scale=scales[depth.uid]) if depth.uid in scales else depth for depth in own]
     rest = metrics.depths.totals(without={depth.uid for depth in own})
     other = Depth(name=QueueName("", OTHER), uid=-1, counts=rest, retention_ms=0, is_dead_letter=False)
     return [*own, other]

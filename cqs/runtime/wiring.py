@@ -47,6 +47,7 @@ from cqs.runtime import backends
 from cqs.runtime.backends import CacheServers, resolve_data_dir, store_name
 from cqs.runtime.open_files import cap_connections
 from cqs.service.engine import Engine, Tuning
+from cqs.sharding.policy import Periods
 from cqs.store.interface import Store
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
@@ -209,6 +210,7 @@ def _build_tuning(config: Config) -> Tuning:
         is_auto_create_on=behaviour.is_auto_create,
         is_leases_on=config.storage.is_leases,
         is_strict=behaviour.is_strict,
+        scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
     )
 
 

@@ -19,6 +19,8 @@ from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
 from cqs.service.move_table import MoveTable
+from cqs.sharding.meter import LoadMeter
+from cqs.sharding.policy import Periods
 from cqs.store.interface import Store
 from cqs.util.tasks import Background
 
@@ -42,6 +44,7 @@ class Tuning:
     """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""
     is_strict: bool = False
     """Tags and message attributes whose names begin with `cqs` mean nothing, as on AWS."""
+    scaling: Periods = field(default_factory=Periods)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +69,7 @@ class Engine:
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
     """Its listener receives events only if it is, or is part of, `listener`."""
+    meter: LoadMeter = field(init=False)
     coherence: Coherence = field(init=False)
     """Built from the fields above; a copy made by `dataclasses.replace` gets a new one."""
 
@@ -88,3 +92,4 @@ class Engine:
             is_hint_on=not self.tuning.is_strict,
         )
         object.__setattr__(self, "coherence", coherence)
+        object.__setattr__(self, "meter", LoadMeter(self.clock))

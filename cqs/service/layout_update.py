@@ -29,6 +29,8 @@ FILLS_AT_ONCE = 4
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` with the layout that its tags now ask for. `before` is None for a new queue. Raises
     InvalidParameterValue; UnsupportedOperation while a node is alive that knows no shards; StoreUnavailable."""
+    if not engine.tuning.is_strict:
+        shard_rules.check_limits(before.tags if before else {}, after.tags)
     is_retagged = after.tags.get(SHARDS_TAG) != (before and before.tags.get(SHARDS_TAG))
     is_new_pool = before is not None and before.pool is None and after.pool is not None
     if not engine.tuning.is_strict and (is_retagged or (is_new_pool and after.layout is not None)):

@@ -89,6 +89,7 @@ async def receive(
     UnsupportedOperation."""
     message_rules.check_attempt(queue.settings, request.attempt_id)
     wait_ms = queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
+    asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
     polled = await _poll(engine, queue, request, is_still_wanted, will_wait=bool(wait_ms))
     deliveries = polled.deliveries
     if not deliveries and wait_ms:
@@ -98,6 +99,9 @@ async def receive(
         raise OverLimit(f"Too many messages in flight; the limit is {engine.tuning.in_flight_max} a queue.")
     if not deliveries:
         engine.listener.received_nothing(queue)
+    elif queue.layout is not None and not polled.is_from_store:
+        first = (one.message for one in deliveries if one.received.receive_count == 1)
+        engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
     return deliveries
 
 

@@ -117,6 +117,7 @@ def _route(
     if queue.layout is None:
         return _send_checked(engine, queue, inputs, sender_id)
     numbers = engine.coherence.router.route(queue, producer, [given.group for given in inputs])
+    engine.meter.count_sends(queue, producer, numbers, map(message_rules.size_of, inputs))
     return call_by_shard(queue, numbers, inputs, partial(_send_checked, engine, sender_id=sender_id))
 
 

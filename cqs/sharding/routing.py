@@ -5,11 +5,14 @@ from __future__ import annotations
 from functools import lru_cache
 from hashlib import blake2b
 
+from cqs.layout import SPREAD, Layout
 from cqs.pool import tenant_of
 from cqs.queue import Queue
 
 _KEYS_MAX = 8_192
 _MASK_64 = (1 << 64) - 1
+_GOLDEN_64 = 0x9E37_79B9_7F4A_7C15
+"""Its multiples cover the shards evenly, also for a producer that gets only every second or fourth turn."""
 
 
 def is_routed_by_group(queue: Queue) -> bool:
@@ -17,13 +20,21 @@ def is_routed_by_group(queue: Queue) -> bool:
     return queue.settings.is_fifo or queue.pool is not None
 
 
-def find_shard(queue: Queue, producer: str, group: str | None) -> int:
-    """On a FIFO queue the group's shard, in a pool the tenant's, on any other queue the producer's."""
+def find_shard(queue: Queue, producer: str, group: str | None, turn: int = 0) -> int:
+    """On a FIFO queue the group's shard, in a pool the tenant's, on any other queue the producer's. `turn`
+    counts the calls, and chooses the shard for a producer that is spread."""
     if queue.layout is None:
         return 0
     if is_routed_by_group(queue):
         return hash_to_shard(tenant_of(group) if queue.pool else group or "", queue.layout.writable)
-    return hash_to_shard(producer, queue.layout.writable)
+    shard = locate_producer(queue.layout, producer)
+    return (turn * _GOLDEN_64 & _MASK_64) * queue.layout.writable >> 64 if shard == SPREAD else shard
+
+
+def locate_producer(layout: Layout, producer: str) -> int:
+    """Its shard, or SPREAD."""
+    shard = layout.relocated.get(producer)
+    return hash_to_shard(producer, layout.writable) if shard is None else shard
 
 
 @lru_cache(_KEYS_MAX)

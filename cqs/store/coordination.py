@@ -19,6 +19,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.clock import Clock
+from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerList
 
 POOLS, ACTIVITY_MARKS, LIVE_SERVERS = "pools", "activity marks", "live servers"
@@ -55,6 +56,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies the list in its settings; "" = it has none, has left, or is of an older version."""
     run_ids: dict[str, str] = {}
     """Which server it reached last by each name of that list."""
+    load: Report | None = None
+    """On queues with a layout; None = not measured yet, or by an older version."""
 
     @property
     def incarnation(self) -> str:

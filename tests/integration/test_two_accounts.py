@@ -110,6 +110,7 @@ EXTENSIONS: dict[str, dict[str, Any]] = {
     "ChangeLeases": {"QueueUrl": "URL", "Entries": [{"Id": "a", "ReceiptHandle": "x", "Change": "complete"}]},
     "CancelMessages": {"QueueUrl": "URL", "Entries": [{"Id": "a", "Key": "k"}]},
     "ListTenants": {"QueueUrl": "URL"},
+    "DescribeShards": {"QueueUrl": "URL"},
     "ListZones": {"QueueUrl": "URL"},
     "SetTenant": {"QueueUrl": "URL", "Tenant": "t", "Paused": True},
     "PurgeZone": {"QueueUrl": "URL", "Tenant": "t"},

@@ -111,7 +111,16 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
     of_engine = {node.attr for node in attributes if _word(node.value) == "engine"}
     of_coherence = {node.attr for node in attributes if _word(node.value) == "coherence"}
 
-    assert of_engine <= {"clock", "coherence", "listener", "metrics", "receipts", "registry", "tuning", "waiters"}
+    assert of_engine - {"meter"} <= {
+        "clock",
+        "coherence",
+        "listener",
+        "metrics",
+        "receipts",
+        "registry",
+        "tuning",
+        "waiters",
+    }
     assert of_coherence - {"router"} in ({"write_path"}, {"read_path", "pop_path"})
     assert not re.findall(r"(?i)\b(?:cluster|epoch|mark|home|shard_of)s?\b", source.text)
 

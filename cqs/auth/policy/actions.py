@@ -22,6 +22,7 @@ OWNER_ONLY = ADMINISTRATOR_ONLY | frozenset(
         "CreateQueue",
         "DeleteQueue",
         "DescribeCluster",
+        "DescribeShards",
         "DrainNode",
         "GetNodeStatistics",
         "HealthCheck",
@@ -65,6 +66,7 @@ READS_BODIES = frozenset({"GetMessage", "PeekMessages", "ResendMessage"})
 _READING = frozenset(
     {
         "DescribeCluster",
+        "DescribeShards",
         "GetMessage",
         "GetNodeStatistics",
         "GetQueueAttributes",

@@ -1,0 +1,62 @@
+"""DescribeShards."""
+
+from __future__ import annotations
+
+from cqs.api.context import Context
+from cqs.api.shapes import shards as shapes
+from cqs.layout import SPREAD
+from cqs.service import shard_status
+
+
+async def describe_shards(context: Context, request: shapes.DescribeShardsRequest) -> shapes.DescribeShardsResult:
+    status = await shard_status.describe(context.engine, await context.queue(request.queue_url))
+    sla, scale = status.sla, status.scale
+    return shapes.DescribeShardsResult(
+        wanted=scale.wanted,
+        writable=scale.writable,
+        readable=scale.readable,
+        at_cap=scale.is_at_cap,
+        needs_servers=scale.needs_servers,
+        limits=shapes.ShardLimits(
+            min_shards=sla.low,
+            max_shards=sla.high,
+            rate=sla.rate,
+            bandwidth=sla.bandwidth,
+            latency=sla.latency_ms,
+            clients=sla.clients,
+            dry_run=sla.is_dry_run,
+        ),
+        listeners=round(status.sample.load.listeners),
+        load_complete=status.sample.is_complete,
+        shards=list(map(_describe_shard, status.shards)),
+        producers=[
+            shapes.ProducerDescription(
+                producer=name,
+                shard=None if shard == SPREAD else shard,
+                rate=round(traffic.rate, 2),
+                bandwidth=round(traffic.bandwidth, 2),
+            )
+            for name, shard, traffic in status.producers
+        ],
+        decisions=[
+            shapes.ScalingDecision(
+                at=one.at_ms, step=one.step.value, writable=one.writable, reason=one.reason, dry_run=one.is_dry_run
+            )
+            for one in status.layout.decisions
+        ],
+    )
+
+
+def _describe_shard(shard: shard_status.ShardStatus) -> shapes.ShardDescription:
+    counts = shard.counts
+    return shapes.ShardDescription(
+        shard=shard.number,
+        state=shard.state,
+        server=shard.server,
+        rate=round(shard.traffic.rate, 2),
+        bandwidth=round(shard.traffic.bandwidth, 2),
+        latency=round(shard.traffic.latency_ms, 2),
+        ready=None if counts is None else counts.ready,
+        in_flight=None if counts is None else counts.in_flight,
+        delayed=None if counts is None else counts.delayed,
+    )

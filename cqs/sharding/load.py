@@ -1,0 +1,88 @@
+"""The load of queues with a layout: what a node reports in its heartbeat, and sums and means of it.
+
+Other versions decode these arrays: add fields only at the end, with a default.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TypeVar
+
+import msgspec
+
+PRODUCERS_MAX = 64
+"""A load names only its most productive producers."""
+K = TypeVar("K")
+
+
+class Traffic(msgspec.Struct, array_like=True, gc=False):
+    """Each is a second's worth: messages and bytes sent; deliveries that were timed, and the sum of their times."""
+
+    rate: float = 0
+    bandwidth: float = 0
+    timed: float = 0
+    waited_ms: float = 0
+
+    @property
+    def latency_ms(self) -> float:
+        return self.waited_ms / self.timed if self.timed else 0
+
+    def add(self, other: Traffic, share: float = 1) -> None:
+        self.rate += other.rate * share
+        self.bandwidth += other.bandwidth * share
+        self.timed += other.timed * share
+        self.waited_ms += other.waited_ms * share
+
+
+class Load(msgspec.Struct, frozen=True, array_like=True):
+    """Of one queue. Never change its parts."""
+
+    shards: dict[int, Traffic] = {}
+    producers: dict[str, Traffic] = {}
+    """The most productive one first."""
+    producer_count: float = 0
+    """A producer counts once for each node that it calls."""
+    listeners: float = 0
+    """Receives that wait."""
+
+    @property
+    def total(self) -> Traffic:
+        total = Traffic()
+        for traffic in self.shards.values():
+            total.add(traffic)
+        return total
+
+
+class Report(msgspec.Struct, frozen=True, array_like=True):
+    """One node's last period."""
+
+    loads: dict[int, tuple[int, Load]] = {}
+    """By queue uid, with the `changed_ms` of the layout under which the period began. Idle queues are left out."""
+    is_cut: bool = False
+    """The quietest queues are left out, too."""
+
+
+def add_loads(loads: Sequence[Load], share: float = 1) -> Load:
+    """Their sum, times `share`."""
+    return Load(
+        _add_by_key((load.shards for load in loads), share),
+        keep_top(_add_by_key((load.producers for load in loads), share), PRODUCERS_MAX),
+        sum(load.producer_count for load in loads) * share,
+        sum(load.listeners for load in loads) * share,
+    )
+
+
+def keep_top(producers: Mapping[str, Traffic], count: int) -> dict[str, Traffic]:
+    """Those with the greatest share of the messages or of the bytes, in that order."""
+    rate = sum(one.rate for one in producers.values()) or 1
+    bandwidth = sum(one.bandwidth for one in producers.values()) or 1
+    ranked = sorted(producers.items(), key=lambda item: -max(item[1].rate / rate, item[1].bandwidth / bandwidth))
+    return dict(ranked[:count])
+
+
+def _add_by_key(parts: Iterable[Mapping[K, Traffic]], share: float) -> dict[K, Traffic]:
+    sums: dict[K, Traffic] = {}
+    for part in parts:
+        for key, traffic in part.items():
+            sums.setdefault(key, Traffic()).add(traffic, share)
+    return sums

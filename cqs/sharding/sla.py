@@ -1,0 +1,44 @@
+"""What a queue's tags promise: how many shards it may have, and what one of them should carry (the KPIs of EQS)."""
+
+from __future__ import annotations
+
+import math
+
+import msgspec
+
+from cqs.layout import SHARDS_MAX
+from cqs.sharding.load import Load, Traffic
+
+TIMED_RATE_MIN = 1.0
+"""Fewer timed deliveries a second say nothing about a shard's latency."""
+
+
+class Sla(msgspec.Struct, frozen=True, kw_only=True):
+    """The defaults follow docs/benchmarks.md. On two cores, one node and its Redis pass 2,000 unbatched messages a
+    second, and one node 100 MB; from send to delivery takes under 50 ms below saturation, and seconds above it."""
+
+    low: int = 1
+    high: int = 1
+    rate: int = 2_000
+    bandwidth: int = 50_000_000
+    latency_ms: int = 250
+    clients: int = 1_000
+    is_dry_run: bool = False
+
+    def weigh(self, traffic: Traffic) -> float:
+        """How many shards these sends fill."""
+        return max(traffic.rate / self.rate, traffic.bandwidth / self.bandwidth)
+
+    def weigh_clients(self, load: Load) -> float:
+        """How many shards its producers and listeners fill."""
+        return (load.producer_count + load.listeners) / self.clients
+
+    def weigh_latency(self, traffic: Traffic) -> float:
+        """The share of the limit."""
+        return traffic.latency_ms / self.latency_ms if traffic.timed >= TIMED_RATE_MIN else 0
+
+    def count_needed(self, load: Load, writable: int) -> int:
+        """How many shards would keep the limits if the load were even, whatever the range. One more, if one is slow."""
+        is_slow = any(self.weigh_latency(traffic) > 1 for traffic in load.shards.values())
+        needed = max(1, self.weigh(load.total), self.weigh_clients(load), writable + 1 if is_slow else 0)
+        return min(math.ceil(needed), SHARDS_MAX + 1)
