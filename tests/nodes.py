@@ -48,10 +48,18 @@ class WatchedCache(RoutedCache):
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         taken = await super().take(shard, request)
+        self._count_look(request)
+        return taken
+
+    async def find_ready(self, shards, request):
+        found = await super().find_ready(shards, request)
+        self._count_look(request)
+        return found
+
+    def _count_look(self, request):
         self.looks += request.is_waiting
         if request.is_waiting and self.looked is not None:
             self.looked.set()
-        return taken
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,15 +77,15 @@ class Node:
     def server_of(self, queue: Queue):
         return self.router.locate(shard_of(queue)).server
 
-    async def create(self, name: str, *known_to: Node, **changes: object) -> Queue:
+    async def create(self, name: str, *known_to: Node, tags: dict[str, str] | None = None, **changes: object) -> Queue:
         """Creates a queue that this node and `known_to` know."""
         fifo: dict[str, object] = {"is_fifo": True} if name.endswith(".fifo") else {}
-        queue = await queues.create(self.engine, QueueName(ACCOUNT, name), fifo | changes, {})
+        queue = await queues.create(self.engine, QueueName(ACCOUNT, name), fifo | changes, tags or {})
         for node in known_to:
             node.engine.registry.put(queue)
         return queue
 
-    async def send(self, queue: Queue, *bodies: str) -> None:
+    async def send(self, queue: Queue, *bodies: str, producer: str = "") -> None:
         """Sends the bodies in one batch; on a FIFO queue, all to one group."""
         is_fifo = queue.settings.is_fifo
         drafts = [
@@ -86,7 +94,7 @@ class Node:
             else MessageInput(body)
             for body in bodies
         ]
-        await send_batch(self.engine, queue, drafts, "sender")
+        await send_batch(self.engine, queue, drafts, "sender", producer)
 
     async def receive(self, queue: Queue, count_max: int = 10) -> list[Delivery]:
         return await receive(self.engine, queue, ReceiveRequest(count_max, wait_ms=0), lambda: True)

@@ -252,10 +252,10 @@ class QueueCache(Protocol):
         """ready → in flight, at most `count_max`; counts and numbers each receive. With `visibility_ms` 0 the messages
         are counted and become ready again at once."""
 
-    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
-        """Those of a queue's shards on which this take would do or report something, or that can't be reached. They
-        keep their order, but one that would replay the request comes first. On the others, the take would come back
-        empty; a waiting request is registered there as it would be. One step for each cache server; takes nothing."""
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
+        """Those of a queue's shards on which this take would do or report something, or that can't be reached, in their
+        order; True for one that would replay the request. On the others, the take would come back empty; a waiting
+        request is registered there as it would be. One step for each cache server; takes nothing."""
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         """Changes when an in-flight message becomes visible; `until_ms` ≤ now makes it ready at once. On a standard

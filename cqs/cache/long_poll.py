@@ -13,6 +13,14 @@ A wake-up covers one look that begins after it:
        │                 └──leaves without a look──► the wake-up goes to another waiter, on any node
        └──its wait ends──► looks one last time, and nobody counts on it any more
 
+A wake-up is for one shard: the waiter looks there first, and an unused one is passed on there. Otherwise:
+
+    receive W (node B)             shard 1        shard 2                        receive V (node A), asleep
+    finds 1 empty, registers ────► m ──────────────────────────────────────────► woken
+                                                  n: B is not registered yet
+                                                  ◄───────────────────────────── takes n, and leaves
+    finds 2 empty, and sleeps while m is ready
+
 A waiter belongs to one incarnation of a queue (uid). When the queue is deleted, all its waiters are woken and return.
 """
 
@@ -31,7 +39,7 @@ DRAINING_WAIT_MS = 1_000
 class Waiter:
     """One waiting receive: an event that can be set repeatedly, without a task of its own."""
 
-    __slots__ = ("_asleep", "_future", "account", "is_over", "is_woken")
+    __slots__ = ("_asleep", "_future", "account", "is_over", "is_woken", "shard")
 
     def __init__(self, asleep: OrderedDict[Waiter, None], account: str) -> None:
         self._asleep = asleep
@@ -40,6 +48,8 @@ class Waiter:
         self.is_over = False
         self.is_woken = False
         """It has a wake-up that it has not looked for yet."""
+        self.shard: int | None = None
+        """The number of the shard that its last wake-up was for; None = any."""
 
     @property
     def is_idle(self) -> bool:
@@ -63,9 +73,9 @@ class Waiter:
         self._asleep[self] = None
         return True
 
-    def wake(self) -> None:
+    def wake(self, shard: int | None = None) -> None:
         """Gives it a wake-up for its next look. Idempotent."""
-        self.is_woken = True
+        self.is_woken, self.shard = True, shard
         self.interrupt()
 
     def end(self) -> None:
@@ -82,23 +92,27 @@ class Waiter:
 class _QueueWaiters:
     """The waiters of one queue. Those `asleep` have no wake-up yet, longest waiting first."""
 
-    __slots__ = ("asleep", "broken", "passed_on", "reserved", "waiters")
+    __slots__ = ("asleep", "broken", "passed_on", "reserved", "reserving", "waiters")
 
     def __init__(self) -> None:
         self.waiters: dict[Waiter, None] = {}
         self.asleep: OrderedDict[Waiter, None] = OrderedDict()
-        self.reserved = self.broken = self.passed_on = 0
+        self.reserved = self.broken = 0
+        self.reserving: list[int] = []
+        """The shard of each reservation."""
+        self.passed_on: dict[int | None, int] = {}
+        """By shard."""
 
     @property
     def spare(self) -> int:
         """How many sleepers no call has reserved."""
         return max(0, len(self.asleep) - self.reserved)
 
-    def wake(self, count: int) -> int:
+    def wake(self, count: int, shard: int | None) -> int:
         woken = min(count, len(self.asleep))
         for _ in range(woken):
             waiter, _none = self.asleep.popitem(last=False)
-            waiter.wake()
+            waiter.wake(shard)
         return woken
 
 
@@ -107,21 +121,24 @@ class Reservation:
     leave that many asleep and are passed on. On release, wake-ups passed on meanwhile wake waiters that the call did
     not need, since there may have been no other waiters."""
 
-    __slots__ = ("_queue", "count")
+    __slots__ = ("_queue", "_shard", "count")
 
-    def __init__(self, queue: _QueueWaiters, count: int) -> None:
-        self._queue = queue
+    def __init__(self, queue: _QueueWaiters, count: int, shard: int) -> None:
+        self._queue, self._shard = queue, shard
         self.count = count
         queue.reserved += count
+        queue.reserving.append(shard)
 
     def release(self) -> None:
         """Call once."""
         queue = self._queue
         queue.reserved -= self.count
+        queue.reserving.remove(self._shard)
         queue.broken = min(queue.broken, queue.reserved)
         if not queue.reserved:
-            passed_on, queue.passed_on = queue.passed_on, 0
-            queue.wake(passed_on)
+            passed_on, queue.passed_on = queue.passed_on, {}
+            for shard, count in passed_on.items():
+                queue.wake(count, shard)
 
 
 class Waiters:
@@ -182,12 +199,12 @@ class Waiters:
         if queue is not None:
             queue.asleep.pop(waiter, None)
 
-    def leave(self, queue_uid: int, waiter: Waiter) -> bool:
+    def leave(self, queue_uid: int, waiter: Waiter) -> set[int]:
         """Idempotent. Its unused wake-up, `is_woken`, must be passed on. So must one that a call has reserved it for:
-        returns True if a call now has too few waiters, and its wake-up is for others."""
+        if the calls now have too few waiters, returns their shards, where a wake-up is for others."""
         queue = self._queues.get(queue_uid)
         if queue is None or waiter not in queue.waiters:
-            return False
+            return set()
         del queue.waiters[waiter]
         queue.asleep.pop(waiter, None)
         if not queue.waiters:
@@ -197,26 +214,27 @@ class Waiters:
             del self._by_account[waiter.account]
         is_broken = len(queue.asleep) < queue.reserved - queue.broken
         queue.broken += is_broken
-        return is_broken
+        return set(queue.reserving if is_broken else ())
 
-    def wake(self, queue_uid: int, count: int) -> int:
-        """Wakes up to `count` sleeping waiters of the queue; returns how many."""
+    def wake(self, queue_uid: int, count: int, shard: int | None = None) -> int:
+        """Wakes up to `count` sleeping waiters of the queue, for messages of this shard; returns how many."""
         queue = self._queues.get(queue_uid)
-        return 0 if queue is None else queue.wake(count)
+        return 0 if queue is None else queue.wake(count, shard)
 
-    def reserve(self, queue_uid: int, count_max: int) -> Reservation | None:
+    def reserve(self, queue_uid: int, count_max: int, shard: int = 0) -> Reservation | None:
         """Reserves up to `count_max` sleepers that no other call has reserved; None if there are none."""
         queue = self._queues.get(queue_uid)
         count = 0 if queue is None else min(count_max, queue.spare)
-        return Reservation(queue, count) if queue is not None and count else None
+        return Reservation(queue, count, shard) if queue is not None and count else None
 
-    def wake_spare(self, queue_uid: int, count: int) -> int:
+    def wake_spare(self, queue_uid: int, count: int, shard: int | None = None) -> int:
         """As `wake`, but skips waiters that a call has reserved."""
         queue = self._queues.get(queue_uid)
         if queue is None:
             return 0
-        woken = queue.wake(min(count, queue.spare))
-        queue.passed_on += min(count - woken, queue.reserved)
+        woken = queue.wake(min(count, queue.spare), shard)
+        if passed_on := min(count - woken, queue.reserved):
+            queue.passed_on[shard] = queue.passed_on.get(shard, 0) + passed_on
         return woken
 
     def wake_all(self, queue_uid: int) -> None:

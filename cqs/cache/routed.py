@@ -8,7 +8,6 @@ import contextlib
 from collections.abc import Awaitable, Iterable, Sequence
 from typing import TypeVar
 
-from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     Backlog,
     Counts,
@@ -63,8 +62,16 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.take(shard, request)
 
-    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
-        return await find_ready_by_counts(self, shards, request)
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
+        async def list_empty(server: CacheServer, placed: dict[Shard, Shard]) -> list[Shard]:
+            named = await server.cache.find_ready(list(placed.values()), request)
+            replaying.update(shard for shard, there in placed.items() if named.get(there))
+            return [shard for shard, there in placed.items() if there not in named]
+
+        replaying, empty = set[Shard](), set[Shard]()
+        with contextlib.suppress(CacheUnavailable):
+            empty.update(*await _gather_reached(list_empty(*part) for part in self._split_by_server(shards).items()))
+        return {shard: shard in replaying for shard in shards if shard not in empty}
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         server, shard, _ = self._route(shard)
@@ -135,11 +142,7 @@ class RoutedCache:
         return await server.cache.scan_zones(shard, selection, states, after, limit)
 
     async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
-        by_server: dict[CacheServer, dict[Shard, Shard]] = {}
-        for shard in shards:
-            with contextlib.suppress(CacheUnavailable):
-                server, placed, _ = self._route(shard)
-                by_server.setdefault(server, {})[shard] = placed
+        by_server = self._split_by_server(shards)
 
         async def survey_one(server: CacheServer, placed: dict[Shard, Shard]) -> dict[Shard, Sight | None]:
             return dict(zip(placed, await server.cache.survey(list(placed.values())), strict=True))
@@ -171,6 +174,15 @@ class RoutedCache:
     async def next_vesting_ms(self) -> int | None:
         times = await _gather_reached(server.cache.next_vesting_ms() for server in self._list_serving())
         return min((time for time in times if time is not None), default=None)
+
+    def _split_by_server(self, shards: Sequence[Shard]) -> dict[CacheServer, dict[Shard, Shard]]:
+        """Each server's shards, and what it calls them. Leaves out those that the router refuses."""
+        by_server: dict[CacheServer, dict[Shard, Shard]] = {}
+        for shard in shards:
+            with contextlib.suppress(CacheUnavailable):
+                server, placed, _ = self._route(shard)
+                by_server.setdefault(server, {})[shard] = placed
+        return by_server
 
     def _list_serving(self) -> list[CacheServer]:
         """The servers that are in. Raises CacheUnavailable."""

@@ -137,7 +137,7 @@ class CrossDatacenter:
                 await self.cache.put(shard, entries, observed.epoch)
             except CacheUnavailable:
                 return
-            self.waiters.wake(queue.uid, len(entries))
+            self.waiters.wake(queue.uid, len(entries), queue.shard)
         for address in [*addresses, *(address for address in wanted if awaited[address] <= now_ms)]:
             awaited.pop(address, None)
         if not awaited:

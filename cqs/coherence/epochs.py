@@ -12,8 +12,8 @@
     reads the store: m is gone
 
 Only the shard itself remembers what was removed from it. So a put is safe only if the shard was present, in the same
-epoch, before the message was read from or written to the store. A node that knows no epoch or an old one is rejected,
-learns the current one, and reads the store again: one extra put per fill, node and shard. The same happens to a node
+epoch, before the message was read from or written to the store. A node that knows no epoch, or is rejected for an old
+one, asks for the current one and reads the store again: once per fill, node and shard. The same happens to a node
 that was suspended in between for so long that the shard may have dropped its tombstones. A page of a fill needs no
 fence: it carries no content, and a receive reads that from the store.
 """
@@ -87,13 +87,17 @@ class Epochs:
         puts what the store has of them now, with their current leases. Idempotent. Raises CacheUnavailable,
         StoreUnavailable."""
         shard = shard_of(queue)
-        for _ in range(_TRIES):
-            residency = await self.cache.put(shard, entries, self.validate(observed))
-            if residency is not Residency.ABSENT:
-                return residency
+        for tries in range(_TRIES):
+            is_put = tries > 0 or observed.epoch != UNKNOWN
+            if is_put:
+                residency = await self.cache.put(shard, entries, self.validate(observed))
+                if residency is not Residency.ABSENT:
+                    return residency
             state = await self.cache.state(shard)
             if state.residency is Residency.ABSENT:
-                return Residency.ABSENT
+                if is_put:
+                    return Residency.ABSENT
+                continue  # If its home is elsewhere, the put announces the messages there.
             observed = self.record(shard, state.epoch)
             stored = await self.store.read(queue, [one.address for one in entries])
             entries = await self.entries.load(queue, stored)

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     Backlog,
     Counts,
@@ -75,8 +74,10 @@ class HomeCache:
             return await self._cache.take(shard, request)
         return Taken(received=[], residency=Residency.ABSENT)
 
-    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
-        return await find_ready_by_counts(self, shards, request)
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
+        here = dict.fromkeys([shard for shard in shards if await self._is_here(shard)])
+        found = await self._cache.find_ready(list(here), request) if here else {}
+        return {shard: found.get(shard, False) for shard in shards if shard in found or shard not in here}
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         if await self._is_here(shard):

@@ -26,14 +26,14 @@ class LocalWaiters:
         if not self._waiters:
             return None
         queue = self._registry.of_storage(shard.storage_id)
-        return None if queue is None else self._waiters.reserve(queue.uid, count_max)
+        return None if queue is None else self._waiters.reserve(queue.uid, count_max, queue.shard)
 
     def wake(self, shard: Shard, count: int) -> int:
         queue = self._registry.of_storage(shard.storage_id)
         if queue is None:
             return 0
         self._waiters.ready_shards.add(queue)
-        return self._waiters.wake_spare(queue.uid, count)
+        return self._waiters.wake_spare(queue.uid, count, queue.shard)
 
     def wake_all(self, shard: Shard) -> None:
         queue = self._registry.of_storage(shard.storage_id)

@@ -150,7 +150,7 @@ class Pools:
         if outcome is Outcome.GONE or entry is None:
             return await self.fallback.hide(queue, ticket, until_ms, partial(to_requeued_lease, is_counted=is_counted))
         self.fallback_leases.discard(shard, [ticket.address])
-        self.waiters.wake(queue.uid, 1)
+        self.waiters.wake(queue.uid, 1, queue.shard)
         if entry.receive_number == ticket.receive_number:
             await self.store.lease(queue, [to_changed_lease(entry, until_ms)])
         return outcome

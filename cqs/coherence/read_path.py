@@ -86,7 +86,7 @@ class ReadPath:
             else:
                 if taken.residency is Residency.READY:
                     if not request.visibility_ms:
-                        self.waiters.wake(queue.uid, len(taken.received))
+                        self.waiters.wake(queue.uid, len(taken.received), queue.shard)
                     if taken.expired:
                         self.expiry.schedule(queue, taken.expired)
                     return taken
@@ -267,7 +267,9 @@ class ReadPath:
 
     async def _give_back(self, queue: Queue, taken: Sequence[Received]) -> None:
         with contextlib.suppress(CacheUnavailable):
-            self.waiters.wake(queue.uid, await self.cache.give_back(shard_of(queue), [one.ticket for one in taken]))
+            self.waiters.wake(
+                queue.uid, await self.cache.give_back(shard_of(queue), [one.ticket for one in taken]), queue.shard
+            )
         self.listener.given_back(queue, taken)
 
     def gets_wakeups(self, queue: Queue) -> bool:
@@ -277,10 +279,9 @@ class ReadPath:
         return all(self.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())
 
     def forward_wakeup(self, queue: Queue) -> None:
-        """Passes an unused wake-up to another waiting receive, here or on another node."""
-        if not self.waiters.wake_spare(queue.uid, 1):
-            for shard in queue.list_readable():
-                self.wakeups.forward(shard_of(shard), 1)
+        """Passes an unused wake-up for this shard to another waiting receive, here or on another node."""
+        if not self.waiters.wake_spare(queue.uid, 1, queue.shard):
+            self.wakeups.forward(shard_of(queue), 1)
 
 
 def _is_foreign(received: Received, lease: Lease | None) -> bool:

@@ -151,7 +151,7 @@ class Repair:
         if self.epochs.validate(observed) != observed.epoch:
             raise CacheUnavailable("The store was read too long ago.")
         residency = await self.cache.put(shard, entries, observed.epoch)
-        self.waiters.wake(queue.uid, len(entries))
+        self.waiters.wake(queue.uid, len(entries), queue.shard)
         if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, messages):
             return False
         cached = await self.cache.lookup(shard, [lease.address for lease in held]) if held else []

@@ -57,23 +57,23 @@ class ShardRouter:
             await self.registry_sync.reread(queue)
         return numbers
 
-    def pick(self, queue: Queue) -> Queue | None:
+    def pick(self, queue: Queue, woken_for: int | None = None) -> Queue | None:
         """The shard that a receive asks first, without a cache call. None: it must call `find_ready`."""
-        number = self.ready.pick(queue)
+        number = self.ready.pick(queue) if woken_for is None else woken_for
         return None if number is None else queue.with_shard(number)
 
-    async def find_ready(self, queue: Queue, request: TakeRequest) -> list[Queue]:
+    async def find_ready(self, queue: Queue, request: TakeRequest, woken_for: int | None = None) -> list[Queue]:
         """The shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell. A waiting
-        request is woken by the others. Never raises."""
+        request is woken by the others. One that would replay it comes first, then `woken_for`. Never raises."""
         shards = [queue.with_shard(number) for number in self.ready.list_in_turn(queue)]
         active = [shard for shard in map(shard_of, shards) if shard not in self.idle]
         try:
-            found = await self.cache.find_ready(active, request) if active else []
+            found = await self.cache.find_ready(active, request) if active else {}
         except CacheUnavailable:
-            found = active
+            found = dict.fromkeys(active, False)
         wanted = [shard for shard in active if shard in found or self._is_doubted(shard)]
-        replaying = found[:1] if request.request_id else []
-        numbers = list(dict.fromkeys(shard.number for shard in (*replaying, *wanted)))
+        wanted.sort(key=lambda shard: (not found.get(shard), shard.number != woken_for))
+        numbers = [shard.number for shard in wanted]
         self.ready.replace(queue, numbers[1:] + numbers[:1])
         return list(map(queue.with_shard, numbers))
 

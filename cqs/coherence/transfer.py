@@ -98,7 +98,7 @@ class Transfer:
         """Makes messages ready again that were taken and not moved."""
         if received:
             count = await self.cache.give_back(shard_of(source), [one.ticket for one in received])
-            self.waiters.wake(source.uid, count)
+            self.waiters.wake(source.uid, count, source.shard)
 
     async def read_contents(self, source: Queue, received: Sequence[Received]) -> list[Message]:
         """The messages of a take, in its order. Those that are no longer in the store are removed from the cache."""

@@ -358,7 +358,7 @@ class WritePath:
         finally:
             if queue.layout is not None:
                 self.waiters.ready_shards.add(queue)
-            self.waiters.wake(queue.uid, len(entries))
+            self.waiters.wake(queue.uid, len(entries), queue.shard)
         if residency is Residency.ABSENT:
             self.idle.mark_written(shard_of(queue))
             self.filler.start(queue)
@@ -377,6 +377,6 @@ class WritePath:
             await self.marks.record_unconfirmed(shard, addresses)
         finally:
             if queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
-                self.waiters.wake(queue.uid, len(addresses))
+                self.waiters.wake(queue.uid, len(addresses), queue.shard)
         self.fallback_leases.discard(shard, addresses)
         return removed

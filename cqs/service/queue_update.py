@@ -53,6 +53,8 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
         await engine.coherence.registry_sync.announce_changing(current)
         if await _save(engine, saved):
             engine.registry.put(saved)
+            if saved.readable_count > current.readable_count:  # Receives must register on the new shards.
+                engine.waiters.wake_all(saved.uid)
             await engine.coherence.registry_sync.announce_changed(saved)
             await pool_update.apply(engine, current, saved)
             await delivery_update.apply(engine, current, saved)

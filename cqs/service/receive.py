@@ -131,7 +131,7 @@ async def _wait(
     request = msgspec.structs.replace(request, is_waiting=True)
     waiter = engine.waiters.register(queue.uid, request.account)
     on_disconnect(waiter.end)
-    owes_wakeup = False
+    owes_wakeup, woken_for = False, None
     try:
         while True:
             if owes_wakeup and not is_still_wanted():
@@ -139,7 +139,7 @@ async def _wait(
             current = engine.registry.get(queue.key)
             if current is None or current.uid != queue.uid:
                 raise QueueDoesNotExist
-            polled = await _poll(engine, current, request, is_still_wanted)
+            polled = await _poll(engine, current, request, is_still_wanted, woken_for=woken_for)
             owes_wakeup = bool(polled.deliveries) and not read_path.gets_wakeups(current)
             left_s = deadline_s - clock.monotonic_s()
             if polled.deliveries or left_s <= 0 or waiter.is_over:
@@ -147,24 +147,36 @@ async def _wait(
             must_poll = polled.is_from_store or polled.is_over_limit
             sleep_s = min(left_s, POLL_S * engine.waiters.count(queue.uid)) if must_poll else left_s
             owes_wakeup = True
-            if not await waiter.wait(sleep_s):  # the event loop's timers may run a little ahead of the clock
+            if await waiter.wait(sleep_s):
+                woken_for = waiter.shard
+            else:  # the event loop's timers may run a little ahead of the clock
                 deadline_s = min(deadline_s, clock.monotonic_s() + (left_s - sleep_s))
             if clock.monotonic_s() >= deadline_s:
                 engine.waiters.retire(queue.uid, waiter)
     finally:
         on_disconnect(None)
-        was_reserved = engine.waiters.leave(queue.uid, waiter)
-        if owes_wakeup or waiter.is_woken or was_reserved:
+        owed = engine.waiters.leave(queue.uid, waiter)
+        if owes_wakeup:
+            owed.add(woken_for or 0)
+        if waiter.is_woken:
+            owed.add(waiter.shard or 0)
+        for number in owed:
             current = engine.registry.get(queue.key)
             if current is not None and current.uid == queue.uid:
-                read_path.forward_wakeup(current)
+                read_path.forward_wakeup(current.with_shard(number))
 
 
 def _poll(
-    engine: Engine, queue: Queue, request: ReceiveRequest, is_wanted: Callable[[], bool], *, will_wait: bool = False
+    engine: Engine,
+    queue: Queue,
+    request: ReceiveRequest,
+    is_wanted: Callable[[], bool],
+    *,
+    will_wait: bool = False,
+    woken_for: int | None = None,
 ) -> Awaitable[_Polled]:
     """Takes messages without waiting for new ones, all from one shard. `will_wait`: if it finds none, a waiting poll
-    follows."""
+    follows. `woken_for`: the shard to ask first."""
     settings = queue.settings
     take = TakeRequest(
         count_max=request.count_max,
@@ -184,11 +196,17 @@ def _poll(
         poll_shard = partial(_pop_shard, is_wanted)
     if queue.layout is None or queue.layout.readable == 1:
         return poll_shard(engine, queue, request, take)
-    return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait)
+    return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait, woken_for)
 
 
 async def _poll_any_shard(
-    engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest, poll_shard: _PollShard, will_wait: bool
+    engine: Engine,
+    queue: Queue,
+    request: ReceiveRequest,
+    take: TakeRequest,
+    poll_shard: _PollShard,
+    will_wait: bool,
+    woken_for: int | None,
 ) -> _Polled:
     """A short poll gives up when others were faster on a shard that had messages. A waiting one tries all such shards,
     since only its take registers it there. A retry must first find the shard of its attempt."""
@@ -200,11 +218,11 @@ async def _poll_any_shard(
             router.record_drained(shard)
         return polled
 
-    first = None if take.request_id else router.pick(queue)
+    first = None if take.request_id else router.pick(queue, woken_for)
     result = _Polled([]) if first is None else await poll(first)
     if result.deliveries or will_wait:
         return result
-    for shard in await router.find_ready(queue, take):
+    for shard in await router.find_ready(queue, take, woken_for):
         polled = await poll(shard)
         if polled.deliveries:
             return polled

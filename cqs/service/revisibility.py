@@ -96,7 +96,7 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
     )
     if freed:
         engine.waiters.ready_shards.add(queue)
-        engine.waiters.wake(queue.uid, freed)
+        engine.waiters.wake(queue.uid, freed, queue.shard)
     if revealed.visible:
         engine.listener.revealed(queue, revealed.visible)
     engine.coherence.expiry.schedule(queue, revealed.expired)

@@ -59,7 +59,6 @@ async def _adjust(engine: Engine, queue: Queue) -> None:
     if readable != layout.readable:
         wanted = replace(layout, readable=readable)
         saved = await edit(engine, queue, lambda now: replace(now, layout=wanted) if now.layout == layout else now)
-        engine.waiters.wake_all(queue.uid)
         if saved.layout == wanted:
             _log.info("readable_shards_changed", queue=queue.name, before=layout.readable, after=readable)
 

@@ -117,5 +117,5 @@ async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> R
     if outcome is not Outcome.DONE:
         raise ReceiptHandleExpired(handle, _GONE)
     if not timeout_ms:
-        engine.waiters.wake(queue.uid, 1)
+        engine.waiters.wake(queue.uid, 1, queue.shard)
     return receipt

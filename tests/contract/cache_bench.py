@@ -88,27 +88,16 @@ class CacheBench:
         entries = [self.entry(number, group=group, delay_ms=delay_ms, age_ms=age_ms) for number in numbers]
         await self.cache.put(self.shard, entries)
 
-    async def take(
-        self,
-        count_max: int = 10,
-        *,
-        visibility_ms: int = VISIBILITY_MS,
-        receive_count_max: int = 0,
-        in_flight_max: int = 120_000,
-        request_id: str = "",
-        replay_ms: int = 10_000,
-    ) -> Taken:
-        request = TakeRequest(
-            count_max=count_max,
-            visibility_ms=visibility_ms,
-            retention_ms=self.retention_ms,
-            receive_count_max=receive_count_max,
-            in_flight_max=in_flight_max,
-            request_id=request_id,
-            replay_ms=replay_ms,
-            pool_version=self.pool.version if self.pool else 0,
-        )
-        return await self.cache.take(self.shard, request)
+    async def take(self, count_max: int = 10, **changes) -> Taken:
+        return await self.cache.take(self.shard, self.request(count_max=count_max, **changes))
+
+    async def is_named(self, **changes) -> bool:
+        """Whether `find_ready` names the shard."""
+        return self.shard in await self.cache.find_ready([self.shard], self.request(**changes))
+
+    def request(self, **changes) -> TakeRequest:
+        usual = {"count_max": 10, "visibility_ms": VISIBILITY_MS, "pool_version": self.pool.version if self.pool else 0}
+        return TakeRequest(retention_ms=self.retention_ms, **usual | changes)
 
     async def take_one(self, *, visibility_ms: int = VISIBILITY_MS) -> Received:
         """Takes one message, which must be there, and returns it."""

@@ -24,6 +24,7 @@ from tests.contract.cache_inspection import LookRules
 from tests.contract.cache_leases import LeaseRules
 from tests.contract.cache_order import StandardRules
 from tests.contract.cache_pool import PoolRules
+from tests.contract.cache_ready import ReadyRules
 from tests.contract.cache_time import TimeRules
 from tests.contract.cache_vesting import VestingRules
 
@@ -41,6 +42,7 @@ class CacheContract(
     TimeRules,
     VestingRules,
     LookRules,
+    ReadyRules,
     BrowseRules,
 ):
     """The whole suite."""

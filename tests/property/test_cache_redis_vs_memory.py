@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
-from cqs.cache.interface import Entry, KeyClaim, QueueCache, Received, State, TakeRequest, Ticket
+from cqs.cache.interface import Entry, KeyClaim, QueueCache, Received, State, Taken, TakeRequest, Ticket
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis.cache import RedisCache
 from cqs.pool import Pool, Selection, TenantLimits, pack_sequence
@@ -141,7 +141,16 @@ class TwinMachine(RuleBasedStateMachine):
     def take(self, request: TakeRequest) -> None:
         request = replace(request, count_max=request.count_max * self.scale, retention_ms=self.retention_ms)
         request = replace(request, pool_version=self.pool.version if self.pool else 0)
-        self.last = self.twins.take(lambda cache: cache.take(self.shard, request))
+        found = self.twins.call(lambda cache: cache.find_ready([self.shard], request))
+
+        async def take(cache: QueueCache) -> Taken:
+            taken = await cache.take(self.shard, request)
+            assert bool(found) == (taken != Taken(received=[]))
+            return taken
+
+        self.last = self.twins.take(take)
+        is_replay = any(received.ticket in self.handed for received in self.last)
+        assert is_replay == found.get(self.shard, False)
         self.handed += [received.ticket for received in self.last]
 
     @precondition(lambda self: self.handed)

@@ -16,7 +16,6 @@ from collections.abc import Sequence
 
 from cqs.cache import paths
 from cqs.cache.bodies import BodyBudget
-from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     Backlog,
     Counts,
@@ -98,8 +97,14 @@ class MemoryCache:
             Taken(received=[], residency=Residency.ABSENT) if held is None else held.take(request, self._clock.now_ms())
         )
 
-    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
-        return await find_ready_by_counts(self, shards, request)
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
+        found, now_ms = {}, self._clock.now_ms()
+        for shard in shards:
+            held = self._shards.get(shard)
+            is_replay = held is not None and held.would_replay(request, now_ms)
+            if held is None or is_replay or not held.is_empty_for(request):
+                found[shard] = is_replay
+        return found
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         held = self._shards.get(shard)

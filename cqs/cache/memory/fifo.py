@@ -166,6 +166,13 @@ class FifoReadyQueue:
         group.discard(entry)
         self._offer(group)
 
+    def has_next(self) -> bool:
+        """Drops groups from the front that have lost their messages, or were locked, while they waited."""
+        rotation = self._rotation
+        while rotation and rotation[0].first(rotation[0].lock()) is None:
+            rotation.popleft().is_waiting = False
+        return bool(rotation)
+
     def open_turn(self) -> None:
         self._group = None
 

@@ -38,6 +38,9 @@ class ReadyQueue(Protocol):
         """The message is no longer ready, or was removed, without having been returned by `next`. Its state already
         says so; the object never enters the queue again."""
 
+    def has_next(self) -> bool:
+        """Whether a take that began now would get a message from `next`."""
+
     def open_turn(self) -> None:
         """A take begins."""
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from cqs.cache.interface import Received, TakeRequest, Ticket
+from cqs.cache.interface import Entry, Received, TakeRequest, Ticket
 from cqs.cache.memory.ledger import Ledger, to_received
 
 REPLAYS_MAX = 100_000
@@ -36,19 +36,24 @@ class Replays:
         self._by_id: OrderedDict[str, _Replay] = OrderedDict()
         self._ids: dict[int, str] = {}
 
-    def repeat(self, request: TakeRequest, now_ms: int) -> list[Received]:
-        """The answer again, with its leases restarted from now; [] when there is none or it is void."""
-        replay = self._by_id.get(request.request_id)
+    def find(self, request_id: str, now_ms: int) -> list[Entry]:
+        """The messages of the answer; [] when there is none or it is void."""
+        replay = self._by_id.get(request_id)
         if replay is None or now_ms >= replay.until_ms:
             return []
         leased = [self._ledger.living(ticket, now_ms) for ticket in replay.tickets]
         living = [entry for entry in leased if entry is not None]
         if len(living) < len(leased):
-            self._forget(request.request_id)
+            self._forget(request_id)
             return []
+        return living
+
+    def repeat(self, request: TakeRequest, now_ms: int) -> list[Received]:
+        """The answer again, with its leases restarted from now; [] when there is none or it is void."""
+        living = self.find(request.request_id, now_ms)
         for entry in living:
             self._ledger.hide(entry, now_ms + request.visibility_ms)
-        return [to_received(entry, replay.received_ms) for entry in living]
+        return [to_received(entry, self._by_id[request.request_id].received_ms) for entry in living]
 
     def keep(self, request: TakeRequest, received: Sequence[Received], now_ms: int) -> None:
         """Keeps the answer under its request id, replacing an earlier one, and drops some that are too old."""

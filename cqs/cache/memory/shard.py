@@ -102,7 +102,7 @@ class MemoryShard:
 
     def take(self, request: TakeRequest, now_ms: int) -> Taken:
         ledger = self._ledger
-        if request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version:
+        if self._is_outdated(request):
             return Taken(received=[], is_outdated=True)
         ledger.set_retention(request.retention_ms)
         if request.request_id and self._replays is not None:
@@ -119,6 +119,16 @@ class MemoryShard:
             self._replays = self._replays or Replays(ledger)
             self._replays.keep(request, taken.received, now_ms)
         return taken
+
+    def would_replay(self, request: TakeRequest, now_ms: int) -> bool:
+        return self._replays is not None and bool(self._replays.find(request.request_id, now_ms))
+
+    def is_empty_for(self, request: TakeRequest) -> bool:
+        """Whether a take that is no replay would do and report nothing."""
+        ledger = self._ledger
+        if self.residency is not Residency.READY or self._is_outdated(request):
+            return False
+        return ledger.in_flight < request.in_flight_max and not ledger.order.has_next()
 
     def hide(self, ticket: Ticket, until_ms: int, now_ms: int) -> Outcome:
         ledger = self._ledger
@@ -221,6 +231,9 @@ class MemoryShard:
     def close(self) -> dict[int, Entry]:
         """See `Ledger.close`."""
         return self._ledger.close()
+
+    def _is_outdated(self, request: TakeRequest) -> bool:
+        return request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version
 
     def _living(self, entries: Sequence[Entry], removed: Set[int]) -> Sequence[Entry]:
         if not removed and not self.removed:

@@ -58,6 +58,9 @@ class StandardReadyQueue:
         if self._left > _SLACK and self._left > self._ready:
             self._sweep()
 
+    def has_next(self) -> bool:
+        return self._ready > 0
+
     def open_turn(self) -> None:
         self._parkings_left = PARKED_PER_TAKE_MAX
 

@@ -77,6 +77,9 @@ class PoolReadyQueue:
     def undelay(self, entry: Entry) -> None:
         self._remove(State.DELAYED, entry)
 
+    def has_next(self) -> bool:
+        return self.pointers.head() is not None
+
     def open_turn(self) -> None:
         self._visited = 0
 

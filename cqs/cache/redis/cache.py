@@ -15,7 +15,6 @@ from itertools import count
 from typing import TypeVar, cast
 
 from cqs.cache import paths
-from cqs.cache.by_counts import find_ready_by_counts
 from cqs.cache.interface import (
     BROWSED_MAX,
     RESERVATION_MS,
@@ -64,7 +63,7 @@ T = TypeVar("T")
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE = map(load, ("begin_fill", "fill", "put", "take", "hide"))
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
-_VESTING, _NEXT_VESTING = map(load, ("vesting", "next_vesting"))
+_VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
 _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("configure", "reserve", "postpone"))
 _BACKLOGS, _SCAN_ZONES = map(load, ("backlogs", "scan_zones"))
 
@@ -149,8 +148,10 @@ class RedisCache:
             is_over_limit=bool(is_over),
         )
 
-    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> list[Shard]:
-        return await find_ready_by_counts(self, shards, request)
+    async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
+        words = request.in_flight_max, request.request_id.encode(), int(request.is_waiting), request.pool_version
+        found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words))
+        return {shards[index]: bool(is_replay) for index, is_replay in found}
 
     async def hide(self, shard: Shard, ticket: Ticket, until_ms: int) -> Outcome:
         words = (*codec.encode_tickets([ticket]), max(0, until_ms))

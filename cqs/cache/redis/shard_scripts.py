@@ -84,7 +84,9 @@ class ShardScripts:
     ) -> Coroutine[object, object, Reply]:
         return self._server.run(script, _keys_of(shard), (self._now(), self._server.run_id, self._keep, who, *words))
 
-    def run_on_server(self, script: Script, shards: Sequence[Shard], *words: int) -> Coroutine[object, object, Reply]:
+    def run_on_server(
+        self, script: Script, shards: Sequence[Shard], *words: bytes | int
+    ) -> Coroutine[object, object, Reply]:
         """Runs the script on several shards in one step, or on none but the vesting index. Raises CacheUnavailable."""
         all_keys = (*map(keys.state_key, shards), keys.VESTING)
         return self._server.run(script, all_keys, (self._now(), self._server.run_id, self._keep, self.node, *words))

@@ -11,7 +11,7 @@ from cqs.cache.redis.script import Script
 
 NAMES = (
     "state", "begin_fill", "fill", "drop",
-    "put", "take", "hide", "fence", "release", "remove",
+    "put", "take", "find_ready", "hide", "fence", "release", "remove",
     "reveal", "redelay", "vesting", "next_vesting", "forward_wakeup",
     "scan", "browse", "lookup", "survey",
     "configure", "reserve", "postpone", "backlogs", "scan_zones",

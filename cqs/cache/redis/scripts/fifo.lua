@@ -143,6 +143,22 @@ local function fifo_line(s)
     return nil
   end
 
+  -- Whether next would hand out a message; also true behind too many groups that have none. Drops those.
+  function line.has_next()
+    for _ = 1, OLDEST_LOOKS_MAX do
+      local name = call('ZRANGE', GROUPS, 0, 0)[1]
+      if name == BLANK then
+        return false
+      end
+      local first, held = first_of(FIFO, name), first_of(LOCKS, name)
+      if first and (not held or stands_before(name, first, held)) then
+        break
+      end
+      call('ZREM', GROUPS, name)
+    end
+    return true
+  end
+
   function line.close_turn()
     for _, name in ipairs(served) do
       offer(name)

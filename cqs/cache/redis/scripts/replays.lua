@@ -19,6 +19,29 @@ local function find_answer(slot, replay)
   return found[1] or (now - begun < replay and call('HGET', BASE .. 'replayed', slot)), begun
 end
 
+-- The records of a kept answer and when they were received, or nil when it is not this request's or is void.
+local function load_answer(kept, request)
+  if not kept or string.sub(kept, 1, #request + 1) ~= request .. ' ' then
+    return nil
+  end
+  local received, ends, tickets = string.match(kept, '^(%d+) (%d+) (.*)$', #request + 2)
+  if now >= tonumber(ends) then
+    return nil
+  end
+  local addresses, numbers = {}, {}
+  for at = 1, #tickets, 32 do
+    addresses[#addresses + 1] = string.sub(tickets, at, at + 15)
+    numbers[#numbers + 1] = text(tonumber(string.sub(tickets, at + 16, at + 31)))
+  end
+  local messages = load(addresses)
+  for i, m in ipairs(messages) do
+    if not m or m.mark == 1 or not is_living(m, numbers[i]) then
+      return nil
+    end
+  end
+  return messages, tonumber(received)
+end
+
 local function turn_replays(s, begun)
   if now - begun >= REPLAYS_TURN_MS then
     call('UNLINK', BASE .. 'replayed')

@@ -54,25 +54,7 @@ local function repeated()
   else
     kept = call('GET', BASE .. 'attempt:' .. request)
   end
-  if not kept or string.sub(kept, 1, #request + 1) ~= request .. ' ' then
-    return nil
-  end
-  local received, ends, tickets = string.match(kept, '^(%d+) (%d+) (.*)$', #request + 2)
-  if now >= tonumber(ends) then
-    return nil
-  end
-  local addresses, numbers = {}, {}
-  for at = 1, #tickets, 32 do
-    addresses[#addresses + 1] = string.sub(tickets, at, at + 15)
-    numbers[#numbers + 1] = text(tonumber(string.sub(tickets, at + 16, at + 31)))
-  end
-  local messages = load(addresses)
-  for i, m in ipairs(messages) do
-    if not m or m.mark == 1 or not is_living(m, numbers[i]) then
-      return nil
-    end
-  end
-  return messages, tonumber(received)
+  return load_answer(kept, request)
 end
 
 local function keep_answer(received)
