@@ -18,6 +18,7 @@ from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCoordination, Node
 from tests.engine import make_bench
 from tests.routed_town import RoutedTown, router_of
+from tests.unit.service.test_shards import key_on
 
 
 @pytest.fixture
@@ -277,3 +278,23 @@ async def test_the_last_server_stays(town):
 async def test_a_standalone_server_changes_its_list_in_its_settings():
     with pytest.raises(UnsupportedOperation, match="Change the setting redis"):
         await add_server((await make_bench()).engine.cluster, "x")
+
+
+async def test_shards_above_0_fail_over_and_their_server_is_not_trusted_when_it_is_back(town):
+    a, b = town.nodes["a"], town.nodes["b"]
+    queue = await a.create("jobs", {"cqs:shards": "4"})
+    await town.beat()
+    for shard in range(4):
+        await town.wait_for(a.send(queue, f"m{shard}", producer=key_on(shard, 4)))
+    before = {shard: router_of(b).locate(shard) for shard in map(shard_of, queue.list_readable())}
+
+    town.cut("x")
+    await wait_until_in(town, ["y"])
+    found = [one for _ in range(4) for one in await receive_within(town, b, queue, 10)]
+    assert sorted(one.message.body for one in found) == ["m0", "m1", "m2", "m3"]
+    await town.wait_for(delete.delete_batch(b.engine, queue, [one.handle for one in found]))
+    town.mend()
+    await wait_until_in(town, ["x", "y"])
+
+    assert await receive_within(town, a, queue, 5) == []
+    assert [place.name for shard, place in before.items() if router_of(b).locate(shard) != place] == ["x", "x"]
