@@ -77,8 +77,15 @@ def find_duplicates(history: History) -> Iterator[Violation]:
             is_meeting = _is_hidden(history, first, second, changes[first.address]) and (
                 second.taken > first.ended or _is_hidden(history, second, first, changes[first.address])
             )
-            if is_meeting and not _may_duplicate(history, first, second) and not _has_rival(history, first, deliveries):
+            if is_meeting and not _is_excused(history, first, second, deliveries):
                 yield Violation(second.ended, "delivered while hidden", (second.body,), f"{first}\n{second}")
+
+
+def _is_excused(history: History, first: Delivery, second: Delivery, deliveries: list[Delivery]) -> bool:
+    """Only a fault or a purge makes the store serve; a change of the layout does not."""
+    if not history.has_faults and not history.purges:
+        return False
+    return _may_duplicate(history, first, second) or _has_rival(history, first, deliveries)
 
 
 def _has_rival(history: History, held: Delivery, deliveries: list[Delivery]) -> bool:

@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING
 
 from cqs.errors import CqsError, InvalidParameterValue, QueueDoesNotExist, ReceiptHandleExpired, ReceiptHandleIsInvalid
 from cqs.message import Attribute
-from cqs.queue import QueueName, Redrive
+from cqs.queue import DedupScope, QueueName, Redrive, ThroughputLimit
 from cqs.service import delete, leases, move_tasks, pool_rules, queues, send, tags, visibility
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.service.shard_rules import SHARDS_TAG
 from tests.simulation.checks import DEAD
 from tests.simulation.history import Call, Change, Delete, Delivery, Send
 from tests.simulation.loop import START_MS
 from tests.simulation.node import NoAnswer
 from tests.simulation.plan import FIFO, POOL, STANDARD
+from tests.simulation.trace import FAULT
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -29,6 +31,9 @@ TIMEOUT_S = 8.0
 RECEIVES_MAX = 3
 LONG_MS = 3_600_000
 """A lease that outlasts the run. Its holder deletes the message."""
+HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
+PRODUCERS = 16
+"""The names under which each client sends, and which choose the shard of a standard queue."""
 
 
 class Clients:
@@ -42,25 +47,37 @@ class Clients:
         self._visibility_ms = world.rng.choice((1_000, 3_000, 8_000))
         self._delay_ms = world.plan.fifo_delay_ms if name == FIFO else 0
         self._pause_s = world.plan.pause_s
+        self._shards = world.plan.shards
+        self._groups = "ab" if self._shards == 1 else "abcd"
 
     async def create_queues(self) -> None:
         settings = {"is_fifo": True} if self._name == FIFO else {}
+        if self._name == FIFO and self._shards > 1:
+            settings |= HIGH_THROUGHPUT
         if self._has_dead_letters:
-            self._dead = await self._create(DEAD + self._name, settings, {})
+            self._dead = await self._create(DEAD + self._name, settings, self._draw_layout())
             settings |= {"redrive": Redrive(self._dead.arn, RECEIVES_MAX)}
         given = {pool_rules.POOL_TAG: "true", "cqs:zone-concurrency": "3"} if self._name == POOL else {}
+        given |= self._draw_layout()
         self._create_again = partial(self._create, self._name, settings | {"delay_ms": self._delay_ms}, given)
         self._queue = await self._create_again()
 
     async def _create(self, name: str, settings: dict, given: dict):
         queue = await self._insist(lambda engine: queues.create(engine, QueueName(ACCOUNT, name), settings, given))
-        self._world.trace.names[queue.uid] = name
+        self._world.trace.names |= {queue.with_shard(number).shard_uid: name for number in range(self._shards)}
         return queue
+
+    def _draw_layout(self) -> dict[str, str]:
+        if self._shards == 1:
+            return {}
+        return {SHARDS_TAG: str(self._rng.randint(1, self._shards) if self._name == STANDARD else self._shards)}
 
     def list_producers(self) -> list:
         """They end when the faults do."""
         operators = [self._operate()] if self._world.plan.operations else []
-        return [self._produce("a"), self._produce("b"), *operators]
+        if self._world.plan.resizes and self._name == STANDARD:
+            operators.append(self._resize())
+        return [*map(self._produce, self._groups), *operators]
 
     def list_consumers(self) -> list:
         """They run for ever; once the faults have ended, they delete all that they get."""
@@ -78,7 +95,7 @@ class Clients:
             self._history.sends += sends
             while not await self._send(inputs, sends) and self._name == FIFO:
                 await self._pause(0.5)
-            await self._pause(3 * self._pause_s)
+            await self._pause(1.5 * len(self._groups) * self._pause_s)
 
     def _draw_input(self, group: str) -> MessageInput:
         body, rng = f"{self._name[0]}{next(self._numbers)}", self._rng
@@ -91,8 +108,10 @@ class Clients:
         return MessageInput(body, key, delay_ms, group=f"{group}/{rng.randrange(2)}")
 
     async def _send(self, inputs: list[MessageInput], sends: list[Send]) -> bool:
+        producer = str(self._rng.randrange(PRODUCERS)) if self._shards > 1 else ""
+        work = partial(send.send_batch, inputs=inputs, sender_id="", producer=producer)
         try:
-            results = await self._call(sends[0], "send", partial(send.send_batch, inputs=inputs, sender_id=""), sends)
+            results = await self._call(sends[0], "send", work, sends)
         except CqsError:
             return False
         for one, result in zip(sends, results, strict=True):
@@ -210,6 +229,17 @@ class Clients:
                     await self._call(call, "move", lambda engine, _: move_tasks.start(engine, self._dead.arn, "", 0))
             else:
                 await self._rng.choice((self._purge, self._purge, self._recreate, self._tag))()
+
+    async def _resize(self) -> None:
+        while True:
+            await self._pause(self._world.plan.duration_s / self._world.plan.resizes)
+            if self._world.is_calm:
+                return
+            name = DEAD + self._name if self._has_dead_letters and self._rng.random() < 0.3 else self._name
+            given = self._draw_layout()
+            self._world.trace.add(FAULT, "resize", (name, given))
+            with contextlib.suppress(CqsError):
+                await self._call(Call(queue=name, began=self._loop.ms), "tag", partial(tags.tag, tags=given))
 
     async def _purge(self) -> None:
         """Retries until it is acknowledged. An attempt without an answer may still purge after that."""

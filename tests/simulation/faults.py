@@ -160,8 +160,9 @@ async def inject(world: World) -> None:
     async with asyncio.TaskGroup() as group:
         while world.loop.time() < end_s:
             await asyncio.sleep(rng.random() * 2 * plan.gap_s)
-            some = [_BY_NAME[name] for name in rng.sample(plan.faults, rng.choice((1, 1, 2)))]
-            group.create_task(_inject_together(world, some, end_s))
+            if plan.faults:
+                some = [_BY_NAME[name] for name in rng.sample(plan.faults, rng.choice((1, 1, 2)))]
+                group.create_task(_inject_together(world, some, end_s))
         _leave_fault(world)
 
 

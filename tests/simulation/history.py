@@ -78,6 +78,7 @@ class Change(Call):
 class History:
     skew_ms: int = 0
     """The most that two clocks differ by."""
+    has_faults: bool = True
     sends: list[Send] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     deletes: list[Delete] = field(default_factory=list)

@@ -53,7 +53,8 @@ class Replica(MemoryStore):
 
     def list_messages(self):
         """Of all queues, without those that were purged."""
-        return [one for queue in self._queues.values() for one in self._messages.get(queue.storage_id, {}).values()]
+        shards = [shard for queue in self._queues.values() for shard in queue.list_shards()]
+        return [one for shard in shards for one in self._messages.get(shard.storage_id, {}).values()]
 
     async def append(self, queue, messages) -> None:
         self._insert(queue, messages)
@@ -95,7 +96,7 @@ class Replica(MemoryStore):
         for key, wish in zip(keys, wanted, strict=True):
             row = self._claim_rows.get(key) if wish.dedup_id else None
             if row is None or row.expires_ms <= now_ms or row.address in self.fenced:
-                sequence = max(self._sequences[queue.uid] + 1, now_ms << SEQUENCE_MS_SHIFT)
+                sequence = max(self._sequences[queue.shard_uid] + 1, now_ms << SEQUENCE_MS_SHIFT)
                 row = _ClaimRow(now_ms, wish.address, sequence, now_ms + window_ms)
                 write(Replica.put_claim, queue, key, row)
             is_new = row.address == wish.address and row.address not in self._confirmed
@@ -103,7 +104,7 @@ class Replica(MemoryStore):
         return claims
 
     async def put_claim(self, queue: Queue, key: tuple[int, str, str], row: _ClaimRow) -> None:
-        self._sequences[queue.uid] = max(self._sequences[queue.uid], row.sequence)
+        self._sequences[queue.shard_uid] = max(self._sequences[queue.shard_uid], row.sequence)
         known = self._claim_rows.get(key)
         if key[2] and (known is None or known.sequence < row.sequence):
             self._claim_rows[key] = row

@@ -4,8 +4,9 @@ another would show."""
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from cqs.service.shard_drain import GRACE_MS
 from tests.simulation.faults import CALLS, FAULTS
 
 STANDARD, FIFO, POOL = "orders", "ledger.fifo", "jobs"
@@ -43,10 +44,35 @@ class Plan:
     lag_ms: tuple[int, int] = (20, 20)
     """The least and the most between data centres."""
     body_budget_bytes: int = 1_000_000
+    shards: int = 1
+    """Of each new queue. An operator gives a standard queue other counts up to this one."""
+    resizes: int = 0
+    """About how often."""
+    drain_grace_ms: int = GRACE_MS
+    """A shorter one stands for a node that stalls for longer than a run lasts."""
 
 
 def draw_plan(seed: int) -> Plan:
     rng = random.Random(f"plan {seed}")
+    plan = _draw_cluster(rng)
+    if rng.random() < 0.7:
+        return plan
+    if plan.datacenters == 1 and rng.random() < 0.15:
+        plan = replace(plan, faults=(), lasting="")
+    return _add_shards(rng, plan)
+
+
+def _add_shards(rng: random.Random, plan: Plan) -> Plan:
+    return replace(
+        plan,
+        queues=rng.choice((plan.queues, (STANDARD,))),
+        shards=rng.choice((2, 3, 4)),
+        resizes=rng.choice((3, 6, 12)),
+        drain_grace_ms=rng.choice((GRACE_MS, 2_000, 0)),
+    )
+
+
+def _draw_cluster(rng: random.Random) -> Plan:
     is_one = rng.random() < 0.8
     nodes = rng.choice((2, 2, 3) if is_one else (1, 1, 2))
     faults = [fault.__name__ for fault in rng.sample(FAULTS, rng.randint(2, 4))]

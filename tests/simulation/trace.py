@@ -46,7 +46,7 @@ class Trace:
         self.get_ms = get_ms
         self.steps: list[Step] = []
         self.names: dict[int, str] = {}
-        """Of addresses and of queues' uids."""
+        """Of addresses and of shards' uids."""
 
     def add(self, who: str, what: str, args: object = (), result: object = None) -> None:
         self.steps.append(Step(self.get_ms(), who, what, args, result))
@@ -81,7 +81,7 @@ class Trace:
             case int():
                 return self.names.get(value, str(value))
             case Queue():
-                return f"{value.name}/{value.generation}"
+                return f"{value.name}/{value.generation}" + (f"#{value.shard}" if value.shard else "")
             case Shard():
                 uid, generation = divmod(value.storage_id, 1 << GENERATION_BITS)
                 return f"{self._describe(uid)}/{generation}" + (f"#{value.number}" if value.number else "")

@@ -40,7 +40,7 @@ class World:
         self.rng, self.plan = rng, plan
         self.loop = loop = VirtualLoop(rng)
         self.trace = Trace(lambda: loop.ms)
-        self.history = history = History(plan.skew_ms)
+        self.history = history = History(plan.skew_ms, has_faults=bool(plan.faults))
         self.network = Network(rng, self.trace, plan.store_ms, plan.cache_ms)
         names = [f"dc{number + 1}" for number in range(plan.datacenters)]
         self.keyspace = Keyspace(self.network, {name: self.make_clock() for name in names}, Process(loop).start)
@@ -122,6 +122,7 @@ class World:
                 "a send never succeeds": not all(task.done() for task in producers),
                 "a mark keeps stopping the FIFO queue": self._is_fifo_marked(),
                 "a node never learns of a change of a queue": self._is_any_outdated(),
+                "an empty shard is never retired": self._is_any_draining(),
             }
             if self._list_errors() or not any(problems.values()):
                 self.history.record_choices(self.trace.steps)
@@ -133,11 +134,16 @@ class World:
         stored = finish(self.keyspace.replicas[self.traffic[0]].queues())
         return any(queue not in stored for node in self.nodes.values() if node.engine for queue in node.engine.registry)
 
+    def _is_any_draining(self) -> bool:
+        stored = finish(self.keyspace.replicas[self.traffic[0]].queues())
+        return any(queue.layout and queue.layout.readable != queue.layout.writable for queue in stored)
+
     def _is_fifo_marked(self) -> bool:
         replica = self.keyspace.replicas[self.traffic[0]]
         queue = finish(replica.find(QueueName(ACCOUNT, FIFO)))
         marks = finish(replica.coordinate(replica.datacenter, "dirty_marks"))
-        return queue is not None and any(mark.storage_id == queue.storage_id for mark in marks)
+        shards = queue.list_shards() if queue else ()
+        return any(mark.storage_id == shard.storage_id for mark in marks for shard in shards)
 
 
 @dataclass(frozen=True)
@@ -169,7 +175,7 @@ def polling_rarely() -> Iterator[None]:
 def simulate(seed: int) -> Outcome:
     world = World(random.Random(seed), draw_plan(seed))
     try:
-        with polling_rarely():
+        with polling_rarely(), mock.patch("cqs.service.shard_drain.GRACE_MS", world.plan.drain_grace_ms):
             return Outcome(seed, world, world.run(world.play()))
     except Exception as error:
         error.add_note(f"Seed {seed}. To repeat: make simulate SEED={seed}")
