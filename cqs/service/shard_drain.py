@@ -53,7 +53,8 @@ async def _adjust(engine: Engine, queue: Queue) -> None:
     readable = layout.writable
     for shard, sight in reversed(list(zip(unwritten, sights, strict=True))):
         is_draining = shard.shard < layout.readable
-        if _has_messages(sight) or (is_draining and (not is_settled or await _is_stored(engine, shard))):
+        is_cached = _has_messages(sight) and await _is_at_home(engine, shard)
+        if is_cached or (is_draining and (not is_settled or await _is_stored(engine, shard))):
             readable = shard.shard + 1
             break
     if readable != layout.readable:
@@ -65,6 +66,12 @@ async def _adjust(engine: Engine, queue: Queue) -> None:
 
 def _has_messages(sight: Sight | None) -> bool:
     return sight is not None and bool(sight.counts.ready or sight.counts.in_flight or sight.counts.delayed)
+
+
+async def _is_at_home(engine: Engine, shard: Queue) -> bool:
+    """The cache of another data centre may have leftovers, which no receive removes."""
+    homes = engine.cluster.homes
+    return homes is None or await homes.is_here(shard_of(shard))
 
 
 async def _is_stored(engine: Engine, shard: Queue) -> bool:

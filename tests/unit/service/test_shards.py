@@ -7,6 +7,7 @@ from collections import Counter
 
 import pytest
 
+from cqs.cache.interface import State
 from cqs.cache.ready_shards import REFRESH_PICKS
 from cqs.errors import InvalidParameterValue, ReceiptHandleIsInvalid, ServiceUnavailable, StoreUnavailable
 from cqs.layout import SHARDS_MAX, derive_uid, find_number
@@ -16,6 +17,8 @@ from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive, release
 from cqs.service.send import MessageInput, Sent, send_batch
 from cqs.sharding.routing import hash_to_shard
+from cqs.sharding.shard import shard_of
+from tests.datacenters import move_to, two
 from tests.engine import make_bench, until
 
 HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
@@ -177,6 +180,22 @@ async def test_a_send_by_a_stale_layout_has_its_retired_shard_read_again():
     await bench.send(stale, "late", producer=key_on(3, 4))
 
     assert await bench.bodies(await drain(bench, stale)) == ["late"]
+
+
+async def test_leftovers_in_the_cache_of_a_former_home_have_no_shard_read_again():
+    town, a, b, queue = await two()
+    queue = await resize(a, queue, 2)
+    await a.send(queue, "old", producer=key_on(1, 2))
+    shard = shard_of(queue.with_shard(1))
+    leftovers = (await a.cache.peek(shard, State.READY, None, 1)).entries
+    await town.beat()
+    assert await move_to(town, b, queue) == ["old"]
+    cache = town.cache_of("dc1")
+    await cache.fill(shard, await cache.begin_fill(shard, queue.settings.retention_ms), leftovers, is_last=True)
+    assert (await drain(b, await resize(b, queue, 1))).layout.readable == 1
+    await town.beat()
+
+    assert (await drain(a, queue)).layout.readable == 1
 
 
 @pytest.mark.parametrize("remove", [queues.purge, queues.delete])
