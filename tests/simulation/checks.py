@@ -32,16 +32,37 @@ def find_violations(history: History) -> list[Violation]:
         find_overtaking,
         find_sent_twice,
         find_late_deletes,
+        find_popped_twice,
     )
     return sorted(violation for check in checks for violation in check(history))
 
 
 def find_lost(history: History) -> Iterator[Violation]:
-    """At the end the store is empty. So every acknowledged message was deleted by a client, or purged."""
+    """At the end the store is empty. So every acknowledged message was deleted or popped by a client, purged, or taken
+    by a pop that met a fault."""
     deleted = {one.of.body for one in history.deletes} | {one.of.message_id for one in history.deletes}
+    deleted |= {one.body for one in history.popped}
     for send in history.sends:
-        if send.message_id and not _may_be_purged(history, send, inf) and not {send.body, send.message_id} & deleted:
+        is_missing = send.message_id and not {send.body, send.message_id} & deleted
+        if is_missing and not _may_be_purged(history, send, inf) and not _may_be_lost_by_pop(history, send):
             yield Violation(inf, "lost", (send.body,))
+
+
+def _may_be_lost_by_pop(history: History, send: Send) -> bool:
+    return any(
+        fault.began <= pop.ended and taken <= fault.ended
+        for taken in history.takes[send.message_id]
+        for pop in history.pops
+        if pop.queue == send.queue and pop.began <= taken <= pop.ended
+        for fault in history.faults
+    )
+
+
+def find_popped_twice(history: History) -> Iterator[Violation]:
+    """Nothing excuses it."""
+    for first, *others in _group(history.popped, lambda one: one.message_id).values():
+        for second in others:
+            yield Violation(second.ended, "popped twice", (second.body,), f"{first}\n{second}")
 
 
 def find_returned(history: History) -> Iterator[Violation]:
@@ -83,7 +104,7 @@ def find_duplicates(history: History) -> Iterator[Violation]:
 
 def _is_excused(history: History, first: Delivery, second: Delivery, deliveries: list[Delivery]) -> bool:
     """Only a fault or a purge makes the store serve; a change of the layout does not."""
-    if not history.has_faults and not history.purges:
+    if not history.faults and not history.purges:
         return False
     return _may_duplicate(history, first, second) or _has_rival(history, first, deliveries)
 
@@ -132,12 +153,14 @@ def _may_duplicate(history: History, first: Delivery, second: Delivery) -> bool:
 
 def find_overtaking(history: History) -> Iterator[Violation]:
     """A FIFO message is delivered only together with, or after the delete of, every earlier one of its group that is
-    no dead letter. That is order, and also one consumer at a time."""
+    no dead letter. That is order, and also one consumer at a time. A pop deletes what it takes."""
     fifo = [send for send in history.sends if send.queue.endswith(".fifo")]
     sends, groups = {send.body: send for send in fifo}, _group(fifo, lambda send: (send.queue, send.group))
     gone = {send.body: history.exhausted.get(send.message_id, inf) for send in fifo}
     for delete in history.deletes:
         gone[delete.of.body] = min(delete.began, gone.get(delete.of.body, inf))
+    for send in fifo if history.pops else ():
+        gone[send.body] = min([gone[send.body], *history.takes[send.message_id][-1:]])
     answered = defaultdict(set)
     for one in history.deliveries:
         answered[one.receive].add(one.body)

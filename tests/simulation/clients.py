@@ -20,7 +20,7 @@ from tests.simulation.checks import DEAD
 from tests.simulation.history import Call, Change, Delete, Delivery, Send
 from tests.simulation.loop import START_MS
 from tests.simulation.node import NoAnswer
-from tests.simulation.plan import FIFO, POOL, STANDARD
+from tests.simulation.plan import BY_POP, BY_TAG, FIFO, POOL, STANDARD
 from tests.simulation.trace import FAULT
 
 if TYPE_CHECKING:
@@ -59,6 +59,8 @@ class Clients:
             settings |= {"redrive": Redrive(self._dead.arn, RECEIVES_MAX)}
         given = {pool_rules.POOL_TAG: "true", "cqs:zone-concurrency": "3"} if self._name == POOL else {}
         given |= self._draw_layout()
+        if self._world.plan.single_delivery == BY_TAG:
+            given["cqs:delivery"] = "single"
         self._create_again = partial(self._create, self._name, settings | {"delay_ms": self._delay_ms}, given)
         self._queue = await self._create_again()
 
@@ -120,7 +122,7 @@ class Clients:
         return True
 
     async def _consume(self, name: str, pause_s: float) -> None:
-        rng = self._rng
+        rng, single = self._rng, self._world.plan.single_delivery if name == self._name else ""
         while True:
             is_calm = self._world.is_calm
             request = ReceiveRequest(
@@ -128,13 +130,23 @@ class Clients:
                 visibility_ms=0 if not is_calm and rng.random() < self._world.plan.peek_share else self._visibility_ms,
                 wait_ms=rng.choice((0, 0, 2_000)),
                 attempt_id=str(next(self._numbers)) if name == FIFO and rng.random() < 0.3 else "",
+                is_pop=single == BY_POP,
             )
-            held = await self._receive(name, request)
+            fetch = self._pop if single else self._receive
+            held = await fetch(name, request)
             if held is None and request.attempt_id:
-                held = await self._receive(name, request)
-            if held:
+                held = await fetch(name, request)
+            if held and not single:
                 self._world.watch(asyncio.ensure_future(self._process(held)))
             await self._pause(max(pause_s, 0.5) if is_calm else pause_s)
+
+    async def _pop(self, name: str, request: ReceiveRequest) -> list | None:
+        call = Call(queue=name, began=self._loop.ms)
+        self._history.pops.append(call)
+        held = await self._receive(name, request)
+        call.ended = self._loop.ms
+        self._history.popped += [delivery for delivery, _ in held or ()]
+        return held
 
     async def _receive(self, name: str, request: ReceiveRequest) -> list | None:
         call = Call(queue=name, began=self._loop.ms)

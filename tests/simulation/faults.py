@@ -169,6 +169,8 @@ async def inject(world: World) -> None:
 def _leave_fault(world: World) -> None:
     node = world.rng.choice(list(world.nodes.values()))
     world.trace.add(FAULT, f"for good: {world.plan.lasting or 'nothing'}", node.name)
+    if world.plan.lasting:
+        world.history.faults.append(Call(queue="", began=world.loop.ms))
     if world.plan.lasting == "kill_node":
         world.dead.append(node.name)
         node.kill()
@@ -182,6 +184,7 @@ def _leave_fault(world: World) -> None:
 
 async def _inject_together(world: World, faults: list, end_s: float) -> None:
     rng, struck = world.rng, world.loop.create_future()
+    span = Call(queue="", began=0)
 
     def strike(name: str) -> None:
         node = world.nodes[name]
@@ -189,6 +192,8 @@ async def _inject_together(world: World, faults: list, end_s: float) -> None:
         for duration_s, what, holding in holdings:
             world.trace.add(FAULT, what, (name, duration_s))
             holding.__enter__()
+        span.began = world.loop.ms
+        world.history.faults.append(span)
         struck.set_result(sorted(holdings, key=lambda one: one[0]))
 
     trap = Trap(rng.choice(world.plan.calls), rng.random() < 0.5, strike)
@@ -202,6 +207,7 @@ async def _inject_together(world: World, faults: list, end_s: float) -> None:
         await asyncio.sleep(min(began_s + duration_s, end_s) - world.loop.time())
         world.trace.add(FAULT, f"end of {what}")
         holding.__exit__(None, None, None)
+    span.ended = world.loop.ms
 
 
 def _pick_host(world: World, node: SimulatedNode):

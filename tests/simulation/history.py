@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from cqs import ids
 from cqs.cache.interface import Received, Taken
+from cqs.cluster.homes import GRACE_MS
 from cqs.store.coordination import Home
 from cqs.store.interface import Lease
 from tests.simulation.trace import Step
@@ -78,15 +79,21 @@ class Change(Call):
 class History:
     skew_ms: int = 0
     """The most that two clocks differ by."""
-    has_faults: bool = True
     sends: list[Send] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     deletes: list[Delete] = field(default_factory=list)
     changes: list[Change] = field(default_factory=list)
     """Neither has those that were refused."""
+    pops: list[Call] = field(default_factory=list)
+    """Receives with single delivery. Each ends when it is answered, fails or is given up."""
+    popped: list[Delivery] = field(default_factory=list)
+    """Those of the deliveries that they made."""
     purges: list[Call] = field(default_factory=list)
+    faults: list[Call] = field(default_factory=list)
     partitions: list[Call] = field(default_factory=list)
     origins: dict[tuple[int, int, int], Origin] = field(default_factory=dict)
+    takes: defaultdict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    """When a cache gave a message to a receive, by its id."""
     exhausted: dict[str, int] = field(default_factory=dict)
     """When a message was first found to be a dead letter, by its id."""
     leased: dict[tuple[str, int, int], int] = field(default_factory=dict)
@@ -97,6 +104,8 @@ class History:
     def record_take(self, taken: Taken, origin: Origin) -> None:
         for one in (*taken.received, *taken.dead):
             self.origins[one.address, one.receive_number, one.received_ms] = origin
+        for one in taken.received:
+            self.takes[ids.text_of(one.address)].append(origin.taken)
         for one in taken.dead:
             self.exhausted.setdefault(ids.text_of(one.address), origin.taken)
 
@@ -114,6 +123,12 @@ class History:
                 if (key := (home.queue_uid, home.epoch)) in taken:
                     self.partitions.append(Call(queue="", began=taken[key], ended=step.ms))
                 taken[key] = step.ms
+
+    def record_moves(self, steps: list[Step]) -> None:
+        """A fault moves shards to another cache, even long after its end. It lasts until the nodes have heard."""
+        for step in steps if self.faults else ():
+            if step.what in ("store.replace_server_list", "store.take_home") and step.result:
+                self.faults.append(Call(queue="", began=step.ms, ended=step.ms + GRACE_MS))
 
     def record_choices(self, steps: list[Step]) -> None:
         from_caches, looked = {(address, number) for address, number, _ in self.origins}, {}

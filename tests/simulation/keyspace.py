@@ -149,6 +149,8 @@ class Keyspace:
         self.start = start
         self.replicas = {name: Replica(clock, name) for name, clock in clocks.items()}
         self.lag_ms = (0, 0)
+        self.is_each = False
+        """Whether appends and deletes are acknowledged only once all data centres have them."""
         self.is_parted = False
         self._hints: list[tuple] = []
 

@@ -10,6 +10,7 @@ from cqs.service.shard_drain import GRACE_MS
 from tests.simulation.faults import CALLS, FAULTS
 
 STANDARD, FIFO, POOL = "orders", "ledger.fifo", "jobs"
+BY_TAG, BY_POP = "tag", "pop"
 
 
 @dataclass(frozen=True)
@@ -50,16 +51,29 @@ class Plan:
     """About how often."""
     drain_grace_ms: int = GRACE_MS
     """A shorter one stands for a node that stalls for longer than a run lasts."""
+    single_delivery: str = ""
+    """How consumers get it: BY_TAG, BY_POP, or "" = they don't."""
+
+    @property
+    def is_each(self) -> bool:
+        """Whether sends and deletes wait for all data centres."""
+        return self.datacenters > 1 and bool(self.single_delivery)
 
 
 def draw_plan(seed: int) -> Plan:
     rng = random.Random(f"plan {seed}")
     plan = _draw_cluster(rng)
-    if rng.random() < 0.7:
+    kind = rng.random()
+    if kind < 0.6:
         return plan
     if plan.datacenters == 1 and rng.random() < 0.15:
         plan = replace(plan, faults=(), lasting="")
-    return _add_shards(rng, plan)
+    if kind < 0.85:
+        plan = _add_shards(rng, plan)
+    if kind >= 0.8:
+        queues = (STANDARD,) if POOL in plan.queues else plan.queues
+        plan = replace(plan, queues=queues, single_delivery=rng.choice((BY_TAG, BY_POP)))
+    return plan
 
 
 def _add_shards(rng: random.Random, plan: Plan) -> Plan:

@@ -25,7 +25,7 @@ TIMEOUT_S, TORN_S_MAX, POLL_S = 2.0, 8.0, 0.1
 READS = {
     "read", "head", "occupied", "scan", "leases", "filter_confirmed", "secret", "queues", "find", "dropped_ms",
     "move_tasks", "now_ms", "is_reached", "nodes", "home", "dirty_marks", "read_announcements", "highest_address",
-    "read_server_list", "activity_marks",
+    "read_server_list", "activity_marks", "home_everywhere",
 }  # fmt: skip
 CONDITIONAL = {"claim", "release", "create", "save", "drop", "lead", "resign", "take_home", "replace_server_list"}
 """These take effect before they fail, or never."""
@@ -79,10 +79,10 @@ class StoreLink:
 
 class SimulatedStore:
     rows = Replica.rows
-    reads_confirm = True
 
     def __init__(self, link: StoreLink, clock: Clock) -> None:
         self._link, self._replica, self._clock = link, link.replica, clock
+        self.reads_confirm = not link.keyspace.is_each
         self._is_open = False
         self._buffers = LeaseBuffers(self._write_leases)
         self._handed_us = 0
@@ -106,6 +106,19 @@ class SimulatedStore:
             raise StoreUnavailable("closed")
         return await self._link.call(name, args, work)
 
+    async def _write_messages(self, name: str, *args) -> None:
+        keyspace = self._link.keyspace
+
+        def write() -> Fate | None:
+            self._link.write(getattr(Replica, name), *args)
+            return Fate.TORN if keyspace.is_each and keyspace.is_parted else None
+
+        if await self._call(name, args, write):
+            await asyncio.sleep(TIMEOUT_S)
+            raise OutcomeUnknown(f"{name}: only one data centre has it")
+        if keyspace.is_each:
+            await asyncio.sleep((keyspace.lag_ms[1] + 1) / 1_000)
+
     async def open(self) -> None:
         self._is_open = True
 
@@ -121,7 +134,7 @@ class SimulatedStore:
         oldest_ms = self._clock.now_ms() - APPEND_MS_MAX
         if any(self._claimed[address][1] < oldest_ms for address in addresses if address in self._claimed):
             raise StoreUnavailable("The message waited too long to be stored.")
-        await self._call("append", (queue, messages), lambda: self._link.write(Replica.append, queue, messages))
+        await self._write_messages("append", queue, messages)
         if not self._replica.fenced.isdisjoint(addresses):
             raise OutcomeUnknown("The claim was taken over.")
         for address in addresses:
@@ -153,7 +166,7 @@ class SimulatedStore:
 
     async def delete(self, queue, addresses) -> None:
         self._buffers.discard(queue.storage_id, addresses)
-        await self._call("delete", (queue, addresses), lambda: self._link.write(Replica.delete, queue, addresses))
+        await self._write_messages("delete", queue, addresses)
 
     async def move(self, source, target, moves):
         there = {one.address for one in await self.read(source, [move.old_address for move in moves])}
@@ -239,6 +252,17 @@ class SimulatedCoordination:
         found = await self._link.call("read_announcements", (), lambda: news[start:])
         self._heard = start + len(found)
         return found
+
+    async def home_everywhere(self, queue_uid, shard):
+        keyspace = self._link.keyspace
+
+        def read():
+            if keyspace.is_parted:
+                raise StoreUnavailable("The data centres are parted.")
+            homes = [replica.cluster.homes.get((queue_uid, shard)) for replica in keyspace.replicas.values()]
+            return max(filter(None, homes), key=lambda home: (home.taken_ms, home.datacenter), default=None)
+
+        return await self._link.call("home_everywhere", (queue_uid, shard), read)
 
     async def lead(self, name, holder, ttl_ms):
         def to_change(_):

@@ -29,6 +29,8 @@ from tests.simulation.trace import FAULT, LOG, Trace
 CALM_S_MAX = 240
 """Once the faults have ended, every message is delivered within this time. The slowest way is two passes of the
 sweep."""
+ANSWER_S = 1.0
+"""A pop is answered this long after its delete at most, once the faults have ended."""
 START_S_MAX = 60
 STEPS_SHOWN = 60
 _RARER_POLLS = {"cqs.service.revisibility.PAUSE_MAX_MS": 1_000, "cqs.node.statistics.LAG_PERIOD_S": 60.0}
@@ -40,11 +42,11 @@ class World:
         self.rng, self.plan = rng, plan
         self.loop = loop = VirtualLoop(rng)
         self.trace = Trace(lambda: loop.ms)
-        self.history = history = History(plan.skew_ms, has_faults=bool(plan.faults))
+        self.history = history = History(plan.skew_ms)
         self.network = Network(rng, self.trace, plan.store_ms, plan.cache_ms)
         names = [f"dc{number + 1}" for number in range(plan.datacenters)]
         self.keyspace = Keyspace(self.network, {name: self.make_clock() for name in names}, Process(loop).start)
-        self.keyspace.lag_ms = plan.lag_ms
+        self.keyspace.lag_ms, self.keyspace.is_each = plan.lag_ms, plan.is_each
         for replica in self.keyspace.replicas.values():
             replica.on_lease = lambda datacenter, lease: history.record_lease(datacenter, lease, loop.ms)
         self.hosts = {name: [self._make_host(name, number) for number in range(plan.servers + 1)] for name in names}
@@ -125,6 +127,9 @@ class World:
                 "an empty shard is never retired": self._is_any_draining(),
             }
             if self._list_errors() or not any(problems.values()):
+                if self.plan.single_delivery:
+                    await asyncio.sleep(ANSWER_S)
+                self.history.record_moves(self.trace.steps)
                 self.history.record_choices(self.trace.steps)
                 self.history.record_rival_homes(self.trace.steps)
                 return find_violations(self.history)
