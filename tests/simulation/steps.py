@@ -24,6 +24,7 @@ from tests.simulation.world import simulate
 RUNS_MAX = 300
 TWO_DATACENTERS, BUSY = "two data centres", "busy"
 DELAY, SKEW, OPERATOR, LONG = "delay", "skew", "operator", "long faults"
+SHARDS, HASTY_DRAIN, NO_FAULTS, SINGLE = "shards", "hasty drain", "no faults", "single delivery"
 
 
 @dataclass(frozen=True)
@@ -47,7 +48,13 @@ class Step:
             SKEW: plan.skew_ms > 500,
             OPERATOR: plan.operations > 5,
             LONG: max(plan.lengths_s) > 5,
+            SHARDS: plan.shards > 1,
+            HASTY_DRAIN: not plan.drain_grace_ms,
+            NO_FAULTS: not plan.faults,
+            SINGLE: plan.single_delivery,
         }
+        if plan.single_delivery and SINGLE not in self.needs:
+            return False
         has = {*plan.queues, *plan.faults, f"{plan.lasting} for good", *chain(*plan.calls), *filter(traits.get, traits)}
         return all(has & ({need} if isinstance(need, str) else set(need)) for need in self.needs)
 
@@ -73,12 +80,21 @@ def answers(get=lambda *_: None):
     return becomes(answer)
 
 
+def _let_all_win(real):
+    async def remove(path, queue, deleted, began_s):
+        await real(path, queue, deleted, began_s)
+        return deleted
+
+    return remove
+
+
 PLAIN = (STANDARD, POOL)
 UNREACHED = ("cut_off_from_cache", "disturb_cache")
 EMPTIED = ("flush_cache", "kill_cache")
 MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
 _MARKS, _READ, _WRITE = "coherence.dirty_marks.", "coherence.read_path.ReadPath.", "coherence.write_path.WritePath."
 _FALLBACK, _SYNC = "coherence.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
+_DRAIN, _POP = "service.shard_drain.", "coherence.pop_path.PopPath."
 
 STEPS = {
     "dirty set": Step("coherence.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
@@ -139,6 +155,13 @@ STEPS = {
         lambda real: lambda router, _: real(router, inf),
         (FIFO, LONG, MOVED, ("pause_node", "lose_partition")),
     ),
+    "shards by group": Step("sharding.routing.is_routed_by_group", returns(False), (SHARDS, FIFO)),
+    "fill of new shards": Step("service.layout_update.prepare", answers(), (SHARDS, STANDARD, NO_FAULTS)),
+    "retirement of shards": Step(_DRAIN + "step", answers(), (SHARDS, STANDARD)),
+    "revival of shards": Step(_DRAIN + "_has_messages", returns(False), (HASTY_DRAIN, STANDARD)),
+    "delete before a pop": Step("coherence.pop_path.delete_from_store", answers(), (SINGLE, EMPTIED)),
+    "one winner of a pop": Step(_POP + "_remove", _let_all_win, (SINGLE, EMPTIED)),
+    "check of the arbiter": Step(_POP + "_is_arbiter", answers(lambda *_: True), (SINGLE, TWO_DATACENTERS)),
 }
 
 
