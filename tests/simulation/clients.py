@@ -72,6 +72,9 @@ class Clients:
     def _draw_layout(self) -> dict[str, str]:
         if self._shards == 1:
             return {}
+        if self._world.plan.is_autoscaled and self._name == STANDARD:
+            limits = {"cqs:shard-rate": str(self._rng.choice((1, 3))), "cqs:shard-latency": "20000"}
+            return limits | {SHARDS_TAG: f"1-{self._rng.randint(2, self._shards)}"}
         return {SHARDS_TAG: str(self._rng.randint(1, self._shards) if self._name == STANDARD else self._shards)}
 
     def list_producers(self) -> list:

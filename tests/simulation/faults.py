@@ -36,6 +36,13 @@ def kill_node(world: World, node: SimulatedNode):
 
 
 @contextmanager
+def kill_leader(world: World, node: SimulatedNode):
+    leaders = [one for one in world.list_serving(world.hosts) if one.engine.cluster.leadership.is_held]
+    with kill_node(world, leaders[0] if leaders else node):
+        yield
+
+
+@contextmanager
 def stop_node(world: World, node: SimulatedNode):
     node.stop()
     yield
@@ -97,6 +104,13 @@ def flush_cache(world: World, node: SimulatedNode):
 
 
 @contextmanager
+def stall_and_flush(world: World, node: SimulatedNode):
+    _pick_host(world, node).flush()
+    with pause_node(world, node):
+        yield
+
+
+@contextmanager
 def pause_cache(world: World, node: SimulatedNode):
     host = _pick_host(world, node)
     host.is_paused = True
@@ -150,7 +164,7 @@ FAULTS = [
     kill_node, stop_node, pause_node, cut_off_from_store, cut_off_from_cache, kill_cache, flush_cache, pause_cache,
     change_servers, disturb_store, disturb_cache, lose_partition,
 ]  # fmt: skip
-_BY_NAME = {fault.__name__: fault for fault in (*FAULTS, part_datacenters, move_traffic)}
+_BY_NAME = {fault.__name__: fault for fault in (*FAULTS, part_datacenters, move_traffic, kill_leader, stall_and_flush)}
 
 
 async def inject(world: World) -> None:

@@ -21,6 +21,7 @@ from cqs.node import bootstrap, heartbeat
 from cqs.receipt import Receipts
 from cqs.server import build_loops
 from cqs.service.engine import Engine, Tuning
+from cqs.sharding.policy import Periods
 from cqs.sharding.server_list import build_configured
 from cqs.store.coordination import Node
 from tests.simulation.cache import LinkConnector
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from tests.simulation.world import World
 
 RESTART_S = 1.0
+SCALING = Periods(out_ms=2_000, in_ms=2_000)
 STOP_TIMEOUTS_S = (0.001, 10.0)
 """Requests that take longer are cancelled."""
 
@@ -158,5 +160,5 @@ class SimulatedNode:
             receipts=Receipts(await store.secret()),
             listener=NullListener(),
             cluster=cluster,
-            tuning=Tuning(is_purge_wait_on=False),
+            tuning=Tuning(is_purge_wait_on=False, scaling=SCALING),
         )

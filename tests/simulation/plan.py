@@ -6,7 +6,6 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, replace
 
-from cqs.service.shard_drain import GRACE_MS
 from tests.simulation.faults import CALLS, FAULTS
 
 STANDARD, FIFO, POOL = "orders", "ledger.fifo", "jobs"
@@ -49,8 +48,10 @@ class Plan:
     """Of each new queue. An operator gives a standard queue other counts up to this one."""
     resizes: int = 0
     """About how often."""
-    drain_grace_ms: int = GRACE_MS
-    """A shorter one stands for a node that stalls for longer than a run lasts."""
+    is_autoscaled: bool = False
+    """The counts are the tops of ranges."""
+    is_drain_hasty: bool = False
+    """Empty shards are retired at once, so that sends come late, as they would from a node that stalls for long."""
     single_delivery: str = ""
     """How consumers get it: BY_TAG, BY_POP, or "" = they don't."""
 
@@ -70,20 +71,30 @@ def draw_plan(seed: int) -> Plan:
         plan = replace(plan, faults=(), lasting="")
     if kind < 0.85:
         plan = _add_shards(rng, plan)
-    if kind >= 0.8:
-        queues = (STANDARD,) if POOL in plan.queues else plan.queues
-        plan = replace(plan, queues=queues, single_delivery=rng.choice((BY_TAG, BY_POP)))
-    return plan
+    return _add_single_delivery(rng, plan) if kind >= 0.8 else plan
 
 
 def _add_shards(rng: random.Random, plan: Plan) -> Plan:
-    return replace(
+    plan = replace(
         plan,
         queues=rng.choice((plan.queues, (STANDARD,))),
         shards=rng.choice((2, 3, 4)),
         resizes=rng.choice((3, 6, 12)),
-        drain_grace_ms=rng.choice((GRACE_MS, 2_000, 0)),
+        is_drain_hasty=rng.random() < 0.7,
     )
+    if STANDARD not in plan.queues or rng.random() < 0.7:
+        return plan
+    faults = (*plan.faults, "kill_leader") if plan.faults else ()
+    return replace(plan, is_autoscaled=True, resizes=1, faults=faults, calls=(("save",), *plan.calls[1:]))
+
+
+def _add_single_delivery(rng: random.Random, plan: Plan) -> Plan:
+    """Two pops meet only if one is held up while its cache is replaced."""
+    if plan.faults and rng.random() < 0.5:
+        faults = (*plan.faults, "stall_and_flush")
+        plan = replace(plan, faults=faults, calls=(("delete", "remove"), ("read",), *plan.calls[2:]))
+    queues = (STANDARD,) if POOL in plan.queues else plan.queues
+    return replace(plan, queues=queues, single_delivery=rng.choice((BY_TAG, BY_POP)))
 
 
 def _draw_cluster(rng: random.Random) -> Plan:

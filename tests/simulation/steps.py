@@ -49,7 +49,7 @@ class Step:
             OPERATOR: plan.operations > 5,
             LONG: max(plan.lengths_s) > 5,
             SHARDS: plan.shards > 1,
-            HASTY_DRAIN: not plan.drain_grace_ms,
+            HASTY_DRAIN: plan.is_drain_hasty,
             NO_FAULTS: not plan.faults,
             SINGLE: plan.single_delivery,
         }
@@ -159,8 +159,7 @@ STEPS = {
     "fill of new shards": Step("service.layout_update.prepare", answers(), (SHARDS, STANDARD, NO_FAULTS)),
     "retirement of shards": Step(_DRAIN + "step", answers(), (SHARDS, STANDARD)),
     "revival of shards": Step(_DRAIN + "_has_messages", returns(False), (HASTY_DRAIN, STANDARD)),
-    "delete before a pop": Step("coherence.pop_path.delete_from_store", answers(), (SINGLE, EMPTIED)),
-    "one winner of a pop": Step(_POP + "_remove", _let_all_win, (SINGLE, EMPTIED)),
+    "one winner of a pop": Step(_POP + "_remove", _let_all_win, (SINGLE, "stall_and_flush")),
     "check of the arbiter": Step(_POP + "_is_arbiter", answers(lambda *_: True), (SINGLE, TWO_DATACENTERS)),
 }
 

@@ -10,10 +10,12 @@ import random
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from unittest import mock
 
 from cqs.errors import CqsError
 from cqs.queue import QueueName
+from cqs.service.shard_rules import read_sla
 from tests.simulation import faults
 from tests.simulation.cache import CacheHost
 from tests.simulation.checks import Violation, find_violations
@@ -35,6 +37,7 @@ START_S_MAX = 60
 STEPS_SHOWN = 60
 _RARER_POLLS = {"cqs.service.revisibility.PAUSE_MAX_MS": 1_000, "cqs.node.statistics.LAG_PERIOD_S": 60.0}
 """Idle polls would take most of the time."""
+_HASTY_DRAIN = {"cqs.service.shard_drain.GRACE_MS": 0, "cqs.service.shard_drain.STEP_S": 0.3}
 
 
 class World:
@@ -124,7 +127,7 @@ class World:
                 "a send never succeeds": not all(task.done() for task in producers),
                 "a mark keeps stopping the FIFO queue": self._is_fifo_marked(),
                 "a node never learns of a change of a queue": self._is_any_outdated(),
-                "an empty shard is never retired": self._is_any_draining(),
+                "a queue keeps shards that it does not need": self._has_spare_shards(),
             }
             if self._list_errors() or not any(problems.values()):
                 if self.plan.single_delivery:
@@ -139,9 +142,9 @@ class World:
         stored = finish(self.keyspace.replicas[self.traffic[0]].queues())
         return any(queue not in stored for node in self.nodes.values() if node.engine for queue in node.engine.registry)
 
-    def _is_any_draining(self) -> bool:
+    def _has_spare_shards(self) -> bool:
         stored = finish(self.keyspace.replicas[self.traffic[0]].queues())
-        return any(queue.layout and queue.layout.readable != queue.layout.writable for queue in stored)
+        return any(queue.readable_count != read_sla(queue).low for queue in stored)
 
     def _is_fifo_marked(self) -> bool:
         replica = self.keyspace.replicas[self.traffic[0]]
@@ -170,17 +173,20 @@ class Outcome:
 
 
 @contextmanager
-def polling_rarely() -> Iterator[None]:
+def _patching(values: dict[str, float]) -> Iterator[None]:
     with ExitStack() as stack:
-        for name, value in _RARER_POLLS.items():
+        for name, value in values.items():
             stack.enter_context(mock.patch(name, value))
         yield
+
+
+polling_rarely = partial(_patching, _RARER_POLLS)
 
 
 def simulate(seed: int) -> Outcome:
     world = World(random.Random(seed), draw_plan(seed))
     try:
-        with polling_rarely(), mock.patch("cqs.service.shard_drain.GRACE_MS", world.plan.drain_grace_ms):
+        with polling_rarely(), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
             return Outcome(seed, world, world.run(world.play()))
     except Exception as error:
         error.add_note(f"Seed {seed}. To repeat: make simulate SEED={seed}")
