@@ -24,7 +24,7 @@ from tests.sdk.server_process import ServerProcess
 from tests.sdk.sharded import SHARDED, give_shards
 
 ACCOUNT = "000000000000"
-ALWAYS_SHARDED = ("test_flow.py", "test_many_producers.py", "test_purge.py")
+ALWAYS_SHARDED = ("test_many_producers.py", "test_purge.py")
 """Files of the behaviour suite that `make test` also runs with shards."""
 _serial = itertools.count(1)
 

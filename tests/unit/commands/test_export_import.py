@@ -11,10 +11,12 @@ import pytest
 
 from cqs.commands.copying import peek_all
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.queue import QueueName
 from tests.protocol.extension_world import told
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import make_world
 from tests.unit.commands.test_server_commands import Shell
+from tests.unit.service.test_shards import HIGH_THROUGHPUT, key_on, receive_all
 
 VERSION_1 = Path(__file__).parents[2] / "compat" / "exports" / "version-1.jsonl"
 LINES = VERSION_1.read_text().splitlines(keepends=True)
@@ -205,3 +207,16 @@ async def test_strict_server_copies_only_queues() -> None:
         assert "line 5: messages need a CQS without --strict" in await failure(shell, "import", str(VERSION_1))
         queues = await shell.text("export", "--no-messages")
         assert await Shell(shell.node, "111122223333").json("import", given=queues) == {"Queues": 5, "Messages": 0}
+
+
+async def test_a_fifo_queue_is_copied_with_its_shards_and_the_order_of_its_groups(shell: Shell) -> None:
+    bench, other = shell.node.world.bench, Shell(shell.node, "111122223333")
+    queue = await bench.create("steps.fifo", {"cqs:shards": "4"}, **HIGH_THROUGHPUT)
+    for number in range(12):
+        await bench.send(queue, f"{number % 4}{number:02}", group=key_on(number % 4, 4))
+
+    await other.run("import", given=(await shell.run("export", "steps.fifo")).stdout)
+
+    copied = await receive_all(bench, bench.engine.registry.find(QueueName("111122223333", "steps.fifo")))
+    found = [f"{one.shard}{one.message.body[1:]}" for one in copied]
+    assert sorted(found, key=lambda one: one[0]) == sorted(f"{number % 4}{number:02}" for number in range(12))

@@ -245,3 +245,16 @@ async def test_tenants_and_zones_are_listed_and_limits_are_set(here):
     assert not (await here.json("tenants", "jobs", "acme", "--resume"))["Limits"].get("Paused")
     assert (await here.run("tenants", "jobs", "--pause")).exit_code == 2
     assert (await here.run("tenants", "jobs", "acme", "--weight", "0")).exit_code == 1
+
+
+async def test_tenants_move_between_pools_with_different_numbers_of_shards(here):
+    for name, count in (("four", 4), ("three", 3)):
+        await here.text("create", name, "-t", "cqs:pool=true", "-t", f"cqs:shards={count}")
+    source, target = Pool(here, "four"), Pool(here, "three")
+
+    for tenant in "015":
+        await source.send(f"{tenant}/zone", tenant, key="k")
+        await here.text("move-tenant", "four", tenant, "--to", "three")
+        await target.send(f"{tenant}/zone", "a repeat", key="k")
+
+    assert (await source.peek(), [one["Body"] for one in await target.peek()]) == ([], list("015"))

@@ -65,12 +65,12 @@ async def test_declared_queues_that_can_not_be_made_are_an_error(tmp_path: Path)
     assert "VisibilityTimeout" in told
 
 
-async def store_queues(folder: Path, *names: str) -> None:
+async def store_queues(folder: Path, *names: str, tags: dict[str, str] | None = None) -> None:
     store = SqliteStore(folder, SystemClock(), has_writer_process=False)
     await store.open()
     bench = await make_bench()
     for name in names:
-        await store.create(await bench.create(name))
+        await store.create(await bench.create(name, tags))
     await store.close()
 
 
@@ -93,6 +93,18 @@ async def test_dead_letter_queue_must_be_declared_or_stored(tmp_path: Path, refe
     await store_queues(tmp_path / "data", "old")
     assert await errors_of(flags, file) == []
     assert [queue.key.name for queue in probe.read_definitions(tmp_path / "data")[0]] == ["old"]
+
+
+async def test_a_declared_number_of_shards_must_fit_the_stored_pool(tmp_path: Path) -> None:
+    file, flags = tmp_path / "cqs.toml", {"data_dir": str(tmp_path / "data"), "account": ACCOUNT}
+    await store_queues(tmp_path / "data", "a", tags={"cqs:pool": "true", "cqs:shards": "4"})
+    declared = '[[queue]]\nname = "a"\ntags = { "cqs:pool" = "true", "cqs:shards" = "%d" }'
+
+    file.write_text(declared % 4)
+    assert await errors_of(flags, file) == []
+    file.write_text(declared % 2)
+    (found,) = await errors_of(flags, file)
+    assert "chosen when it is created" in found.text
 
 
 async def test_declared_user_that_is_stored_in_another_account_is_an_error(tmp_path: Path) -> None:
