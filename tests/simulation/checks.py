@@ -50,7 +50,7 @@ def find_lost(history: History) -> Iterator[Violation]:
 
 def _may_be_lost_by_pop(history: History, send: Send) -> bool:
     return any(
-        fault.began <= pop.ended and taken <= fault.ended
+        fault.began <= pop.ended and pop.began <= fault.ended
         for taken in history.takes[send.message_id]
         for pop in history.pops
         if pop.queue == send.queue and pop.began <= taken <= pop.ended

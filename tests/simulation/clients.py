@@ -146,15 +146,22 @@ class Clients:
     async def _pop(self, name: str, request: ReceiveRequest) -> list | None:
         call = Call(queue=name, began=self._loop.ms)
         self._history.pops.append(call)
-        held = await self._receive(name, request)
+
+        async def pop(*arguments, **named):
+            try:
+                return await receive(*arguments, **named)
+            finally:
+                call.ended = self._loop.ms
+
+        held = await self._receive(name, request, pop)
         call.ended = self._loop.ms
         self._history.popped += [delivery for delivery, _ in held or ()]
         return held
 
-    async def _receive(self, name: str, request: ReceiveRequest) -> list | None:
+    async def _receive(self, name: str, request: ReceiveRequest, work=receive) -> list | None:
         call = Call(queue=name, began=self._loop.ms)
         try:
-            answer = await self._call(call, "receive", partial(receive, request=request, is_still_wanted=lambda: True))
+            answer = await self._call(call, "receive", partial(work, request=request, is_still_wanted=lambda: True))
         except CqsError:
             return None
         held, number = [], next(self._numbers)

@@ -85,7 +85,7 @@ class History:
     changes: list[Change] = field(default_factory=list)
     """Neither has those that were refused."""
     pops: list[Call] = field(default_factory=list)
-    """Receives with single delivery. Each ends when it is answered, fails or is given up."""
+    """Receives with single delivery. Each ends when both its client and its node are done with it."""
     popped: list[Delivery] = field(default_factory=list)
     """Those of the deliveries that they made."""
     purges: list[Call] = field(default_factory=list)
