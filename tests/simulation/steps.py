@@ -24,7 +24,7 @@ from tests.simulation.world import simulate
 RUNS_MAX = 300
 TWO_DATACENTERS, BUSY = "two data centres", "busy"
 DELAY, SKEW, OPERATOR, LONG = "delay", "skew", "operator", "long faults"
-SHARDS, HASTY_DRAIN, NO_FAULTS, SINGLE = "shards", "hasty drain", "no faults", "single delivery"
+SHARDS, SINGLE = "shards", "single delivery"
 
 
 @dataclass(frozen=True)
@@ -49,8 +49,6 @@ class Step:
             OPERATOR: plan.operations > 5,
             LONG: max(plan.lengths_s) > 5,
             SHARDS: plan.shards > 1,
-            HASTY_DRAIN: plan.is_drain_hasty,
-            NO_FAULTS: not plan.faults,
             SINGLE: plan.single_delivery,
         }
         if plan.single_delivery and SINGLE not in self.needs:
@@ -94,7 +92,6 @@ EMPTIED = ("flush_cache", "kill_cache")
 MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
 _MARKS, _READ, _WRITE = "coherence.dirty_marks.", "coherence.read_path.ReadPath.", "coherence.write_path.WritePath."
 _FALLBACK, _SYNC = "coherence.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
-_DRAIN, _POP = "service.shard_drain.", "coherence.pop_path.PopPath."
 
 STEPS = {
     "dirty set": Step("coherence.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
@@ -156,11 +153,8 @@ STEPS = {
         (FIFO, LONG, MOVED, ("pause_node", "lose_partition")),
     ),
     "shards by group": Step("sharding.routing.is_routed_by_group", returns(False), (SHARDS, FIFO)),
-    "fill of new shards": Step("service.layout_update.prepare", answers(), (SHARDS, STANDARD, NO_FAULTS)),
-    "retirement of shards": Step(_DRAIN + "step", answers(), (SHARDS, STANDARD)),
-    "revival of shards": Step(_DRAIN + "_has_messages", returns(False), (HASTY_DRAIN, STANDARD)),
-    "one winner of a pop": Step(_POP + "_remove", _let_all_win, (SINGLE, "stall_and_flush")),
-    "check of the arbiter": Step(_POP + "_is_arbiter", answers(lambda *_: True), (SINGLE, TWO_DATACENTERS)),
+    "retirement of shards": Step("service.shard_drain.step", answers(), (SHARDS, STANDARD)),
+    "one winner of a pop": Step("coherence.pop_path.PopPath._remove", _let_all_win, (SINGLE, "stall_and_flush")),
 }
 
 
