@@ -90,7 +90,7 @@ def _describe_excess(layout: Layout, load: Load, sla: Sla) -> str:
     shards = sorted(load.shards.items(), key=lambda item: -sla.weigh(item[1]))
     for shard, one in shards:
         if one.rate > sla.rate:
-            return f"Shard {shard} takes {one.rate:,.0f} messages a second; the limit is {sla.rate:,}."
+            return f"Shard {shard} takes {counted(round(one.rate), 'message')} a second; the limit is {sla.rate:,}."
         if one.bandwidth > sla.bandwidth:
             return f"Shard {shard} takes {one.bandwidth:,.0f} bytes a second; the limit is {sla.bandwidth:,}."
     for shard, one in shards:
@@ -125,8 +125,8 @@ def _spread(layout: Layout, history: Sequence[Sample], load: Load, sla: Sla) -> 
 
     unspread = [name for name in find_spread(load, sla, layout.writable) if layout.relocated.get(name) != SPREAD]
     if hot := [name for name in unspread if count_sent(name) > BURST_MAX]:
-        rate, added = load.producers[hot[0]].rate, dict.fromkeys(hot, SPREAD)
-        reason = f"Producer {hot[0]} sends {rate:,.0f} messages a second to one of {layout.writable} shards."
+        sent, added = counted(round(load.producers[hot[0]].rate), "message"), dict.fromkeys(hot, SPREAD)
+        reason = f"Producer {hot[0]} sends {sent} a second to one of {counted(layout.writable, 'shard')}."
         yield _Plan(Step.SPREAD, layout.writable, added | layout.relocated | added, reason)
 
 
