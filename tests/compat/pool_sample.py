@@ -8,17 +8,13 @@ the result. Never record one again, or edit its files.
 
 from __future__ import annotations
 
-import json
-import shutil
 import sys
-import tempfile
 import time
-from pathlib import Path
 from typing import Any
 
 import boto3
 
-from tests.compat.server import ACCOUNT, HERE, KEY, Server, wait_until
+from tests.compat.server import ACCOUNT, HERE, KEY, Server, record_sample, wait_until
 
 POOLS = HERE / "pools"
 HOUR_MS = 3_600_000
@@ -127,14 +123,5 @@ def check_pool(server: Server, pool: str, expected: dict[str, Any]) -> None:
     assert drain() == [("paused", "paused")]
 
 
-def main(name: str) -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        with Server(Path(directory), {"journal": "off"}) as server:
-            expected = write_pool(server, "jobs")
-        shutil.copytree(Path(directory, "data"), POOLS / name / "data", ignore=shutil.ignore_patterns("log", "ballast"))
-    expected["stopped_ms"] = time.time_ns() // 1_000_000
-    (POOLS / name / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
-
-
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    record_sample(POOLS / sys.argv[1], lambda server: write_pool(server, "jobs"))

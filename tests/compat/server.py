@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import os
 import secrets
+import shutil
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing
@@ -96,7 +98,7 @@ class Server(Started):
     def call(self, action: str, queue: str = "", key: tuple[str, str] = KEY, **members: object) -> Any:
         """Calls an action in the JSON protocol, signed with `key`, and returns its result. Raises Rejected."""
         body = json.dumps(members | ({"QueueUrl": f"{self.endpoint}/{ACCOUNT}/{queue}"} if queue else {}))
-        response = self.request("POST", "/", body, self._sign(action, body, key))
+        response = self.request("POST", "/", body, self.sign(action, body, key))
         result = json.loads(response.text or "{}")
         if response.status != 200:
             raise Rejected(f"{result['__type'].rpartition('#')[2]}: {result.get('message')}")
@@ -110,7 +112,7 @@ class Server(Started):
     def peek(self, queue: str, state: str) -> list[Any]:
         return list(self.call("PeekMessages", queue, State=state, MaxResults=100).get("Messages", []))
 
-    def _sign(self, action: str, body: str, key: tuple[str, str]) -> dict[str, str]:
+    def sign(self, action: str, body: str, key: tuple[str, str] = KEY) -> dict[str, str]:
         now = datetime.fromtimestamp(self._now_ms / 1_000, UTC) if self._now_ms else datetime.now(UTC)
         timestamp = f"{now:%Y%m%dT%H%M%SZ}"
         headers = {
@@ -137,6 +139,24 @@ def create_keyspace(ring: Ring, source: Path, directory: Path) -> dict[str, obje
     }
     Server(directory, settings, source).run("schema", "apply")
     return settings
+
+
+def record_sample(target: Path, write: Callable[[Server], dict[str, Any]]) -> None:
+    """Stores the data directory that `write` leaves, and what it returns."""
+    with tempfile.TemporaryDirectory() as directory:
+        with Server(Path(directory), {"journal": "off"}) as server:
+            expected = write(server)
+        shutil.copytree(Path(directory, "data"), target / "data", ignore=shutil.ignore_patterns("log", "ballast"))
+    expected["stopped_ms"] = time.time_ns() // 1_000_000
+    (target / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
+
+
+def copy_sample(source: Path, directory: Path) -> dict[str, Any]:
+    """Copies what `record_sample` stored into a server's directory, and returns what was expected."""
+    shutil.copytree(source, directory, dirs_exist_ok=True)
+    for path in directory.rglob("*"):
+        path.chmod(0o700 if path.is_dir() else 0o600)  # as they were written; git does not keep that
+    return json.loads((directory / "expected.json").read_bytes())
 
 
 def wait_until(condition: Callable[[], Any]) -> Any:

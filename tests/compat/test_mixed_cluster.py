@@ -16,6 +16,7 @@ import redis
 from tests.compat.pool_sample import check_pool, write_pool
 from tests.compat.record import list_releases
 from tests.compat.server import ACCOUNT, Rejected, Server, create_keyspace, export, wait_until
+from tests.compat.shard_sample import check_shards, write_shards
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
@@ -240,3 +241,31 @@ def test_node_without_pools_prevents_them_and_if_it_starts_later_harms_none(tmp_
             with redis.Redis(unix_socket_path=cache.path) as client:
                 client.flushall()  # so that what is checked is what the store has
             check_pool(new, "jobs", expected)
+
+
+@pytest.mark.parametrize("release", ["fdeccc1", "5185324"])
+def test_node_without_shards_prevents_them_and_if_it_starts_later_harms_none(release, tmp_path, cassandra_ring):
+    source = export(release, tmp_path)
+    with RedisProcess() as cache:
+        settings = create_keyspace(cassandra_ring, source, tmp_path) | {"redis": cache.url}
+        old, new = Server(tmp_path / "old", settings, source), Server(tmp_path / "new", settings)
+        new.run("schema", "apply")
+        with old, new:
+            plain = create_queue(old, new)
+            for tags in ({"cqs:shards": "2"}, {"cqs:shards": "1-2"}, {"cqs:delivery": "single"}):
+                with pytest.raises(Rejected, match=r"^UnsupportedOperation"):
+                    new.call("TagQueue", plain, Tags=tags)
+            old.stop()
+            wait_until(lambda: new.call("CreateQueue", QueueName="first", tags={"cqs:shards": "2"}))
+            expected = write_shards(new)
+
+            old.start()
+            for queue in ("draining", "once"):
+                for action in ("ReceiveMessage", "PurgeQueue", "DeleteQueue"):
+                    with pytest.raises(Rejected, match=r"^ServiceUnavailable"):
+                        old.call(action, queue)
+            send(old, plain, "other queues are served")
+            assert receive_one(new, plain)["Body"] == "other queues are served"
+            with redis.Redis(unix_socket_path=cache.path) as client:
+                client.flushall()  # so that what is checked is what the store has
+            check_shards(new, expected)

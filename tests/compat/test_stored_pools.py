@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-import json
-import shutil
-
 import pytest
 
 from deploy.cluster.api_node import ApiFailed
 from tests.compat.pool_sample import POOLS, check_pool, write_pool
-from tests.compat.server import Server, export
+from tests.compat.server import Server, copy_sample, export
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["format-2"])
 def test_pool_has_its_limits_keys_leases_and_order(name, tmp_path):
-    shutil.copytree(POOLS / name, tmp_path, dirs_exist_ok=True)
-    for path in tmp_path.rglob("*"):
-        path.chmod(0o700 if path.is_dir() else 0o600)  # as they were written; git does not keep that
-    expected = json.loads((tmp_path / "expected.json").read_bytes())
+    expected = copy_sample(POOLS / name, tmp_path)
 
     with Server(tmp_path, {}, now_ms=expected["stopped_ms"] + 1_000) as server:
         check_pool(server, "jobs", expected)
