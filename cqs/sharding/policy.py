@@ -90,7 +90,7 @@ def _describe_excess(layout: Layout, load: Load, sla: Sla) -> str:
     shards = sorted(load.shards.items(), key=lambda item: -sla.weigh(item[1]))
     for shard, one in shards:
         if one.rate > sla.rate:
-            return f"Shard {shard} takes {counted(round(one.rate), 'message')} a second; the limit is {sla.rate:,}."
+            return f"Shard {shard} takes {counted(round(one.rate), 'message')} a second; the limit is {sla.rate}."
         if one.bandwidth > sla.bandwidth:
             return f"Shard {shard} takes {one.bandwidth:,.0f} bytes a second; the limit is {sla.bandwidth:,}."
     for shard, one in shards:

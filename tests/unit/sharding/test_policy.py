@@ -62,7 +62,7 @@ def test_a_scale_out_waits_a_minute_and_moves_the_most_productive_producers():
     play = Play().run(MINUTE_S, rates)
     assert play.steps == []
     assert play.run(5, rates).steps == [("scale-out", 2)]
-    assert play.decisions[0].reason == "Shard 0 takes 1,200 messages a second; the limit is 1,000."
+    assert play.decisions[0].reason == "Shard 0 takes 1200 messages a second; the limit is 1000."
     assert [name for name in rates if locate_producer(play.layout, name) == 1] == ["a", "b"]
 
 
