@@ -32,7 +32,7 @@ class EventListener(Protocol):
     def received_nothing(self, queue: Queue) -> None: ...
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        """A receive's response reached nobody."""
+        """A receive's response reached nobody. Those with `is_pop` are deleted all the same."""
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         """`begun_ms`: the earliest time at which they may have been gone, where order depends on it (FIFO); 0 = now."""

@@ -91,6 +91,9 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """With `uid`: the queue's incarnation and how often it had been purged."""
     is_fifo: bool = False
     is_pool: bool = False
+    is_single_delivery: bool = False
+    shard: int = 0
+    """Sequence numbers and receive numbers are comparable only within a shard."""
     address: str = ""
     """The message's address as text, which is its message id unless the message was moved; globally unique."""
     message_id: str = ""
@@ -118,12 +121,15 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """Position in the order of receives: a counter of the cache, not a clock. hidden: that of the receive, as is
     `received_ms`."""
     receive_count: int = 0
+    is_pop: bool = False
+    """received: the receive has deleted the message. given_back: it has, and the message reached nobody."""
     received_ms: int = 0
     """By the cache's clock, as is `hidden_until_ms`. received_nothing: the last time, by the node's clock."""
     hidden_until_ms: int = 0
     to_queue: str = ""
     to_uid: int = 0
     to_generation: int = 0
+    to_shard: int = 0
     to_address: str = ""
     count: int = 0
     """received_nothing, revealed: how often. dropped_events: how many. pruned: files. closed: events before."""

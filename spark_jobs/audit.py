@@ -28,7 +28,7 @@ from spark_jobs.checks.deliveries import (
 )
 from spark_jobs.checks.fairness import measure_fairness, measure_tenants
 from spark_jobs.checks.fifo import find_fifo_violations
-from spark_jobs.checks.findings import Kind, Totals
+from spark_jobs.checks.findings import Kind, Totals, is_kind
 from spark_jobs.checks.groups import COUNTS, GROUPS, group_figures, group_latencies, select_lost, without_loss
 from spark_jobs.checks.latency import HOUR_MS, choose_span, count_receives, distribution, figures_over_time
 from spark_jobs.checks.lifecycles import (
@@ -56,10 +56,13 @@ from spark_jobs.checks.order import (
     IS_PLACED,
     ORDER_RECEIVED,
     ORDER_SENT,
+    SHARD,
+    average_order,
     measure_order,
     measure_order_by,
     rank_messages,
 )
+from spark_jobs.checks.pops import HAS_POPS, find_lost_to_pops, find_popped_twice, with_lost_to_pops
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled, reconcile
 from spark_jobs.checks.verdict import Verdict, decide_verdict
 from spark_jobs.checks.window import Window, count_too_old, filter_by_time, filter_findings, filter_messages
@@ -142,14 +145,14 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
             build_simple_transitions(select_eventful(message_events.where("is_fifo"), sums, "left_anti")), transitions
         )
         there = materialize(stored, f"{output}/stage/stored") if stored is not None else None
-        parts = _findings(journal, transitions, fifo, lifecycles, there, rules)
+        parts = _findings(journal, transitions, fifo, lifecycles, there, rules, stage)
         found = write_parquet(
             filter_findings(parts, message_events, lifecycles, window, has_store=there is not None),
             f"{output}/findings",
         )
         lifecycles, events = filter_messages(lifecycles, window), filter_by_time(journal.events, window)
         told = filter_by_time(transitions, window, "time_ms")
-        places = rank_messages(lifecycles.where(IS_PLACED), ["uid"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/order")
+        places = rank_messages(lifecycles.where(IS_PLACED), SHARD, ORDER_SENT, ORDER_RECEIVED, f"{stage}/order")
         lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
         groups = _groups(events, lifecycles, found, places, stage, lost_kinds)
         tables = _tables(told, lifecycles, found, places, output, rules) | _pool_tables(lifecycles, output)
@@ -159,10 +162,9 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
     write_parquet(journal.bad, f"{output}/bad_lines")
     totals = _totals(found, lost_kinds, groups["queues"])
     if totals.found and not rules.has_all_nodes:
-        totals = replace(
-            totals,
-            signs=count_missing_node_signs(events, filter_by_time(journal.events, window, "received_ms"), lifecycles),
-        )
+        taken = filter_by_time(journal.events, window, "received_ms")
+        others = lifecycles.join(found.where(is_kind(Kind.LOST_TO_POP)), "address", "left_anti")
+        totals = replace(totals, signs=count_missing_node_signs(events, taken, others))
     if skew_ms > rules.skew_ms:
         totals = replace(totals, skew_ms=skew_ms)
     if window is not None and totals.of(Kind.LOST):
@@ -198,6 +200,7 @@ def _findings(
     lifecycles: DataFrame,
     stored: DataFrame | None,
     rules: Rules,
+    stage: str,
 ) -> DataFrame:
     events = journal.events
     parts = [
@@ -214,14 +217,29 @@ def _findings(
     if stored is not None:
         parts.append(reconcile(lifecycles, stored))
     parts.append(find_never_stored(events, lifecycles, stored))
+    found = union_all(*parts)
+    if not events.where(HAS_POPS).isEmpty():
+        found = _with_pops(materialize(found, f"{stage}/before_pops"), journal, lifecycles, stored, rules)
     return drop_explained(
-        union_all(*parts),
+        found,
         events,
         journal.began_ms,
         skew_ms=rules.skew_ms,
         is_drained=rules.is_drained,
         has_store=stored is not None,
     )
+
+
+def _with_pops(
+    found: DataFrame, journal: Journal, lifecycles: DataFrame, stored: DataFrame | None, rules: Rules
+) -> DataFrame:
+    """The open file of a running server is no sign of a kill."""
+    integrity = rules.window.classify_gaps(journal.integrity) if rules.window else journal.integrity
+    gaps = [*integrity.before, *integrity.gaps, *integrity.after]
+    gone = [Kind.LOST] if stored is not None else [Kind.NOT_RECEIVED] * rules.is_drained
+    missing = found.where(is_kind(*gone)).select("address")
+    lost = find_lost_to_pops(lifecycles, journal.events, missing, gaps, rules.skew_ms)
+    return union_all(with_lost_to_pops(found, lost), find_popped_twice(lifecycles))
 
 
 def _groups(
@@ -233,10 +251,14 @@ def _groups(
     lost_kinds: Sequence[Kind],
 ) -> dict[str, DataFrame]:
     first = lifecycles.where(IS_PLACED)
-    order = materialize(measure_order(places, ["uid"], f"{stage}/order"), f"{stage}/by_queue")
+    order = materialize(measure_order(places, SHARD, f"{stage}/order"), f"{stage}/by_queue")
     groups = {}
     for name, by in GROUPS.items():
-        ranked = order if by == QUEUE else measure_order_by(order, first, by, f"{stage}/order_{name}")
+        ranked = (
+            average_order(order, ["uid"], F.sum("longest").alias("longest"))
+            if by == QUEUE
+            else measure_order_by(order, first, by, f"{stage}/order_{name}")
+        )
         called = count_receives(events, ["uid"]) if by == QUEUE else None
         placed = ranked.withColumnRenamed("messages", "placed")
         figures = group_figures(lifecycles, found, by, order=placed, called=called, lost_kinds=lost_kinds)

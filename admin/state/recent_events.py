@@ -85,7 +85,8 @@ class RecentEvents(NullListener):
         name = EventName.FROM_STORE if is_from_store else EventName.RECEIVED
         first = received[0]
         addresses = tuple([one.address for one in received])
-        self._ring.append(_Call(first.received_ms, name, queue.uid, addresses, receiver_id, first.hidden_until_ms))
+        until_ms = 0 if first.is_pop else first.hidden_until_ms
+        self._ring.append(_Call(first.received_ms, name, queue.uid, addresses, receiver_id, until_ms))
         self._count(queue.uid, receiver_id, len(received))
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:

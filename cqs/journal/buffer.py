@@ -49,6 +49,7 @@ LINES_MAX = 1_000
 _ATTRIBUTES = {RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE}
 _OF_A_RECEIVE = ("sent_ms", "receive_number", "receive_count", "received_ms", "hidden_until_ms")
 _ORDER = {"tenant": "", "sequence": 0}
+_RARE_OF_A_RECEIVE = _ORDER | {"is_pop": False}
 _RARE_OF_A_SEND = _ORDER | {"visible_ms": 0, "message_id": "", "attributes": None}
 _NAMES = {
     EventName.DEDUPLICATED: ("address",),
@@ -147,8 +148,8 @@ class _Receives(EventBatch):
     def add(self, queue: Queue, things: Sequence[Received], common: Any) -> None:
         addresses, digests, numbers = self.things, self._digests, self._numbers
         for one in things:
-            if one.group or one.sequence:
-                self._rare[len(addresses)] = one.group or "", one.sequence if queue.settings.is_fifo else 0
+            if one.group or one.sequence or one.is_pop:
+                self._rare[len(addresses)] = one.group or "", one.sequence if queue.settings.is_fifo else 0, one.is_pop
             if (message := one.message) is not None:
                 digests += message.md5 or _digest_of(message.body)
             addresses.append(one.address)
@@ -160,7 +161,7 @@ class _Receives(EventBatch):
     def fields(self) -> Fields:
         numbers = {name: self._numbers[at :: len(_OF_A_RECEIVE)] for at, name in enumerate(_OF_A_RECEIVE)}
         digests = b"" if self._event == EventName.GIVEN_BACK else self._digests
-        return {"address": self.things, "md5": digests, **numbers, **self._of_rare(_ORDER)}
+        return {"address": self.things, "md5": digests, **numbers, **self._of_rare(_RARE_OF_A_RECEIVE)}
 
 
 def _digest_of(body: str) -> bytes:
@@ -275,7 +276,7 @@ def _indexed(queues: Sequence[Queue]) -> tuple[list[Place], list[int]]:
         if queue is not last:
             last, index = queue, known.setdefault(id(queue), len(places))
             if index == len(places):
-                kind = queue.settings.is_fifo, queue.pool is not None
-                places.append((queue.account, queue.name, queue.uid, queue.generation, *kind))
+                kind = queue.settings.is_fifo, queue.pool is not None, queue.is_single_delivery
+                places.append((queue.account, queue.name, queue.uid, queue.generation, *kind, queue.shard))
         indexes.append(index)
     return places, indexes

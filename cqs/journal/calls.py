@@ -28,8 +28,9 @@ from cqs.events import Line
 _FORMAT = 2
 Fields = dict[str, Any]
 """By name, the values of several events."""
-Place = tuple[str, str, int, int, bool, bool]
-"""A queue: account, name, uid, generation, whether it is FIFO, whether it is a pool."""
+Place = tuple[str, str, int, int, bool, bool, bool, int]
+PLACE = ("account", "queue", "uid", "generation", "is_fifo", "is_pool", "is_single_delivery", "shard")
+"""The fields of a Place, which is a queue or one of its shards."""
 Group = tuple[int, bytes, Fields]
 RAW = ("address", "to_address", "md5", "attributes")
 """Fields that take work to write, which is left to the recorder: addresses as numbers; digests, joined; and the

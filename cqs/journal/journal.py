@@ -119,7 +119,7 @@ class Journal:
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         chosen = [(old, new) for old, new in messages if self._is_chosen(old) or self._is_chosen(new.address)]
-        self.buffer.put(EventName.MOVED, source, chosen, (target.name, target.uid, target.generation))
+        self.buffer.put(EventName.MOVED, source, chosen, (target.name, target.uid, target.generation, target.shard))
 
     def purged(self, queue: Queue) -> None:
         self.buffer.put(EventName.PURGED, queue, [None])

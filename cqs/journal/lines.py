@@ -26,7 +26,7 @@ import msgspec
 
 from cqs.events import COLUMNS, INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE, STATED_MAX, VERSION, EventName, Line
 from cqs.ids import joined_texts
-from cqs.journal.calls import CALL, Fields, Pack, Place, encode_members, shortened, to_columns
+from cqs.journal.calls import CALL, PLACE, Fields, Pack, Place, encode_members, shortened, to_columns
 from cqs.util.crc import crc32
 
 _DIGEST_BYTES = 16
@@ -38,7 +38,7 @@ Call = tuple[int, int, int, Place, Any]
 def of_calls(event: str, calls: Sequence[Call]) -> Fields:
     """Number, time, queue and shared values of each event."""
     firsts, sizes, at_ms, queues, common = zip(*calls, strict=True)
-    where = _named(("account", "queue", "uid", "generation", "is_fifo", "is_pool"), queues)
+    where = _named(PLACE, queues)
     columns = shortened({"at_ms": at_ms} | where | _of_common(event, common, firsts))
     if sum(sizes) == len(sizes):
         return {"number": firsts} | columns
@@ -67,7 +67,7 @@ def _of_common(event: str, common: Sequence[Any], firsts: Sequence[int]) -> Fiel
         case EventName.DELETED:
             return {"begun_ms": common}
         case EventName.MOVED:
-            return _named(("to_queue", "to_uid", "to_generation"), common)
+            return _named(("to_queue", "to_uid", "to_generation", "to_shard"), common)
     return {}
 
 

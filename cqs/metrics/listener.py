@@ -49,7 +49,7 @@ class MetricsListener:
         self._of(queue).empty_receives += 1
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        self._of(queue).given_back += len(received)
+        self._of(queue).given_back += sum(not one.is_pop for one in received)
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         stats = self._by_uid.get(queue.uid) or self._queues.meet(queue)

@@ -31,6 +31,7 @@ _LIFECYCLE = [
     *("address", *QUEUE, "generation", "is_fifo", "tenant", "sequence", "run", "sender", "index", "is_known"),
     *("is_arrival", *BODY, "md5", "sent_ms", "visible_ms", "deliveries", "first_place", "first_received_ms"),
     *("received_md5_min", "received_md5_max", "deleted_ms", "expired_ms", "moved_ms", "is_pool"),
+    *("shard", "pops"),
 ]
 GONE_MS = 60_000
 """A purge or queue deletion takes up to this long (SQS); a send acknowledged after that went to an existing queue."""
@@ -66,7 +67,7 @@ def summarize_messages(message_events: DataFrame) -> DataFrame:
             *[F.max(name).alias(name) for name in ("uid", "is_fifo", "sequence", "index")],
             *[at_start(name) for name in ("generation", *_LABEL)],
             *_begin_columns(begins),
-            _is_pool(),
+            *_kind_columns(),
             F.count_if(receives).alias("receives"),
             F.count_if(is_event(EventName.GIVEN_BACK)).alias("given_back"),
             F.min(hide_ms()).alias("hide_ms"),
@@ -102,7 +103,7 @@ def build_lifecycles(transitions: DataFrame) -> DataFrame:
         .agg(
             *[at_start(name) for name in names],
             *_begin_columns(begins),
-            _is_pool(),
+            *_kind_columns(),
             F.max(F.when(begins, F.col("md5"))).alias("md5"),
             F.count_if(delivers).alias("deliveries"),
             F.min(F.when(delivers, F.col("receive_number"))).alias("first_place"),
@@ -185,11 +186,21 @@ def _begin_columns(begins: Column) -> list[Column]:
     ]
 
 
-def _is_pool() -> Column:
-    """By any event, since a queue may become a pool while the message waits. Null in a stream's older state."""
-    return F.coalesce(F.max("is_pool"), F.lit(False)).alias("is_pool")
+def _kind_columns() -> list[Column]:
+    """`is_pool` is by any event, since a queue may become a pool while the message waits. The events of a stream's
+    older state have nulls here."""
+    return [
+        F.coalesce(F.max("is_pool"), F.lit(False)).alias("is_pool"),
+        F.coalesce(F.max("shard"), F.lit(0)).alias("shard"),
+        F.count_if(is_event(*_RECEIVES) & F.col("is_pop")).alias("pops"),
+    ]
 
 
 def _end_columns() -> list[Column]:
-    ends = {"deleted_ms": EventName.DELETED, "expired_ms": EventName.EXPIRED, "moved_ms": EventName.MOVED}
-    return [F.min(F.when(is_event(event), F.col("at_ms"))).alias(name) for name, event in ends.items()]
+    """A pop has deleted its message, even if its node was killed before it recorded that."""
+    ends = {
+        "deleted_ms": is_event(EventName.DELETED) | F.col("is_pop"),
+        "expired_ms": is_event(EventName.EXPIRED),
+        "moved_ms": is_event(EventName.MOVED),
+    }
+    return [F.min(F.when(is_end, F.col("at_ms"))).alias(name) for name, is_end in ends.items()]

@@ -4,7 +4,7 @@ Whatever such a journal could explain is not a violation (`spark_jobs.checks.ver
     unsent       a message has events, but no send
     unreceived   a message was deleted without a receive, although its receipt handle came from one. Not in a pool,
                  where a cancel or the purge of a zone needs none
-    untaken      receive numbers of a queue are missing: the cache assigns them consecutively, whichever node asks
+    untaken      receive numbers of a shard are missing: the cache assigns them consecutively, whichever node asks
     silent       a queue has sends but no receive, not even an empty one
 
 A counter that started over (because its cache restarted, or the queue was idle) continues at least RESTART ahead; that
@@ -18,6 +18,7 @@ from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
+from spark_jobs.checks.pops import HAS_POPS
 from spark_jobs.journal.tables import is_event
 
 RESTART = 1 << 20
@@ -49,16 +50,17 @@ def behind_ms() -> Column:
 
 def _untaken(events: DataFrame) -> int:
     """Numbers from a node that received from the store come from its own counter and have no neighbours."""
-    numbers = events.where(is_event(EventName.RECEIVED)).select("uid", "receive_number").distinct()
+    is_taken = is_event(EventName.RECEIVED) | (is_event(EventName.GIVEN_BACK) & F.expr(HAS_POPS))
+    numbers = events.where(is_taken).select("uid", "shard", "receive_number").distinct()
     by_bucket = numbers.withColumn("bucket", F.floor(F.col("receive_number") / RESTART))
-    inner = Window.partitionBy("uid", "bucket").orderBy("receive_number")
+    inner = Window.partitionBy("uid", "shard", "bucket").orderBy("receive_number")
     steps = by_bucket.withColumn("step", F.col("receive_number") - F.lag("receive_number").over(inner))
-    buckets = steps.groupBy("uid", "bucket").agg(
+    buckets = steps.groupBy("uid", "shard", "bucket").agg(
         F.coalesce(F.sum(F.col("step") - 1), F.lit(0)).alias("within"),
         F.min("receive_number").alias("first"),
         F.max("receive_number").alias("last"),
     )
-    outer = Window.partitionBy("uid").orderBy("bucket")
+    outer = Window.partitionBy("uid", "shard").orderBy("bucket")
     ahead = F.col("first") - F.lag("last").over(outer) - 1
     between = F.when(ahead < RESTART, ahead).otherwise(0)
     total = buckets.select((F.col("within") + F.coalesce(between, F.lit(0))).alias("missing")).agg(F.sum("missing"))

@@ -25,8 +25,8 @@ The sorted rows are staged as Parquet together with their places, because repeat
 differently.
 
 The sent place is the order of addresses (in a FIFO queue, of sequence numbers); the received place is the order of
-receive numbers, which come from a counter of the cache and not from a clock. Messages of pools have no places:
-their order is that of turns and priorities (`spark_jobs.checks.fairness`).
+receive numbers, which come from a counter of the cache and not from a clock. Each shard has an order of its own.
+Messages of pools have no places: their order is that of turns and priorities (`spark_jobs.checks.fairness`).
 """
 
 from __future__ import annotations
@@ -89,6 +89,8 @@ ORDER_SENT = ["sequence", "address"]
 ORDER_RECEIVED = ["first_place", "first_received_ms", "address"]
 IS_PLACED = "is_known AND deliveries > 0 AND NOT is_pool"
 """The lifecycles whose order is measured."""
+SHARD = ["uid", "shard"]
+"""The columns within which places are comparable."""
 _GROUP = "received_base"
 
 
@@ -121,19 +123,24 @@ def measure_order(places: DataFrame, by: Sequence[str], stage: str) -> DataFrame
 
 def measure_order_by(order: DataFrame, messages: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
     """For each group of `messages`, which may span several queues: `messages`, and `out_of_order` and
-    `displacement`, the means over its queues weighted by messages. Places are computed within each queue and group,
-    because places in different queues are not comparable. `order` is that of whole queues, by `uid`; it is reused if
-    each queue has only one group. `messages` have `uid` and the columns named in ORDER_SENT and ORDER_RECEIVED.
-    Counts (runs Spark jobs)."""
-    parts = messages.groupBy("uid", *by).agg(F.lit(1).alias("_")).drop("_")
+    `displacement`, the means over its queues weighted by messages. Places are computed within each shard and group.
+    `order` is that of whole shards, by SHARD, or of queues, by `uid`; it is reused if each has only one group.
+    `messages` have these columns and those named in ORDER_SENT and ORDER_RECEIVED. Counts (runs Spark jobs)."""
+    unit = [name for name in SHARD if name in order.columns]
+    parts = messages.groupBy(*unit, *by).agg(F.lit(1).alias("_")).drop("_")
     if parts.count() == order.count():
-        ranked = order.join(parts, "uid")
+        ranked = order.join(parts, unit)
     else:
-        names = list(dict.fromkeys(["uid", *by]))
+        names = list(dict.fromkeys([*unit, *by]))
         ranked = measure_order(rank_messages(messages, names, ORDER_SENT, ORDER_RECEIVED, stage), names, stage)
+    return average_order(ranked, by)
+
+
+def average_order(order: DataFrame, by: Sequence[str], *more: Column) -> DataFrame:
+    """For each group of rows of `measure_order`: `messages`, `more` aggregates, and the weighted means."""
     count = F.sum("messages")
     means = [(F.sum(F.col(name) * F.col("messages")) / count).alias(name) for name in ("out_of_order", "displacement")]
-    return ranked.groupBy(*by).agg(count.alias("messages"), *means)
+    return order.groupBy(*by).agg(count.alias("messages"), *more, *means)
 
 
 def _longest(places: DataFrame, stage: str) -> DataFrame:

@@ -30,6 +30,7 @@ _CERTAIN = {
         "delivery came after the message was deleted or moved",
         "deliveries came after the message was deleted or moved",
     ),
+    Kind.POPPED_TWICE: ("message was popped twice", "messages were popped twice"),
     Kind.STORED_CORRUPTED: (
         "message in the store has another checksum than it was sent with",
         "messages in the store have another checksum than they were sent with",
@@ -107,6 +108,13 @@ def _describe_earlier(totals: Totals, *, has_store: bool) -> tuple[str, ...]:
         f"{plural(count, 'is', 'are')} not in the store" if has_store else "may be lost, which only the store can tell"
     )
     text = f"{counted(count, 'message')} sent before the window did not end, and {why}: it may have been in the window"
+    return (text,) if count else ()
+
+
+def _describe_lost_to_pops(totals: Totals) -> tuple[str, ...]:
+    """The price of single delivery, which changes no verdict."""
+    count = totals.of(Kind.LOST_TO_POP)
+    text = f"{counted(count, 'message was', 'messages were')} being popped at a fault: the cost of single delivery"
     return (text,) if count else ()
 
 
@@ -222,12 +230,15 @@ def decide_verdict(
     if any(gap.kind in CHANGED for gap in (*integrity.gaps, *integrity.before, *integrity.after)):
         doubts = (*(f"{text}, unless a changed line says so" for text in wrong), *doubts)
         wrong = []
+    price = _describe_lost_to_pops(totals)
     if wrong:
         is_told = not excuse and (lost or not doubts)
-        return Verdict(State.VIOLATED, lost if is_told else None, (*wrong, *doubts))
+        return Verdict(State.VIOLATED, lost if is_told else None, (*wrong, *doubts, *price))
     if doubts:
-        return Verdict(State.UNPROVEN, None, doubts)
-    return Verdict(State.PROVEN, lost, ("the journal is complete and every acknowledged message is accounted for",))
+        return Verdict(State.UNPROVEN, None, (*doubts, *price))
+    return Verdict(
+        State.PROVEN, lost, ("the journal is complete and every acknowledged message is accounted for", *price)
+    )
 
 
 _SEEN_BY_CLIENTS = {

@@ -105,10 +105,10 @@ def format_utc(ms: int) -> str:
         return f"{ms} ms"
 
 
-_TELL_THE_SEND = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN)
+_TELL_THE_SEND = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN, Kind.LOST_TO_POP)
 """Their time is that of the send; for others, the address contains it."""
 _OF_A_MESSAGE = (Kind.DUPLICATE, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.SENT_AGAIN, Kind.ORPHAN, Kind.OLDER)
-_OF_ONE_HEARD_OF = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.CORRUPTED)
+_OF_ONE_HEARD_OF = (Kind.LOST, Kind.PERHAPS_ENDED, Kind.CORRUPTED, Kind.POPPED_TWICE, Kind.LOST_TO_POP)
 _OF_A_STRANGER = (Kind.UNEXPECTED, Kind.NEVER_STORED)
 _OF_A_DELIVERY = (Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
 

@@ -90,6 +90,7 @@ _EVENT_COLUMNS = [
     *("address", "event", "node", "incarnation", "number", "at_ms", *QUEUE, "generation", "is_fifo", "tenant"),
     *("sequence", "md5", "bytes", "message_id", "sent_ms", "visible_ms", "begun_ms", "run", "sender", "index"),
     *("receiver_id", "call", "receive_number", "receive_count", "received_ms", "hidden_until_ms", "is_pool"),
+    *("is_pop", "shard"),
 ]
 
 
@@ -185,6 +186,7 @@ def select_arrivals(events: DataFrame) -> DataFrame:
         "queue": F.col("to_queue"),
         "uid": F.col("to_uid"),
         "generation": F.col("to_generation"),
+        "shard": F.col("to_shard"),
         "is_fifo": F.col("sequence") > 0,
         "is_pool": F.lit(False),
         "receive_number": F.lit(0).cast("long"),

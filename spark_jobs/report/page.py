@@ -158,9 +158,12 @@ def write_report(
 def _page(found: Audit, figures: Mapping[str, Any], before: Mapping[str, Any] | None) -> str:
     verdict = found.verdict
     reasons = "".join(f"<li>{escape(reason)}</li>" for reason in verdict.reasons)
+    meaning = _MEANING[verdict.state]
+    if verdict.state is State.PROVEN and found.totals.of(Kind.LOST_TO_POP):
+        meaning = "Nothing was lost but what single delivery has cost, and the journal proves it."
     body = [
         f'<header class="{verdict.state.value}"><p class="run">{escape(str(figures["title"]))}</p>'
-        f"<h1>{verdict.state.value}</h1><p>{_MEANING[verdict.state]}</p><ul>{reasons}</ul></header>",
+        f"<h1>{verdict.state.value}</h1><p>{meaning}</p><ul>{reasons}</ul></header>",
         tiles(_tiles(found)),
         render_comparison(found.totals, verdict.lost, before) if before else "",
         _clients(figures),

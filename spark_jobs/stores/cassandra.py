@@ -30,6 +30,7 @@ from cqs.errors import UnreadableText
 from cqs.util.net import parse_hosts
 from cqs.util.text import read_text
 from spark_jobs.common.errors import JobError
+from spark_jobs.stores.shards import WRAPPED, assign_to_queues
 from spark_jobs.stores.sqlite import GENERATION_BITS, NoStore
 
 VERSION = "3.5.1"
@@ -152,14 +153,18 @@ def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
     """All messages of the keyspace, except those of purged or deleted queues, which are only waiting to be swept.
     Raises NoStore."""
     messages = _table(spark, keyspace, "messages").select("queue_id", "row", "at", "incarnation", "body")
-    living = _table(spark, keyspace, "queues").select("uid", F.col("generation").cast("long").alias("generation"))
+    living = _table(spark, keyspace, "queues").select(
+        "uid",
+        F.col("generation").cast("long").alias("generation"),
+        F.col("definition").startswith(WRAPPED).alias("is_wrapped"),
+    )
     rows = messages.select(
         address_text(F.col("at"), F.col("row"), F.col("incarnation")).alias("address"),
         F.shiftright("queue_id", GENERATION_BITS).alias("uid"),
         F.col("queue_id").bitwiseAND(F.lit((1 << GENERATION_BITS) - 1)).alias("generation"),
         F.md5("body").alias("md5"),
     )
-    return rows.join(F.broadcast(living), ["uid", "generation"], "left_semi")
+    return assign_to_queues(rows, living)
 
 
 def address_text(at: Column, row: Column, incarnation: Column) -> Column:

@@ -19,6 +19,7 @@ from pyspark.sql import DataFrame, SparkSession
 from cqs.events import address_text
 from spark_jobs.common.errors import JobError
 from spark_jobs.journal.files import is_locked
+from spark_jobs.stores.shards import WRAPPED, assign_to_queues
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 FILE_NAME, LOCK_NAME = "messages.db", "lock"
 _SCHEMA = "address string, uid long, generation long, md5 string"
 GENERATION_BITS = 15
-"""Low bits of a queue's storage ID, in both stores; its uid is in the bits above."""
+"""Low bits of a queue's storage ID, in both stores; its shard's uid is in the bits above."""
 _ROWS = "SELECT id, queue, tail, body FROM messages WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
 _BATCH_ROWS = 1_000
 """Rows per transaction, so that a running server can checkpoint its WAL in between."""
@@ -48,10 +49,11 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
     try:
         with closing(_opened(str(path))) as connection:
             low, high = connection.execute("SELECT min(id), max(id) FROM messages").fetchone()
-            living = connection.execute("SELECT uid, generation FROM queues").fetchall()
+            defined = connection.execute("SELECT uid, generation, definition FROM queues")
+            living = [(uid, generation, str(text).startswith(WRAPPED)) for uid, generation, text in defined]
     except sqlite3.Error as error:
         raise NoStore(f"{path} can't be read: {error}.") from error
-    queues = spark.createDataFrame(living, "uid long, generation long")
+    queues = spark.createDataFrame(living, "uid long, generation long, is_wrapped boolean")
     low, high = low or 0, (high or 0) + 1
     edges = [low + (high - low) * part // tasks for part in range(tasks + 1)]
     ranges = spark.createDataFrame(list(pairwise(edges)), "first long, end long").repartition(tasks)
@@ -62,7 +64,7 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
             for row in batch.to_pylist():
                 yield from _read(name, row["first"], row["end"])
 
-    return ranges.mapInArrow(run, _SCHEMA).join(queues, ["uid", "generation"], "left_semi")
+    return assign_to_queues(ranges.mapInArrow(run, _SCHEMA), queues)
 
 
 def find_database(data_dir: str, *, is_running: bool = False) -> Path:

@@ -151,8 +151,8 @@ class _Batch:
         return state.count_never_stored(unknown, settled_ms, self.now.began_ms)
 
     def _order(self, lifecycles: DataFrame, known: DataFrame) -> DataFrame:
-        pending = self.before.read("pending", order.PENDING)
-        floors = self.before.read("floors", order.FLOORS).join(known, "uid", "left_semi")
+        pending = self.before.read("pending", order.PENDING).fillna(0, ["shard"])
+        floors = self.before.read("floors", order.FLOORS).fillna(0, ["shard"]).join(known, "uid", "left_semi")
         part = order.advance_order(pending, floors, lifecycles, self.marks, f"{self.stage}/order")
         self.here.write("pending", part.pending)
         self.here.write("floors", part.floors)

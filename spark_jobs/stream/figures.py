@@ -61,7 +61,7 @@ _GAUGES = {
     **{name: f"latency_{name}_ms" for name in PERCENTILES},
 }
 """The figures of each queue in Prometheus: figure and metric name."""
-_AT_ONCE = (Kind.CORRUPTED, Kind.RESURRECTED)
+_AT_ONCE = (Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE)
 _WHEN_SETTLED = (Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS, Kind.NEVER_STORED)
 
 

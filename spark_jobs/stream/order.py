@@ -1,4 +1,4 @@
-"""The order of receives (`spark_jobs.checks.order`), one part at a time.
+"""The order of receives (`spark_jobs.checks.order`), one part at a time, within each shard.
 
     received place   0 1 2 3 4 5 6 7 …
     sent place       1 0│2│5 3 4│6 8 …        a part is counted where the order splits: everything before is smaller,
@@ -17,16 +17,17 @@ from dataclasses import dataclass
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.order import ORDER_RECEIVED, ORDER_SENT, measure_order, rank_messages, running_max
+from spark_jobs.checks.order import ORDER_RECEIVED, ORDER_SENT, SHARD, measure_order, rank_messages, running_max
 from spark_jobs.common.staging import materialize, union_all
 from spark_jobs.journal.tables import QUEUE
 
-_COLUMNS = [*QUEUE, *ORDER_SENT, "first_place", "first_received_ms"]
+_COLUMNS = [*QUEUE, "shard", *ORDER_SENT, "first_place", "first_received_ms"]
 PENDING = (
-    "account string, queue string, uid long, sequence long, address string, first_place long, first_received_ms long"
+    "account string, queue string, uid long, shard long, sequence long, address string, first_place long, "
+    "first_received_ms long"
 )
-FLOORS = "uid long, floor struct<sequence: long, address: string>"
-"""By queue: the last counted message in the order of sends."""
+FLOORS = "uid long, shard long, floor struct<sequence: long, address: string>"
+"""By shard: the last counted message in the order of sends."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +55,13 @@ def advance_order(pending: DataFrame, floors: DataFrame, lifecycles: DataFrame, 
     rows = materialize(_rows(pending, floors, lifecycles, marks), f"{stage}/rows")
     is_late = F.coalesce(_sent() <= F.col("floor"), F.lit(False))
     ahead = rows.where(~is_late)
-    places = rank_messages(ahead, ["uid"], ORDER_SENT, ["is_waiting", *ORDER_RECEIVED], f"{stage}/all")
+    places = rank_messages(ahead, SHARD, ORDER_SENT, ["is_waiting", *ORDER_RECEIVED], f"{stage}/all")
     cut = materialize(_cuts(places, marks), f"{stage}/cuts")
-    placed = ahead.join(places.select("uid", "address", "received"), ["uid", "address"]).join(cut, "uid", "left")
+    placed = ahead.join(places.select(*SHARD, "address", "received"), [*SHARD, "address"]).join(cut, SHARD, "left")
     is_closed = F.coalesce(F.col("received") <= F.col("cut"), F.lit(False))
     split = materialize(placed.where("NOT is_waiting").withColumn("is_closed", is_closed), f"{stage}/split")
-    split_places = rank_messages(split, ["uid", "is_closed"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/parts")
-    counted = measure_order(split_places, ["uid", "is_closed"], f"{stage}/parts").select(
+    split_places = rank_messages(split, [*SHARD, "is_closed"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/parts")
+    counted = measure_order(split_places, [*SHARD, "is_closed"], f"{stage}/parts").select(
         "uid",
         "is_closed",
         F.col("messages").alias("placed"),
@@ -70,26 +71,27 @@ def advance_order(pending: DataFrame, floors: DataFrame, lifecycles: DataFrame, 
     queues = rows.select(*QUEUE).distinct()
     overtaken = (
         rows.where(is_late & ~F.col("is_waiting"))
-        .groupBy("uid", (F.col("first_received_ms") <= marks.settled_ms).alias("is_closed"))
+        .groupBy(*SHARD, (F.col("first_received_ms") <= marks.settled_ms).alias("is_closed"))
         .agg(F.count("*").alias("placed"), F.count("*").alias("overtaken"))
     )
     totals = union_all(counted, overtaken).join(queues, "uid")
     left = split.where(~F.col("is_closed") & (F.col("first_received_ms") <= marks.settled_ms)).select(*_COLUMNS)
-    reached = split.where("is_closed").select("uid", _sent().alias("floor"))
-    return Part(totals, left, union_all(floors, reached).groupBy("uid").agg(F.max("floor").alias("floor")))
+    reached = split.where("is_closed").select(*SHARD, _sent().alias("floor"))
+    return Part(totals, left, union_all(floors, reached).groupBy(*SHARD).agg(F.max("floor").alias("floor")))
 
 
 def _rows(pending: DataFrame, floors: DataFrame, lifecycles: DataFrame, marks: Marks) -> DataFrame:
-    """What was received and is not counted, and of each queue the first waiting message; with the `floor`."""
+    """What was received and is not counted, and of each shard the first waiting message; with the `floor`."""
     came = lifecycles.where(F.expr("is_known AND deliveries > 0") & (F.col("first_received_ms") > marks.before_ms))
     received = union_all(pending, came.select(*_COLUMNS)).withColumn("is_waiting", F.lit(False))
-    waits = lifecycles.where("is_known AND deliveries = 0 AND fate = ''").join(F.broadcast(floors), "uid", "left")
+    waits = lifecycles.where("is_known AND deliveries = 0 AND fate = ''").join(F.broadcast(floors), SHARD, "left")
     first = (
         waits.where(F.col("floor").isNull() | (_sent() > F.col("floor")))
-        .groupBy(*QUEUE)
+        .groupBy(*QUEUE, "shard")
         .agg(F.min(_sent()).alias("first"))
         .select(
             *QUEUE,
+            "shard",
             "first.sequence",
             "first.address",
             F.lit(0).cast("long").alias("first_place"),
@@ -97,29 +99,29 @@ def _rows(pending: DataFrame, floors: DataFrame, lifecycles: DataFrame, marks: M
             F.lit(True).alias("is_waiting"),
         )
     )
-    rows = union_all(received.dropDuplicates(["uid", "address"]), first)
-    return rows.join(F.broadcast(floors), "uid", "left")
+    rows = union_all(received.dropDuplicates([*SHARD, "address"]), first)
+    return rows.join(F.broadcast(floors), SHARD, "left")
 
 
 def _cuts(places: DataFrame, marks: Marks) -> DataFrame:
-    """By queue: `cut`, the last received place that is counted now; -1 for none."""
+    """By shard: `cut`, the last received place that is counted now; -1 for none."""
     is_settled = ~F.col("is_waiting") & (F.col("first_received_ms") <= marks.settled_ms)
-    edges = places.groupBy("uid").agg(
+    edges = places.groupBy(*SHARD).agg(
         F.coalesce(F.min(F.when(~is_settled, F.col("received"))), F.count("*")).alias("edge")
     )
-    ends = running_max(places, ["uid"], "received", F.col("sent"), is_own_included=True).join(edges, "uid")
+    ends = running_max(places, SHARD, "received", F.col("sent"), is_own_included=True).join(edges, SHARD)
     inside = ends.where(F.col("received") < F.col("edge"))
     is_apart = F.col("running") == F.col("received")
-    exact = inside.groupBy("uid").agg(F.coalesce(F.max(F.when(is_apart, F.col("received"))), F.lit(-1)).alias("exact"))
+    exact = inside.groupBy(*SHARD).agg(F.coalesce(F.max(F.when(is_apart, F.col("received"))), F.lit(-1)).alias("exact"))
     is_old = F.col("first_received_ms") <= marks.settled_ms - marks.delay_ms
     is_too_old = F.col("first_received_ms") <= marks.settled_ms - 2 * marks.delay_ms
-    left = inside.join(exact, "uid").groupBy("uid", "exact")
+    left = inside.join(exact, SHARD).groupBy(*SHARD, "exact")
     forced = left.agg(
         F.max(F.when(is_old, F.col("received"))).alias("old"),
         F.max((F.col("received") > F.col("exact")) & is_too_old).alias("is_stuck"),
     )
     return forced.select(
-        "uid", F.when(F.col("is_stuck"), F.greatest("exact", "old")).otherwise(F.col("exact")).alias("cut")
+        *SHARD, F.when(F.col("is_stuck"), F.greatest("exact", "old")).otherwise(F.col("exact")).alias("cut")
     )
 
 

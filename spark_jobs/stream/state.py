@@ -44,6 +44,7 @@ from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.groups import column_name, fate_columns
 from spark_jobs.checks.latency import is_received, waited_ms
 from spark_jobs.checks.loss import is_corrupted, sent_at_ms
+from spark_jobs.checks.pops import IS_POPPED_TWICE
 from spark_jobs.common.staging import local_frame, union_all
 from spark_jobs.journal.tables import ARRIVED, QUEUE, is_event
 
@@ -55,6 +56,7 @@ REASONS = {
 }
 _OF_LIFECYCLES = (
     *("acknowledged", "received", "deleted", "ended_otherwise", "waiting", "held", "duplicates", "corrupted", "late"),
+    "popped_twice",
 )
 _OF_TRANSITIONS = ("resurrected", "hidden_too_short", *REASONS)
 _OF_ANSWERS = (column_name(Kind.NEVER_STORED),)
@@ -95,6 +97,7 @@ def count_totals(lifecycles: DataFrame, transitions: DataFrame, skew_ms: int) ->
         *fate_columns(),
         F.count_if(known & (F.col("deliveries") == 0) & (F.col("fate") == "")).alias("waiting"),
         F.count_if(is_corrupted()).alias("corrupted"),
+        F.count_if(F.expr(IS_POPPED_TWICE)).alias("popped_twice"),
         F.count_if(~known & F.col("is_closed")).alias("late"),
         _sum(F.when(is_received(), waited_ms())).alias("latency_sum"),
         F.max(F.when(is_received(), waited_ms())).alias(MOST),

@@ -14,6 +14,7 @@ from typing import Protocol
 import msgspec
 
 from cqs import ids
+from cqs.layout import SHARDS_MAX, Layout
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
@@ -26,7 +27,9 @@ from tests.spark.golden import Golden
 
 SENT, CONSUMED, PURGED = 60, 20, 5
 LOST, ORPHANS, REVIVED, CORRUPTED = 4, 3, 2, 5
-STORED = SENT - CONSUMED - LOST + ORPHANS + REVIVED
+SHARDS = (0, 1, SHARDS_MAX - 1)
+"""In each of these shards of another queue, one message waits."""
+STORED = len(SHARDS) + SENT - CONSUMED - LOST + ORPHANS + REVIVED
 
 
 class Vandal(Protocol):
@@ -109,10 +112,13 @@ async def plant(vandal: Vandal, journal: Path, seed: int) -> None:
     """Sends, consumes and purges in the store and the journal, then plants the faults."""
     golden = Golden(journal, seed, rows=100)
     orders, purged = golden.pool(f"orders-{seed}"), golden.queue(f"purged-{seed}")
+    sharded = msgspec.structs.replace(golden.queue(f"sharded-{seed}"), layout=Layout(extent=SHARDS_MAX))
     store = vandal.store(golden.clock)
     await store.open()
-    for queue in (orders, purged):
+    for queue in (orders, purged, sharded):
         await store.create(queue)
+    for shard in map(sharded.with_shard, SHARDS):
+        await store.append(shard, golden.send(shard, 1))
     messages = golden.send(orders, SENT)
     await store.append(orders, messages)
     random.Random(seed).shuffle(messages)

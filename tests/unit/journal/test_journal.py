@@ -104,6 +104,20 @@ def test_pool_is_marked_and_only_a_fifo_queue_has_sequence_numbers(bench: Journa
     assert told == [(True, 0)] * 3 + [(False, 0)] * 3 + [(False, 3)] * 3
 
 
+def test_pops_the_mode_of_their_queue_and_its_shard_are_marked(bench: JournalBench) -> None:
+    shard, message = msgspec.structs.replace(QUEUE, is_single_delivery=True, shard=3), bench.message()
+    popped = msgspec.structs.replace(receive_of(message), is_pop=True)
+
+    bench.journal.received(QUEUE, [receive_of(message)], is_from_store=False)
+    bench.journal.received(shard, [popped], is_from_store=False)
+    bench.journal.given_back(QUEUE, [popped])
+    bench.journal.moved(QUEUE, shard, [(message.address, message)])
+    bench.flush()
+
+    told = [(line.is_pop, line.is_single_delivery, line.shard, line.to_shard) for line in bench.lines()[1:]]
+    assert told == [(False, False, 0, 0), (True, True, 3, 0), (True, False, 0, 0), (False, False, 0, 3)]
+
+
 def test_messages_received_together_share_their_call(bench: JournalBench) -> None:
     one, two = bench.message("1"), bench.message("2")
 
