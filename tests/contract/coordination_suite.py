@@ -83,7 +83,7 @@ class CoordinationContract:
         assert first == Home(number, 0, "dc1", 1, first.taken_ms)
         assert moved == Home(number, 0, "dc2", 2, moved.taken_ms)
         assert 0 < first.taken_ms <= moved.taken_ms
-        assert await here.home(number, 0) == moved
+        assert await here.home(number, 0) == await here.home_everywhere(number, 0) == moved
         assert await here.home(number, 1) is None
 
     async def test_the_store_has_the_time(self, here: Coordination, there: Coordination) -> None:

@@ -297,3 +297,5 @@ def test_with_the_server_a_pool_is_worked_and_steered():
         assert [(one.tenant, one.ready) for one in client.list_tenants(queue_url=url).tenants] == [("acme", 1)]
         assert [one.zone for one in client.list_zones(queue_url=url).zones] == ["acme"]
         assert client.purge_zone(queue_url=url, tenant="acme").purged == 1
+        client.send_message(url, "once")
+        assert [one.body for one in client.pop_messages(url, max_number_of_messages=10)] == ["once"]

@@ -10,6 +10,7 @@ import pytest
 from cqs.cache.interface import Entry
 from cqs.coherence.pop_path import LEASE_MS
 from cqs.errors import AccessDenied, CacheUnavailable, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
+from cqs.queue import Redrive
 from cqs.service import delete, receive, tags
 from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
@@ -228,6 +229,16 @@ async def test_deleting_what_was_popped_does_nothing(name, more):
 
     assert sorted(one.message.body for one in deliveries) == list("01234567")
     assert (bench.listener.heard, await bench.stored(queue)) == (heard, [])
+
+
+async def test_pop_delivers_a_message_that_a_receive_would_move_to_the_dead_letter_queue():
+    bench = await make_bench()
+    dead = await bench.create("dead")
+    queue = await bench.create("orders", redrive=Redrive(dead.arn, 1))
+    await bench.send(queue, "m")
+    await bench.receive(queue, visibility_ms=0)
+
+    assert (await pop(bench, queue), await bench.stored(dead)) == (["m"], [])
 
 
 async def test_all_nodes_know_the_tag_when_it_is_set_and_older_handles_still_delete():
