@@ -94,6 +94,14 @@ class Context(msgspec.Struct, gc=False):
         self.access.authorize_call(caller, self.action)
         self.access.authorize(caller, self.action, self.engine.registry.get(queue.key) or queue)
 
+    def may_see_server(self) -> bool:
+        """Whether the answer may describe the server as a whole."""
+        try:
+            self.access.authorize_server(self.caller, self.action)
+        except AccessDenied:
+            return False
+        return True
+
     def read_region(self) -> str:
         """The region that the Authorization header is signed for, unverified; "" if it names none."""
         scope = _SCOPE.search(self.head.get(b"authorization", b""))

@@ -18,7 +18,7 @@ from cqs.api.shapes.extensions import (
 )
 from cqs.cache.interface import Counts
 from cqs.cluster.home_status import read_home_status
-from cqs.errors import AccessDenied, InvalidParameterValue, OutcomeUnknown, StoreUnavailable
+from cqs.errors import InvalidParameterValue, OutcomeUnknown, StoreUnavailable
 from cqs.metrics.calls import CallStats
 from cqs.metrics.declarations import CONNECTIONS
 from cqs.metrics.depths import age_s
@@ -47,7 +47,7 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
     else:
         context.access.authorize_server(context.caller, context.action)
         ring, counts, waiting, home = metrics.ring, metrics.depths.totals(), len(engine.waiters), None
-    sees_node = _may_see_node(context)
+    sees_node = context.may_see_server()
     return GetNodeStatisticsResult(
         version=metrics.build.version,
         data_center=engine.cluster.datacenter,
@@ -60,14 +60,6 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
         store=None if request.queue_url else _store(metrics),
         chart=_chart(ring, range_s, now_ms // 1_000) if range_s else None,
     )
-
-
-def _may_see_node(context: Context) -> bool:
-    try:
-        context.access.authorize_server(context.caller, context.action)
-    except AccessDenied:
-        return False
-    return True
 
 
 async def _home(engine: Engine, queue: Queue) -> Home | None:

@@ -10,7 +10,7 @@ from cqs.service import shard_status
 
 async def describe_shards(context: Context, request: shapes.DescribeShardsRequest) -> shapes.DescribeShardsResult:
     status = await shard_status.describe(context.engine, await context.queue(request.queue_url))
-    sla, scale = status.sla, status.scale
+    sla, scale, sees_server = status.sla, status.scale, context.may_see_server()
     return shapes.DescribeShardsResult(
         wanted=scale.wanted,
         writable=scale.writable,
@@ -28,7 +28,7 @@ async def describe_shards(context: Context, request: shapes.DescribeShardsReques
         ),
         listeners=round(status.sample.load.listeners),
         load_complete=status.sample.is_complete,
-        shards=list(map(_describe_shard, status.shards)),
+        shards=[_describe_shard(one if sees_server else one._replace(server="")) for one in status.shards],
         producers=[
             shapes.ProducerDescription(
                 producer=name,

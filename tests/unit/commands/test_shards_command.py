@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from cqs.api.auth.access import OpenAccess
 from cqs.client import AsyncClient
+from cqs.cluster.cluster import Cluster
+from cqs.errors import AccessDenied
 from cqs.service.autoscaler import Autoscaler, report_load
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell
@@ -35,3 +38,16 @@ async def test_people_see_shards_producers_and_decisions():
         bench.cache.cut()
         assert ["Ready" in one for one in (await shell.json("shards", "jobs"))["Shards"]] == [False, False]
         assert (await shell.run("shards", "missing")).exit_code != 0
+
+
+async def test_only_the_servers_own_account_learns_the_names_of_redis_servers(monkeypatch):
+    def deny(*_):
+        raise AccessDenied("Another account.")
+
+    monkeypatch.setattr(Cluster, "locate", lambda *_: "redis-a")
+    async with measured() as node:
+        own = await Shell(node).json("shards", "orders")
+        monkeypatch.setattr(OpenAccess, "authorize_server", deny)
+        other = await Shell(node).json("shards", "orders")
+
+    assert [found["Shards"][0]["Server"] for found in (own, other)] == ["redis-a", ""]
