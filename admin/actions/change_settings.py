@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from cqs.queue import Queue
-from cqs.service import queues, tags
+from cqs.service import queue_update, queues, tags
 
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_shown
@@ -22,7 +24,12 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     changes = _read_changes(form, queue, shown, now)
     gone, new = _read_tag_changes(form, queue, shown["tags"])
     tags.check_new_tags(engine, new)
-    tags.check_tags({key: value for key, value in queue.tags.items() if key not in gone} | new)
+    wanted = {key: value for key, value in queue.tags.items() if key not in gone} | new
+    tags.check_tags(wanted)
+    if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
+        await queue_update.derive(
+            engine, queue, replace(queue, settings=replace(queue.settings, **changes), tags=wanted)
+        )
     changed = await queues.change_settings(engine, queue, changes, queue.version) if changes else queue
     if gone:
         context.queue("UntagQueue")

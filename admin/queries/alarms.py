@@ -13,6 +13,7 @@ from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue
+from cqs.service import shard_status
 from cqs.store.interface import MoveStatus, StoreHost
 
 from ..context import RequestContext
@@ -108,6 +109,24 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
         elif node.lost:
             name = f"{node.name} ({datacenter})" if datacenter else node.name
             yield Alarm(WARNING, -1e17, f"Node {name} can't reach {', '.join(node.lost)}.", path, "See")
+
+
+async def find_shard_alarms(context: RequestContext) -> list[Alarm]:
+    """Alarms of queues whose load needs more shards or Redis servers. Only the server's own account can add servers, so
+    it alone is told, of all queues that the viewer may see."""
+    engine, found = context.console.engine, []
+    queues = [queue for queue in engine.registry.list_with_layout() if context.viewer.sees(queue.account)]
+    scales = await shard_status.assess_all(engine, queues)
+    for queue in queues:
+        scale = scales[queue.uid]
+        if scale.is_at_cap and queue.account == context.account:
+            text = f"{queue.name}: it is at its cap of {counted(scale.writable, 'shard')}, and its load needs more."
+            found.append(Alarm(WARNING, -float(scale.wanted), text, context.links.queue(queue), "Look"))
+        if scale.needs_servers and context.is_server_account:
+            name = queue.name if queue.account == context.account else f"{queue.name} ({queue.account})"
+            text = f"{name}: more Redis servers would help, since its load needs more shards than there are servers."
+            found.append(Alarm(WARNING, -float(scale.wanted), text, context.links.to("/nodes"), "See"))
+    return found
 
 
 def _host_alarms(hosts: Sequence[StoreHost], path: str) -> Iterator[Alarm]:

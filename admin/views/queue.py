@@ -1,4 +1,4 @@
-"""A queue's page: depth, rates, receivers, message groups and storage location."""
+"""A queue's page: depth, rates, shards, receivers, message groups and storage location."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from cqs.sharding.shard import shard_of
 
 from ..context import RequestContext
 from ..queries.home import read_home_status
+from ..queries.shards import read_shards
 from ..render.attributes import to_attributes
 from ..render.charts import RANGE_NAMES, parse_range
 from ..snippets import queue_url, snippets
@@ -54,6 +55,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         cache_servers=sorted(
             {context.console.about.cache_server(shard_of(one)) for one in queue.list_readable()} - {""}
         ),
+        shards=await read_shards(context, queue),
         groups=await context.console.result_cache.get(
             ("groups", queue.storage_id), lambda: _groups(context, queue), is_fresh=not context.is_refresh
         ),

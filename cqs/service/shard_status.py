@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
@@ -18,6 +19,9 @@ from cqs.sharding.routing import is_routed_by_group, locate_producer
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.sharding.sla import Sla
+
+REMOTE_WAIT_S = 1.0
+"""For the heartbeats of other data centres: a slow store must not block a page or a scrape."""
 
 
 class Reports(NamedTuple):
@@ -68,8 +72,10 @@ async def read_reports(engine: Engine) -> Reports:
     membership = engine.cluster.membership
     nodes, is_complete = [membership.me, *membership.others], not membership.store_problem
     try:
-        nodes += [node for remote in (await engine.cluster.read_remote_nodes()).values() for node in remote]
-    except CqsError:
+        if engine.cluster.remote_datacenters:
+            remote = await asyncio.wait_for(engine.cluster.read_remote_nodes(), REMOTE_WAIT_S)
+            nodes += [node for found in remote.values() for node in found]
+    except (CqsError, TimeoutError):
         is_complete = False
     is_complete &= all(node.load is not None for node in nodes if node.is_open)
     return Reports([node.load for node in nodes if node.load is not None], is_complete)

@@ -152,6 +152,26 @@ groups:
           summary: "{{ $labels.queue }} is near its limit of messages in flight"
           description: "At 120,000 messages in flight, receives fail with OverLimit."
           runbook: deploy/prometheus/README.md#cqsinflightnearlimit
+      - alert: CqsShardsAtCap
+        expr: >-
+          max by (account, queue) (cqs_shards_at_cap) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} is at its cap of shards"
+          description: "Its load needs more shards than the tag cqs:shards allows."
+          runbook: deploy/prometheus/README.md#cqsshardsatcap
+      - alert: CqsShardsNeedServers
+        expr: >-
+          max by (account, queue) (cqs_shards_need_servers) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "More Redis servers would help {{ $labels.queue }}"
+          description: "Its load needs more shards than there are Redis servers, so its shards share servers."
+          runbook: deploy/prometheus/README.md#cqsshardsneedservers
       - alert: CqsDeadLetters
         expr: >-
           cqs_messages_visible > 0 and on (account, queue) cqs_dead_letter_queue == 1

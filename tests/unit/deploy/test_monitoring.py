@@ -130,7 +130,7 @@ def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     guide = (PROMETHEUS / "README.md").read_text()
     names = [name for name, _ in alerts()]
 
-    assert len(names) == text.count("- alert:") == 18
+    assert len(names) == text.count("- alert:") == 20
     assert text.count("severity: critical") + text.count("severity: warning") == len(names)
     for name in names:
         assert f"### {name}\n" in guide
@@ -168,11 +168,37 @@ tests:
 """
 
 
+_OF_SHARDS = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'cqs_shards_at_cap{{instance="a", account="1", queue="capped"}}'
+        values: "1x20"
+      - series: 'cqs_shards_at_cap{{instance="b", account="1", queue="capped"}}'
+        values: "1x20"
+      - series: 'cqs_shards_at_cap{{instance="a", account="1", queue="burst"}}'
+        values: "0x9 1x10"
+      - series: 'cqs_shards_need_servers{{instance="a", account="1", queue="capped"}}'
+        values: "0x20"
+      - series: 'cqs_shards_need_servers{{instance="a", account="1", queue="crowded"}}'
+        values: "1x20"
+    promql_expr_test:
+      - expr: count by (alertname, queue) (ALERTS{{alertstate="firing"}})
+        eval_time: 15m
+        exp_samples:
+          - {{labels: '{{alertname="CqsShardsAtCap", queue="capped"}}', value: 1}}
+          - {{labels: '{{alertname="CqsShardsNeedServers", queue="crowded"}}', value: 1}}
+"""
+
+
 @pytest.mark.extended
 @needs("promtool")
-def test_a_trouble_of_a_node_with_workers_raises_one_alert(tmp_path: Path) -> None:
+@pytest.mark.parametrize("script", [_OF_TWO_WORKERS, _OF_SHARDS], ids=["workers", "shards"])
+def test_a_lasting_trouble_raises_one_alert_however_many_report_it(tmp_path: Path, script: str) -> None:
     tests = tmp_path / "tests.yml"
-    tests.write_text(_OF_TWO_WORKERS.format(rules=PROMETHEUS / "alerts.yml"))
+    tests.write_text(script.format(rules=PROMETHEUS / "alerts.yml"))
 
     done = subprocess.run(["promtool", "test", "rules", tests], capture_output=True, text=True, timeout=120)
 

@@ -1,0 +1,64 @@
+"""A queue's shards, producers and scaling decisions, as far as the viewer may see them."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cqs.layout import SPREAD, Decision, Layout
+from cqs.queue import Queue
+from cqs.service import shard_status
+from cqs.service.shard_status import Status
+from cqs.sharding.load import Traffic
+
+from ..context import RequestContext
+from ..security.roles import MANAGE
+
+PRODUCERS_SHOWN_MAX = 10
+_ADDRESS = re.compile(r"@[^@#]*(?=#[0-9a-f]{8})")
+"""In the name of a producer (`cqs.api.producers`)."""
+
+
+class Producer(NamedTuple):
+    name: str
+    target: str
+    """Where it sends, in words."""
+    mark: str
+    """What the autoscaler did to it: "relocated", "spread" or ""."""
+    traffic: Traffic
+
+
+class Shards(NamedTuple):
+    status: Status
+    producers: list[Producer]
+    decisions: list[Decision]
+    """Newest first."""
+
+
+async def read_shards(context: RequestContext, queue: Queue) -> Shards | None:
+    """None, at no cost, if the queue has no layout or its policy denies DescribeShards. As in the change log, only
+    administrators see the addresses of clients. Never raises."""
+    if queue.layout is None or not context.may_on_queue("DescribeShards", queue):
+        return None
+    status = await shard_status.describe(context.console.engine, queue)
+    redact = str if context.may(MANAGE) else _hide_addresses
+    producers = [
+        Producer(redact(name), *_describe_target(status.layout, name, shard), traffic)
+        for name, shard, traffic in status.producers[:PRODUCERS_SHOWN_MAX]
+    ]
+    decisions = [replace(one, reason=redact(one.reason)) for one in reversed(status.layout.decisions)]
+    return Shards(status, producers, decisions)
+
+
+def _hide_addresses(text: str) -> str:
+    return _ADDRESS.sub("", text)
+
+
+def _describe_target(layout: Layout, producer: str, shard: int | None) -> tuple[str, str]:
+    if shard is None:
+        return "by group", ""
+    if shard == SPREAD:
+        return "all shards", "spread"
+    return f"shard {shard}", "relocated" if producer in layout.relocated else ""
