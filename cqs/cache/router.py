@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine, Mapping
+from collections.abc import AsyncIterator, Coroutine, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -26,6 +26,7 @@ from cqs.errors import CacheUnavailable
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.sharding.shard import Shard
 
+PINNED_S, _PIN_POLL_S = 0.5, 0.005
 _PLACES_MAX = 100_000
 _OUT = "is out: its queues are served by the other servers"
 
@@ -43,14 +44,14 @@ class Router:
 
     def __init__(self, connector: Connector, clock: Clock, configured: ServerList) -> None:
         self.connector = connector
-        self._now_s = clock.monotonic_s
+        self._clock, self._now_s = clock, clock.monotonic_s
         self.configured = self.list = configured
         self.refusal = ""
         """Why no server may be used; "" = they may."""
         self.is_store_failing = False
         """The lease can't be renewed. Standard shards are then served without it: their receives check the store."""
         self._until_s = float("inf")
-        self._settled = 0
+        self._settled = self._pins = self._changes = 0
         self._sleepers: ShardWaiters | None = None
         self._places: dict[Shard, Place] = {}
         self._left: list[Place] = []
@@ -106,6 +107,29 @@ class Router:
         if self._now_s() >= self._until_s and (shard.is_fifo or not self.is_store_failing):
             raise CacheUnavailable("This node has not read the list of Redis servers lately.")
         return place
+
+    @contextlib.asynccontextmanager
+    async def pin(self) -> AsyncIterator[None]:
+        """Surrounds calls that must all reach one place. `change` waits for them, but no longer than PINNED_S."""
+        while self._changes:
+            await self._clock.sleep(_PIN_POLL_S)
+        self._pins += 1
+        try:
+            yield
+        finally:
+            self._pins -= 1
+
+    async def change(self, servers: ServerList) -> None:
+        """As `use`, once the calls that are pinned have ended; does nothing if the list is not the newest by then."""
+        until_s = self._now_s() + PINNED_S
+        self._changes += 1
+        try:
+            while self._pins and self._now_s() < until_s:
+                await self._clock.sleep(_PIN_POLL_S)
+        finally:
+            self._changes -= 1
+        if servers.revision > self.list.revision:
+            self.use(servers)
 
     def use(self, servers: ServerList) -> None:
         """Gives up at once the places that this list changes. Receives that wait there look again."""

@@ -74,7 +74,7 @@ class ServerLists:
         """Uses the stored list from now on."""
         found = await self._coordination.read_server_list()
         if found is not None and found.revision > self.router.list.revision:
-            self.router.use(found)
+            await self.router.change(found)
             _log.info(
                 "redis_servers_listed",
                 revision=found.revision,

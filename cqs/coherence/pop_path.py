@@ -30,6 +30,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -69,6 +70,10 @@ class PopPath:
                 'With several data centres, single delivery needs cassandra_writes = "each": otherwise one of them may '
                 "deliver a message before it learns that another has deleted it."
             )
+
+    def pin(self) -> AbstractAsyncContextManager[None]:
+        """Surrounds a take and its pop, which would lose its messages if the shard moved in between."""
+        return nullcontext() if self.cluster.router is None else self.cluster.router.pin()
 
     async def take(self, queue: Queue, request: TakeRequest) -> Taken | FromStore:
         """As the read path's, but the store never serves. A node without its lease takes nothing: releasing the

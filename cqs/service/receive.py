@@ -256,13 +256,14 @@ async def _pop_shard(
     """As `_poll_shard`."""
     started_ns, coherence = perf_counter_ns(), engine.coherence
     for _ in range(_TAKES_MAX):
-        began_s = engine.clock.monotonic_s()
-        taken = await coherence.pop_path.take(queue, take)
-        if isinstance(taken, FromStore):
-            return _Polled([], is_from_store=True)
-        if not taken.received and not taken.expired:
-            return _Polled([], is_over_limit=taken.is_over_limit)
-        popped = await coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
+        async with coherence.pop_path.pin():
+            began_s = engine.clock.monotonic_s()
+            taken = await coherence.pop_path.take(queue, take)
+            if isinstance(taken, FromStore):
+                return _Polled([], is_from_store=True)
+            if not taken.received and not taken.expired:
+                return _Polled([], is_over_limit=taken.is_over_limit)
+            popped = await coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
         if popped is None:
             return _Polled([], is_from_store=True)
         if popped:

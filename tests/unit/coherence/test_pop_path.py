@@ -12,11 +12,13 @@ from cqs.coherence.pop_path import LEASE_MS
 from cqs.errors import AccessDenied, CacheUnavailable, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.queue import Redrive
 from cqs.service import delete, receive, tags
+from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
 from tests import datacenters
 from tests.cluster import Town, two_nodes
 from tests.engine import make_bench, no_pause, sleeping, until
+from tests.routed_town import RoutedTown, router_of
 
 SINGLE = {"cqs:delivery": "single"}
 POP = receive.ReceiveRequest(10, wait_ms=0, is_pop=True)
@@ -140,6 +142,23 @@ async def test_message_whose_remove_is_not_confirmed_is_lost_and_reported(is_don
     await pass_ms(town, LEASE_MS)
     await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)
     assert await pop(b, queue) == []
+
+
+@pytest.mark.parametrize(("is_stalled", "bodies"), [(False, ["m"]), (True, [])])
+async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stalls(is_stalled, bodies):
+    town = RoutedTown("x", "y")
+    a = await town.node("a")
+    queue = await town.create_on("x", a)
+    await a.send(queue, "m")
+    finish = await start_pop(a, queue, town.store, "delete")
+    await town.set_state("x", ServerState.REMOVED)
+    beat = asyncio.create_task(town.beat())
+
+    await (beat if is_stalled else until(lambda: router_of(a)._changes > 0))
+
+    assert await finish() == bodies
+    await beat
+    assert router_of(a).locate(shard_of(queue)).name == "y"
 
 
 async def test_node_without_its_lease_does_not_trust_a_place_that_still_answers():
