@@ -19,7 +19,7 @@ from tests.needs import needs
 from tests.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server"), pytest.mark.timeout(480)]
-ENDLESS = Load(messages=1_000_000, rate=100, tries=16)
+ENDLESS = Load(messages=1_000_000, rate=100, tries=16, shards=(), has_pops=False)
 SETTLE_S = 5.0
 
 

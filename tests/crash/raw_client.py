@@ -21,10 +21,11 @@ class Refused(Exception):
 
 
 class RawClient:
-    """Not safe for concurrent calls: use one client per task."""
+    """Not safe for concurrent calls: use one client per task. `producer`: the header X-CQS-Producer."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, producer: str = "") -> None:
         self._port = port
+        self._header = f"X-CQS-Producer: {producer}\r\n" if producer else ""
         self._reader: asyncio.StreamReader | None = None
         self._writer: asyncio.StreamWriter | None = None
 
@@ -57,7 +58,7 @@ class RawClient:
         if self._reader is None or self._writer is None:
             self._reader, self._writer = await asyncio.open_connection("127.0.0.1", self._port)
         self._writer.write(
-            f"POST / HTTP/1.1\r\nHost: 127.0.0.1:{self._port}\r\nX-Amz-Target: AmazonSQS.{action}\r\n"
+            f"POST / HTTP/1.1\r\nHost: 127.0.0.1:{self._port}\r\nX-Amz-Target: AmazonSQS.{action}\r\n{self._header}"
             f"Content-Type: application/x-amz-json-1.0\r\nContent-Length: {len(body)}\r\n\r\n".encode()
             + body
         )

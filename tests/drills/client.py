@@ -36,12 +36,19 @@ class Client:
     """Serves one task. It calls `ports` before each attempt, so that it follows changes of the nodes."""
 
     def __init__(
-        self, ports: Callable[[], Sequence[int]], history: History, rng: random.Random, *, tries: int = 8
+        self,
+        ports: Callable[[], Sequence[int]],
+        history: History,
+        rng: random.Random,
+        *,
+        tries: int = 8,
+        producer: str = "",
     ) -> None:
         self._ports = ports
         self._history = history
         self._rng = rng
         self._tries = tries
+        self._producer = producer
         self._turn = rng.randrange(1 << 16)
         self._clients: dict[int, RawClient] = {}
 
@@ -51,14 +58,14 @@ class Client:
 
     async def call(self, action: str, *, wait_s: float = 0, **members: Any) -> Answer:
         """Returns the first attempt that succeeds or is refused (not throttled), or else the last. Never raises."""
-        unknown, pause_s = 0, PAUSE_MIN_S
+        unknown, pause_s, queue = 0, PAUSE_MIN_S, members.get("QueueUrl", "").rpartition("/")[2]
         for left in range(self._tries - 1, -1, -1):
             started_s = time.monotonic()
             outcome, content = await self._attempt(action, members, wait_s)
             ended_s = time.monotonic()
             is_done = outcome is Outcome.DONE
             error = "" if is_done else str(content["error"])
-            self._history.calls.append(Call(action, started_s, ended_s, is_done, error))
+            self._history.calls.append(Call(action, started_s, ended_s, is_done, error, queue))
             unknown += outcome is Outcome.UNKNOWN
             is_final = is_done or (outcome is Outcome.REFUSED and not _is_throttled(content))
             if is_final or not left:
@@ -71,7 +78,7 @@ class Client:
     async def _attempt(self, action: str, members: dict[str, Any], wait_s: float) -> tuple[Outcome, dict[str, Any]]:
         ports = self._ports()
         port = ports[self._turn % len(ports)]
-        client = self._clients.setdefault(port, RawClient(port))
+        client = self._clients.setdefault(port, RawClient(port, self._producer))
         try:
             async with asyncio.timeout(ANSWER_S_MAX + wait_s):
                 return Outcome.DONE, await client.call(action, **members)

@@ -9,7 +9,7 @@ import time
 from deploy.cluster.api_node import ApiNode
 from tests.drills.datacenters import NAMES, Datacenter, TwoDatacenters, Watch
 from tests.drills.faulting import Nemesis, Scale, fault
-from tests.drills.history import History
+from tests.drills.history import POPS, History
 from tests.drills.load import Run
 from tests.drills.place import Place
 
@@ -26,6 +26,8 @@ TAIL = "in dc1 alone meanwhile"
 ALONE = "deleted in dc1 alone"
 """The most messages that may reappear: those that wait when dc2's Cassandra node dies, and those whose send dc1 has
 told dc2 by a hint, but not their delete. The slower the machine, the more."""
+EACH = ("--cassandra-writes", "each")
+"""A message is acknowledged only once both data centres have it."""
 
 
 async def traffic_moved(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
@@ -42,14 +44,12 @@ async def traffic_moved(place: Place, run: Run, scale: Scale, rng: random.Random
 def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesis:
     """All of dc1 is killed and clients go to dc2. When dc2 has no more to deliver, dc1 is restarted, receives the hints
     for what it missed, and gets the clients back. `is_behind`: dc2's Cassandra node was down before, and dc1 dies
-    before it has sent dc2 the hints. `is_each`: a message is acknowledged only once both data centres have it, until
-    the operator changes that because dc1 is gone."""
+    before it has sent dc2 the hints. `is_each`: the nodes run with EACH, until the operator changes that in dc2 because
+    dc1 is gone; dc2 then refuses pops."""
 
     async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
         assert isinstance(place, TwoDatacenters)
         near, far = map(place.datacenter, NAMES)
-        if is_each:
-            await asyncio.gather(*(asyncio.to_thread(_write_to, dc.api, "each") for dc in (near, far)))
         await run.reached(0.1)
         async with fault(run, "dc1 gone"):
             if is_behind:
@@ -60,10 +60,10 @@ def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesi
             if is_behind:
                 run.history.told[ALONE] = _deleted(run.history, killed_s)
             if is_each:
-                await asyncio.to_thread(_write_to, far.api, "local")
+                await asyncio.to_thread(_write_locally, far.api)
             place.turn_to(far.name)
             async with place.watch(far.name) as watch:
-                await _homes_are(watch, far.name, len(run.urls))
+                await _homes_are(watch, far.name, len(run.urls.keys() - POPS))
                 run.history.told[TAIL] = await _silent(run)
                 await watch.mark()
             await near.start_cassandra()
@@ -81,10 +81,10 @@ def _deleted(history: History, since_s: float) -> int:
     return len({(one.queue, one.message_id) for one in history.deletes if one.ended_s > since_s})
 
 
-def _write_to(api: ApiNode, word: str) -> None:
-    """Restarts the node with CQS_CASSANDRA_WRITES set to `word`."""
+def _write_locally(api: ApiNode) -> None:
+    """Restarts the node without EACH."""
     api.stop()
-    api.environment["CQS_CASSANDRA_WRITES"] = word
+    api.arguments[api.arguments.index(EACH[0]) + 1] = "local"
     api.start()
 
 

@@ -72,9 +72,9 @@ class Watch:
         self._keyspace = keyspace
 
     async def homes(self) -> Counter[str]:
-        """Counts the queues that have their home in each data centre."""
-        rows = await self._session.ask(f"SELECT datacenter FROM {self._keyspace}.homes")
-        return Counter(str(row[0]) for row in rows)
+        """Counts the queues whose first shard has its home in each data centre."""
+        rows = await self._session.ask(f"SELECT datacenter, shard FROM {self._keyspace}.homes")
+        return Counter(str(row[0]) for row in rows if row[1] == 0)
 
     async def mark(self) -> None:
         """Writes a row that only this looks for. While the other data centre is gone, its hint is the last one so far:
@@ -89,8 +89,8 @@ class Watch:
 class TwoDatacenters(Place):
     """Use it with `async with`; traffic begins in dc1."""
 
-    def __init__(self, rng: random.Random, ring: Ring) -> None:
-        super().__init__(Kind.TWO_DATACENTERS, rng, nodes=len(NAMES), ring=ring)
+    def __init__(self, rng: random.Random, ring: Ring, flags: Sequence[str]) -> None:
+        super().__init__(Kind.TWO_DATACENTERS, rng, nodes=len(NAMES), ring=ring, flags=flags)
         assert self.redis is not None
         self._redis = {NAMES[0]: self.redis, NAMES[1]: RedisProcess()}
         self._traffic = NAMES[0]
@@ -152,4 +152,4 @@ class TwoDatacenters(Place):
         number = len(self.nodes)
         flags = ["--redis", self._redis[NAMES[number]].url, "--cassandra", self.ring.nodes[number].address]
         flags += ["--cassandra-port", str(self.ring.port), "--cassandra-datacenter", NAMES[number]]
-        return [*flags, "--cassandra-keyspace", self._keyspace]
+        return [*self._own_flags, *flags, "--cassandra-keyspace", self._keyspace]

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from tests.drills import datacenter_faults, failover_faults, faults, node_faults, redis_faults, store_faults
 from tests.drills.faulting import Nemesis
-from tests.drills.load import BATCH, Load
+from tests.drills.history import BATCH
+from tests.drills.load import Load
 from tests.drills.place import Kind
 
 
@@ -64,13 +65,16 @@ LEASES_SHARE = 0.001
 """The share of duplicates allowed for leases that were not written yet."""
 _IN_FLIGHT = 8 * BATCH
 """The most messages the readers of a load hold: the most duplicates if a node dies or the store can't take deletes."""
-_CONTENDED = Load(queues=3, readers=16, rate=130, hidden_s=5)
+_CONTENDED = Load(queues=4, readers=16, rate=130, hidden_s=5)
 """Many readers wait for few messages, so nodes that serve from the store often choose the same ones."""
 _COPIES = 1.0
 """For drills in which writes time out for seconds, with only some replicas written: each retry of a send may then
 create another message, as in SQS after a 5xx. The bound is not a share but the number of unanswered attempts of each
 message (`tests.drills.verdict`)."""
-_TWO_DATACENTERS = Load(messages=4_000, rate=60, hidden_s=10, processing_s=0.045, drain_s_max=180, tries=16)
+_TWO_DATACENTERS = Load(
+    messages=4_000, rate=60, hidden_s=10, processing_s=0.045, drain_s_max=180, tries=16, has_pops=False
+)
+"""Pops need `cassandra_writes = "each"` there."""
 _ONE_OF_THREE = Load(messages=4_000, fifo_queues=6, rate=200, hidden_s=10)
 """With so many FIFO queues, each Cassandra node is likely to coordinate the conditional writes of one."""
 
@@ -107,6 +111,9 @@ DRILLS = (
           is_small_disk=True),
     Drill("no fault, 2 nodes", Kind.REDIS_CASSANDRA, faults.nothing, Load(messages=10_000), duplicates_share=0,
           messages=1_000_000, nodes=2),
+    Drill("no fault, shards added and retired on 3 Redis servers, 2 nodes", Kind.REDIS_CASSANDRA, faults.shards_watched,
+          Load(queues=2, writers=16, readers=32, rate=200, hidden_s=5), duplicates_share=0, messages=20_000, nodes=2,
+          servers=3, is_balanced=True),
     Drill("API node killed, 2 nodes", Kind.REDIS_CASSANDRA, node_faults.node_killed, Load(rate=400),
           duplicates_share=0, duplicates_each=_IN_FLIGHT, nodes=2, is_essential=True),
     Drill("API node killed between store and Redis, 2 nodes", Kind.REDIS_CASSANDRA, node_faults.node_killed_halfway,
@@ -162,6 +169,6 @@ DRILLS = (
           datacenter_faults.datacenter_gone(is_behind=True), _TWO_DATACENTERS, duplicates_share=0.01, messages=20_000,
           nodes=2, is_replica_lost=True, fifo_copies=2),
     Drill("the same with cassandra_writes = each", Kind.TWO_DATACENTERS,
-          datacenter_faults.datacenter_gone(is_behind=True, is_each=True), _TWO_DATACENTERS, duplicates_share=_COPIES,
-          messages=20_000, nodes=2, fifo_copies=2),
+          datacenter_faults.datacenter_gone(is_behind=True, is_each=True), replace(_TWO_DATACENTERS, has_pops=True),
+          duplicates_share=_COPIES, messages=20_000, nodes=2, fifo_copies=2, flags=datacenter_faults.EACH),
 )  # fmt: skip

@@ -13,6 +13,12 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
+BATCH = 10
+"""The most messages in one call."""
+POPS = {"single": "ReceiveMessage", "popped": "PopMessages"}
+"""The queues whose messages are popped, with the action that does it; the first has the tag `cqs:delivery`. A pop is
+recorded as a receive, and a delete at its end."""
+
 
 class Outcome(StrEnum):
     """What a client knows about a call. `UNKNOWN`: no response, or a 5xx, so it may have taken effect."""
@@ -34,6 +40,7 @@ class Send:
     ended_s: float
     message_id: str
     unknown: int
+    delay_s: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +97,7 @@ class Call:
     ended_s: float
     is_done: bool
     error: str = ""
+    queue: str = ""
 
 
 @dataclass(frozen=True, slots=True)

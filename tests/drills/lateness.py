@@ -1,6 +1,6 @@
 """Checks that due messages are delivered: a visible message that nobody holds must not be withheld from a receive.
 
-    sent, or lease expired          + OVERDUE_S
+    delay or lease expired          + OVERDUE_S
     ────────────┬───────────────────────┬──────────────────────────────► received next, or deleted
                 due                     └─ a receive begins … answers: nothing      ──►  overdue
 
@@ -50,7 +50,7 @@ def _waits(history: History) -> Iterator[tuple[str, str, float, float]]:
     moves: dict[tuple[str, str], list[tuple[float, float]]] = defaultdict(list)
     for send in history.sends:
         if send.message_id and not send.group:
-            moves[send.queue, send.message_id].append((_FIRST_S, send.ended_s))
+            moves[send.queue, send.message_id].append((_FIRST_S, send.ended_s + send.delay_s))
     for receive in history.receives:
         if (receive.queue, receive.message_id) in moves:
             due_s = receive.ended_s + receive.hidden_s

@@ -1,7 +1,9 @@
 """Writers and readers of numbered messages with checksums, and the drain afterwards. A history records all they see.
 
-writers   each has its own FIFO group, sends batches of 1 or 10, and waits for each response before the next batch
-readers   choose any queue with messages left, receive up to 10, process and delete them; some quit before the delete
+writers   each is a producer with its own FIFO group, sends batches of 1 or 10, and waits for each response
+readers   choose any queue with messages left, receive up to 10, process and delete them; some quit before the delete;
+          the queues of POPS need no delete
+shards    the count of the queue SHARDED changes as the sends go on, and some of its messages are delayed
 drain     readers continue until all acknowledged messages are deleted; once the last lease has expired, each queue is
           polled until it is empty, which reveals messages that were forgotten or that reappear
 """
@@ -17,15 +19,19 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from tests.drills.client import Answer, Client
-from tests.drills.history import Delete, Empty, History, LetGo, Outcome, Receive, Send, body_of, number_of
+from tests.drills.history import BATCH, POPS, Delete, Empty, History, LetGo, Outcome, Receive, Send, body_of, number_of
 
-IDLE_S, BATCH = 0.02, 10
+IDLE_S = 0.02
+SHARDED = "sharded"
+DELAY_S, DELAYED_SHARE = 1, 0.2
+RESHARDED = "changes of the shard count"
 
 
 @dataclass(frozen=True)
 class Load:
     """The size and shape of a load. The last `fifo_queues` are FIFO. `rate`: messages per second in total; 0 =
-    unlimited. `backlog_max`: writers pause while more acknowledged messages than this are not deleted."""
+    unlimited. `backlog_max`: writers pause while more acknowledged messages than this are not deleted. `shards`:
+    the counts that SHARDED has after 1; () = no such queue. `has_pops`: the queues of POPS, as far as there is room."""
 
     messages: int = 2_000
     queues: int = 10
@@ -40,6 +46,8 @@ class Load:
     backlog_max: int = 100_000
     drain_s_max: float = 60.0
     tries: int = 8
+    shards: tuple[int, ...] = (4, 2, 8, 1)
+    has_pops: bool = True
 
     def __str__(self) -> str:
         pace = f"{self.rate:g}/s" if self.rate else "unpaced"
@@ -48,6 +56,12 @@ class Load:
             f"{self.messages:,} × {self.body_bytes} B in {self.queues} queues ({fifo} FIFO), {self.writers} writers "
             f"{pace}, {self.readers} readers, {self.processing_s * 1000:g} ms, visibility {self.hidden_s} s"
         )
+
+    def list_names(self) -> list[str]:
+        single, popped = POPS if self.has_pops else ("", "")
+        special = {0: SHARDED if self.shards else "", 1: single, 3: popped}
+        standard = [special.get(number) or f"q{number}" for number in range(self.queues - self.fifo_queues)]
+        return [*standard, *(f"q{number}.fifo" for number in range(len(standard), self.queues - 1)), "last.fifo"]
 
     def larger(self, messages: int) -> Load:
         """The long version, with the processing time of the CQS paper; a million messages at three times the rate."""
@@ -83,7 +97,8 @@ class Run:
 
     @property
     def outstanding(self) -> int:
-        """How many acknowledged messages nobody has deleted yet."""
+        """How many acknowledged messages nobody has deleted yet, without delayed ones and those that a pop may have
+        lost."""
         return sum(map(len, self._waiting.values()))
 
     async def reached(self, share: float) -> None:
@@ -94,26 +109,26 @@ class Run:
     async def create(self, **attributes: str) -> None:
         """Creates the queues."""
         client = self._client()
-        standard = self.load.queues - self.load.fifo_queues
-        names = [f"q{number}{'.fifo' * (number >= standard)}" for number in range(self.load.queues - 1)]
-        for name in [*names, "last.fifo"]:
+        for name in self.load.list_names():
             fifo = {"FifoQueue": "true"} if name.endswith(".fifo") else {}
-            answer = await client.call("CreateQueue", QueueName=name, Attributes=attributes | fifo)
+            tags = {"cqs:delivery": "single"} if POPS.get(name) == "ReceiveMessage" else {}
+            answer = await client.call("CreateQueue", QueueName=name, Attributes=attributes | fifo, tags=tags)
             assert answer.outcome is Outcome.DONE, answer.content
             self.urls[name] = str(answer.content["QueueUrl"])
             self._waiting[name] = set()
         client.close()
 
     async def write(self) -> None:
-        """Sends all messages."""
+        """Sends all messages, and changes the count of shards meanwhile."""
         self._started_s = time.monotonic()
         async with asyncio.TaskGroup() as tasks:
             shares = [len(range(writer, self.load.messages, self.load.writers)) for writer in range(self.load.writers)]
             for writer, share in enumerate(shares):
                 tasks.create_task(self._write(f"g{writer}", share))
+            tasks.create_task(self._reshard())
 
     def stop_writing(self) -> None:
-        """`write` returns when the sends under way are answered."""
+        """`write` returns when the sends under way are answered. Only for a load without `shards`."""
         self._is_enough = True
 
     async def read(self) -> None:
@@ -129,6 +144,8 @@ class Run:
             await asyncio.sleep(IDLE_S)
         self._is_over = True
         await asyncio.sleep(max(0.0, self.history.last_lease_s() + self.load.hidden_s + 0.1 - time.monotonic()))
+        if self.history.faults:
+            await asyncio.gather(*map(self._reveal, POPS.keys() & self.urls))
         await self.ask_all()
 
     async def ask_all(self) -> None:
@@ -137,17 +154,35 @@ class Run:
             for name in self.urls:
                 tasks.create_task(self._ask(name))
 
-    def _client(self) -> Client:
-        return Client(self.ports, self.history, random.Random(self._rng.random()), tries=self.load.tries)
+    def _client(self, producer: str = "") -> Client:
+        rng = random.Random(self._rng.random())
+        return Client(self.ports, self.history, rng, tries=self.load.tries, producer=producer)
+
+    async def _reshard(self) -> None:
+        client, told = self._client(), self.history.told
+        for step, count in enumerate(self.load.shards, 1):
+            await self.reached(step / (len(self.load.shards) + 1))
+            answer = await client.call("TagQueue", QueueUrl=self.urls[SHARDED], Tags={"cqs:shards": str(count)})
+            told[RESHARDED] = told.get(RESHARDED, 0) + (answer.outcome is Outcome.DONE)
+        client.close()
+
+    async def _reveal(self, name: str) -> None:
+        """A pop that was interrupted before its delete hides its messages for 30 s; this spares the wait."""
+        client, url = self._client(), self.urls[name]
+        answer = await client.call("PeekMessages", QueueUrl=url, State="in_flight", MaxResults=100)
+        if hidden := [message["MessageId"] for message in answer.content.get("Messages", [])]:
+            await client.call("ChangeMessages", QueueUrl=url, MessageIds=hidden, Change="reveal")
+        client.close()
 
     async def _write(self, group: str, share: int) -> None:
-        client, rng = self._client(), random.Random(self._rng.random())
+        client, rng = self._client(producer=group), random.Random(self._rng.random())
         while share and not self._is_enough:
             await self._pace()
             name = rng.choice(list(self.urls))
             size = min(share, rng.choice([1, BATCH, BATCH]))
             share -= size
-            await self._send(client, name, group if name.endswith(".fifo") else "", size)
+            delay_s = DELAY_S if name == SHARDED and rng.random() < DELAYED_SHARE else 0
+            await self._send(client, name, group if name.endswith(".fifo") else "", size, delay_s)
             self._sent += size
         client.close()
 
@@ -158,11 +193,11 @@ class Run:
             due_s = self._started_s + self._sent / self.load.rate
             await asyncio.sleep(max(0.0, due_s - time.monotonic()))
 
-    async def _send(self, client: Client, name: str, group: str, size: int) -> None:
+    async def _send(self, client: Client, name: str, group: str, size: int, delay_s: int) -> None:
         """Sends a batch. Retries entries that failed individually, which SDKs leave to their users."""
         first = self._numbers[name]
         self._numbers[name] += size
-        started_s, wire, unknown = time.monotonic(), self._wire(name, group, range(first, first + size)), 0
+        started_s, wire, unknown = time.monotonic(), self._wire(name, group, range(first, first + size), delay_s), 0
         known: dict[int, str] = {}
         for _ in range(self.load.tries):
             answer = await client.call("SendMessageBatch", QueueUrl=self.urls[name], Entries=wire)
@@ -175,15 +210,18 @@ class Run:
         ended_s = time.monotonic()
         for number in range(first, first + size):
             message_id = known.get(number, "")
-            self.history.sends.append(Send(name, number, group, started_s, ended_s, message_id, unknown))
-            if message_id and message_id not in self._seen_off:
+            self.history.sends.append(Send(name, number, group, started_s, ended_s, message_id, unknown, delay_s))
+            if message_id and not delay_s and message_id not in self._seen_off:
                 self._waiting[name].add(message_id)
 
-    def _wire(self, name: str, group: str, numbers: range) -> list[dict[str, Any]]:
+    def _wire(self, name: str, group: str, numbers: range, delay_s: int) -> list[dict[str, Any]]:
         wire: list[dict[str, Any]] = []
+        delay = {"DelaySeconds": delay_s} if delay_s else {}
         for number in numbers:
             fifo = {"MessageGroupId": group, "MessageDeduplicationId": f"{name}-{number}"} if group else {}
-            wire.append({"Id": str(number), "MessageBody": body_of(name, number, self.load.body_bytes), **fifo})
+            wire.append(
+                {"Id": str(number), "MessageBody": body_of(name, number, self.load.body_bytes), **fifo, **delay}
+            )
         return wire
 
     async def _read(self) -> None:
@@ -191,7 +229,7 @@ class Run:
         while not self._is_over:
             name = rng.choice([name for name, waiting in self._waiting.items() if waiting] or list(self.urls))
             messages = await self._receive(client, name, 1)
-            if not messages:
+            if not messages or name in POPS:
                 continue
             await asyncio.sleep(self.load.processing_s)
             if rng.random() < self.load.quit_share:
@@ -201,14 +239,16 @@ class Run:
         client.close()
 
     async def _receive(self, client: Client, name: str, wait_s: int) -> list[dict[str, Any]]:
+        action, waiting = POPS.get(name, "ReceiveMessage"), self._waiting[name]
+        awaited = set(waiting) if name in POPS else set()
         answer = await client.call(
-            "ReceiveMessage",
+            action,
             wait_s=wait_s,
             QueueUrl=self.urls[name],
             MaxNumberOfMessages=BATCH,
             WaitTimeSeconds=wait_s,
-            VisibilityTimeout=self.load.hidden_s,
-            AttributeNames=["ApproximateReceiveCount"],
+            MessageSystemAttributeNames=["ApproximateReceiveCount"],
+            **({"VisibilityTimeout": self.load.hidden_s} if action == "ReceiveMessage" else {}),
         )
         messages: list[dict[str, Any]] = answer.content.get("Messages", [])
         self._answers += 1
@@ -216,6 +256,10 @@ class Run:
             self.history.empties.append(Empty(name, answer.started_s, answer.ended_s))
         for place, message in enumerate(messages):
             self.history.receives.append(self._received(name, message, answer, place))
+            if name in POPS:
+                self._record(Delete(name, message["MessageId"], answer.ended_s, answer.ended_s, Outcome.DONE))
+        if not messages:
+            waiting -= awaited
         return messages
 
     def _received(self, name: str, message: dict[str, Any], answer: Answer, place: int) -> Receive:
@@ -242,16 +286,19 @@ class Run:
             outcome = Outcome.DONE if place in done else Outcome.UNKNOWN
             if failed.get(place) and not answer.unknown:
                 outcome = Outcome.REFUSED
-            self.history.deletes.append(Delete(name, message["MessageId"], started_s, ended_s, outcome))
-            if outcome is not Outcome.REFUSED:
-                self._seen_off.add(message["MessageId"])
-                self._waiting[name].discard(message["MessageId"])
+            self._record(Delete(name, message["MessageId"], started_s, ended_s, outcome))
+
+    def _record(self, delete: Delete) -> None:
+        self.history.deletes.append(delete)
+        if delete.outcome is not Outcome.REFUSED:
+            self._seen_off.add(delete.message_id)
+            self._waiting[delete.queue].discard(delete.message_id)
 
     async def _ask(self, name: str) -> None:
         client, silent = self._client(), 0
         while silent < 2:
             messages = await self._receive(client, name, 1)
             silent = 0 if messages else silent + 1
-            if messages:
+            if messages and name not in POPS:
                 await self._delete(client, name, messages)
         client.close()

@@ -157,7 +157,7 @@ class Place:
         await store.open()
         try:
             queues = {queue.name: queue for queue in await store.queues()}
-            return {name: sum([len(page) async for page in store.scan(queues[name])]) for name in names}
+            return {name: sum(await count_rows(store, queues[name])) for name in names}
         finally:
             await store.close()
 
@@ -235,6 +235,11 @@ class Place:
         await link.start()
         self._stack.push_async_callback(link.stop)
         return link
+
+
+async def count_rows(store: Store, queue: Queue) -> list[int]:
+    """How many messages the store has of each shard, retired ones too."""
+    return [sum([len(page) async for page in store.scan(shard)]) for shard in queue.list_shards()]
 
 
 async def _bury(store: Store, queue: Queue, addresses: Addresses, count: int) -> None:

@@ -8,6 +8,9 @@ push before hide       a message becomes visible again while it is being deliver
 reuse a handle         a response contains the receipt handle of another message
 forget the group       each message of a FIFO group is delivered as if it had a group of its own
 damage a body          one bit of a body is flipped
+pop in memory          a popped message stays in the store, and returns with the next fill
+disown a pop           the cache denies that it knew a popped message, so nobody delivers it
+read too few shards    receives miss the shards that were added last
 """
 
 from __future__ import annotations
@@ -42,6 +45,7 @@ from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.memory import MemoryStore
 from cqs.testing.listener import RecordingListener
+from tests.drills.place import count_rows
 
 ONE_IN, SLEEP_S = 40, 5.0
 _BODY_BYTES = 1 << 26
@@ -91,6 +95,35 @@ class Ungrouped(MemoryCache):
             if entry.group is not None:
                 entry.group += str(entry.address)
         return await super().put(shard, entries, epoch)
+
+
+class Disowning(MemoryCache):
+    """Disown a pop."""
+
+    count = 0
+
+    async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
+        self.count += 1
+        known = await super().remove(shard, addresses)
+        return known if self.count % ONE_IN else 0
+
+
+class ReadingTooFew(MemoryCache):
+    """Read too few shards."""
+
+    async def take(self, shard: Shard, request: TakeRequest) -> Taken:
+        return await super().take(shard, request) if shard.number < 4 else Taken(received=[])
+
+
+class PoppingInMemory(MemoryStore):
+    """Pop in memory."""
+
+    def __init__(self) -> None:
+        super().__init__(SystemClock())
+
+    async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
+        if not queue.is_single_delivery:
+            await super().delete(queue, addresses)
 
 
 class AcknowledgingEarly(MemoryStore):
@@ -163,15 +196,13 @@ class PlantedServer:
         store = self._engine.store
         if isinstance(store, AcknowledgingEarly):
             store.crash()
-        for queue in self._engine.registry:
+        for queue in self._engine.registry.list_shards():
             await self._engine.cache.drop(shard_of(queue))
             await self._engine.coherence.filler.fill(queue)
 
     async def rows_left(self) -> dict[str, int]:
         engine = self._engine
-        return {
-            queue.name: sum([len(page) async for page in engine.store.scan(queue)]) for queue in engine.registry
-        }  # fmt: skip
+        return {queue.name: sum(await count_rows(engine.store, queue)) for queue in engine.registry}
 
 
 @asynccontextmanager

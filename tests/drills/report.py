@@ -18,7 +18,8 @@ _INTRODUCTION = """\
 # Drills
 
 A drill runs real processes under load, injects a fault, and checks what became of every message. The load is numbered,
-checksummed messages of 1,000 bytes in up to ten queues, standard and FIFO.
+checksummed messages of 1,000 bytes in up to ten queues, standard and FIFO. One goes through 1, 4, 2, 8 and 1 shards
+meanwhile. One has single delivery and one is read by `PopMessages` (with two data centres, only if writes go to each).
 
 ```sh
 make drills                                    # all long versions: six hours; writes this page
@@ -29,6 +30,10 @@ python -m tests.drills                         # the short versions, which the t
 A drill fails if an acknowledged message is lost, stuck, out of FIFO order or resurrected (delivered after its delete),
 or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone. Where a Redis
 server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
+
+No popped message may come twice. One may be missing only if a pop failed, or ran during a fault or the 5 s after it;
+the drill then prints its id. A run whose entry in drills.json has no `changes of the shard count` is older than shards
+and pops, and says nothing about them.
 
 Duplicates come from retried sends, deletes of unknown outcome, and lost or expired leases. Where leases can be lost,
 0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls time out,

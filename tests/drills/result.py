@@ -15,7 +15,7 @@ from tests.drills.datacenter_faults import ALONE, TAIL
 from tests.drills.datacenters import TwoDatacenters
 from tests.drills.drills import Drill
 from tests.drills.faulting import LONG, SHORT
-from tests.drills.history import Call, History
+from tests.drills.history import POPS, Call, History
 from tests.drills.load import Run
 from tests.drills.memory import GROWN, GROWN_MAX
 from tests.drills.place import Kind, Place
@@ -24,6 +24,7 @@ from tests.drills.verdict import Cause, Verdict, judge, recovery_s
 
 SWEEP_S = 180.0
 REST = "s more until the sweep had found the rest"
+POPPED, LOST_IN_POPS = "popped", "lost in interrupted pops"
 
 
 @dataclass
@@ -67,6 +68,7 @@ class Result:
             "lost": (verdict.lost, 0),
             "unexpected": (verdict.unexpected, 0),
             "resurrected": (verdict.resurrected, self._resurrected_max),
+            "popped again": (verdict.repeated, 0),
             "stuck": (verdict.stuck, 0),
             "hidden too short": (verdict.hidden_too_short, 0),
             "miscounted": (verdict.miscounted, 0),
@@ -110,13 +112,14 @@ class Result:
         causes = ", ".join(f"{cause} {count}" for cause, count in sorted(verdict.causes.items())) or "none"
         failed = sum(not call.is_done for call in self.history.calls)
         told = "".join(f", {what} {count}" for what, count in self.history.told.items())
+        named = "".join(f"\n  lost in a pop: {message}" for message in verdict.lost_in_pops)
         return (
             f"{self.drill.name}: seed {self.seed}, {self.duration_s:.1f} s, attempted {verdict.attempted}, "
             f"acknowledged {verdict.acknowledged}, lost {verdict.lost}, duplicated {verdict.duplicated} ({causes}), "
             f"redelivered {verdict.redelivered}, recovered {verdict.recovered}, resurrected {verdict.resurrected}, "
             f"stuck {verdict.stuck}, out of order {verdict.out_of_order}, faults {len(self.history.faults)}, "
             f"failed calls {failed}, p50 {p50_ms:.1f} ms, p99 {p99_ms:.1f} ms, slowest {self.slowest_s():.2f} s, "
-            f"recovery {self.recovery_s():.2f} s{told}"
+            f"recovery {self.recovery_s():.2f} s{told}{named}"
         )
 
 
@@ -132,7 +135,7 @@ def why_not(drill: Drill) -> str:
 def _place_of(drill: Drill, rng: random.Random, ring: Ring | None) -> Place:
     if drill.kind is Kind.TWO_DATACENTERS:
         assert ring is not None
-        return TwoDatacenters(rng, ring)
+        return TwoDatacenters(rng, ring, drill.flags)
     return Place(
         drill.kind,
         rng,
@@ -166,6 +169,9 @@ async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages
         await place.stop_nodes()
         run.history.left = await place.rows_left(list(run.urls))
     verdict = judge(run.history, drill.settle_s, drill.fifo_copies)
+    if POPS.keys() & run.urls:
+        popped = sum(receive.queue in POPS for receive in run.history.receives)
+        run.history.told |= {POPPED: popped, LOST_IN_POPS: len(verdict.lost_in_pops)}
     return Result(drill, bool(messages), seed, run, verdict, time.monotonic() - started_s)
 
 

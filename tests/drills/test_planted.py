@@ -16,9 +16,12 @@ from tests.drills.planted import (
     AcknowledgingEarly,
     Damaging,
     DeletingInMemory,
+    Disowning,
     Dropping,
     Oversleeping,
+    PoppingInMemory,
     PushingFirst,
+    ReadingTooFew,
     Reusing,
     Ungrouped,
     serving,
@@ -28,7 +31,10 @@ from tests.drills.verdict import Cause, Verdict, judge
 pytestmark = pytest.mark.slow
 
 LOAD = Load(messages=1_500, queues=3, body_bytes=200, hidden_s=2, processing_s=0.01, quit_share=0.02, drain_s_max=4.0)
-QUIET = replace(LOAD, messages=600, drain_s_max=90.0)
+PLAIN = replace(LOAD, shards=(), has_pops=False)
+PACED = replace(LOAD, messages=1_000, rate=500)
+"""Its readers keep up, so that each count of shards has messages, and pops precede the loss of the cache."""
+QUIET = replace(PLAIN, messages=600, drain_s_max=90.0)
 
 
 async def verdict_on(
@@ -36,15 +42,17 @@ async def verdict_on(
     store: MemoryStore | None = None,
     cache: type[MemoryCache] = MemoryCache,
     receipts: type[Receipts] = Receipts,
+    is_cache_lost: bool = True,
 ) -> Verdict:
-    """Returns the verdict on a load during which the cache is lost and refilled."""
+    """Returns the verdict on a load during which the cache is lost and refilled, unless told otherwise."""
     async with serving(store, cache, receipts) as server:
         run = Run(load, lambda: [server.port], seed=1)
         await run.create()
         reading = asyncio.ensure_future(run.read())
         writing = asyncio.ensure_future(run.write())
         await run.reached(0.5)
-        await server.lose_cache()
+        if is_cache_lost:
+            await server.lose_cache()
         await writing
         await run.finish()
         await reading
@@ -56,12 +64,15 @@ def found(verdict: Verdict) -> set[str]:
     """Returns the names of the counts that report a failure."""
     counts: dict[str, Any] = vars(verdict) | {"unexplained": verdict.causes[Cause.UNEXPLAINED]}
     accusing = ("lost", "unexpected", "resurrected", "stuck", "hidden_too_short", "miscounted", "overdue",
-                "out_of_order", "unexplained")  # fmt: skip
+                "out_of_order", "unexplained", "repeated")  # fmt: skip
     return {name for name in accusing if counts[name]}
 
 
-async def test_server_without_bugs_is_not_accused() -> None:
-    verdict = await verdict_on(QUIET)
+@pytest.mark.parametrize("has_pops", [False, pytest.param(True, marks=pytest.mark.extended)])
+async def test_server_without_bugs_is_not_accused(has_pops: bool) -> None:
+    load = replace(QUIET, queues=5, shards=LOAD.shards, has_pops=True) if has_pops else QUIET
+
+    verdict = await verdict_on(load, is_cache_lost=not has_pops)
 
     assert (found(verdict), verdict.problems) == (set(), [])
     assert verdict.acknowledged == verdict.attempted == QUIET.messages
@@ -69,23 +80,26 @@ async def test_server_without_bugs_is_not_accused() -> None:
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    ("parts", "words"),
+    ("parts", "load", "words"),
     [
-        ({"cache": Dropping}, {"lost", "stuck"}),
-        ({"store": AcknowledgingEarly}, {"lost"}),
-        ({"store": DeletingInMemory}, {"stuck"}),
-        ({"cache": PushingFirst}, {"hidden_too_short", "unexplained"}),
-        ({"receipts": Reusing}, {"resurrected"}),
-        ({"cache": Ungrouped}, {"out_of_order"}),
-        ({"cache": Oversleeping}, {"overdue"}),
-        ({"store": Damaging}, {"unexpected"}),
+        ({"cache": Dropping}, PLAIN, {"lost", "stuck"}),
+        ({"store": AcknowledgingEarly}, PLAIN, {"lost"}),
+        ({"store": DeletingInMemory}, PLAIN, {"stuck"}),
+        ({"cache": PushingFirst}, PLAIN, {"hidden_too_short", "unexplained"}),
+        ({"receipts": Reusing}, PLAIN, {"resurrected"}),
+        ({"cache": Ungrouped}, PLAIN, {"out_of_order"}),
+        ({"cache": Oversleeping}, PLAIN, {"overdue"}),
+        ({"store": Damaging}, PLAIN, {"unexpected"}),
+        ({"store": PoppingInMemory}, PACED, {"repeated"}),
+        ({"cache": Disowning, "is_cache_lost": False}, PACED, {"lost"}),
+        ({"cache": ReadingTooFew}, PACED, {"lost", "stuck"}),
     ],
-    ids=lambda value: "" if isinstance(value, set) else next(iter(value.values())).__name__,
+    ids=lambda value: next(iter(value.values())).__name__ if isinstance(value, dict) else "",
 )
-async def test_planted_bug_is_found(parts: dict[str, Any], words: set[str]) -> None:
+async def test_planted_bug_is_found(parts: dict[str, Any], load: Load, words: set[str]) -> None:
     store = parts.get("store")
 
-    verdict = await verdict_on(LOAD, **(parts | ({"store": store()} if store else {})))
+    verdict = await verdict_on(load, **(parts | ({"store": store()} if store else {})))
 
     assert words <= found(verdict), vars(verdict)
     assert verdict.problems

@@ -116,6 +116,15 @@ def test_messages_that_were_deleted_in_the_lost_data_centre_alone_may_reappear(
     assert bool(Result(drill, False, 7, run, verdict, 1.0).broken) == (is_broken or not is_replica_lost)
 
 
+def test_second_pop_breaks_a_drill_that_allows_duplicates_and_a_loss_in_a_pop_is_printed() -> None:
+    drill = Drill("drill", Kind.EMBEDDED, nothing, duplicates_share=1)
+    verdict = Verdict(attempted=9, repeated=1, lost_in_pops=["single 3 (m3)"])
+    result = Result(drill, False, 7, Run(drill.load, lambda: [1], 7), verdict, 1.0)
+
+    assert result.broken == ["1 popped again, at most 0"]
+    assert str(result).endswith("lost in a pop: single 3 (m3)")
+
+
 def test_drill_in_which_no_call_succeeded_has_no_percentiles() -> None:
     drill = Drill("all dropped", Kind.EMBEDDED, nothing)
 

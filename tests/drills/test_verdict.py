@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.drills.history import (
+    POPS,
     Call,
     Delete,
     Empty,
@@ -23,31 +24,36 @@ HIDDEN_S = 10.0
 class Story:
     """Builds a history of one queue. Messages are numbers; ids default to `m` and the number."""
 
-    def __init__(self) -> None:
+    def __init__(self, queue: str = "q") -> None:
+        self.queue = queue
         self.history = History()
         self._answers = 0
 
     def send(self, *numbers: int, group: str = "", unknown: int = 0, is_acknowledged: bool = True) -> Story:
         for number in numbers:
             message_id = f"m{number}" if is_acknowledged else ""
-            self.history.sends.append(Send("q", number, group, 0.0, 0.5, message_id, unknown))
+            self.history.sends.append(Send(self.queue, number, group, 0.0, 0.5, message_id, unknown))
         return self
 
     def receive(self, at_s: float, *numbers: int | None, message_id: str = "", count: int = 1) -> Story:
         self._answers += 1
         for place, number in enumerate(numbers):
             one = Receive(
-                "q", number, message_id or f"m{number}", count, at_s, at_s + 0.1, HIDDEN_S, self._answers, place
+                self.queue, number, message_id or f"m{number}", count, at_s, at_s + 0.1, HIDDEN_S, self._answers, place
             )
             self.history.receives.append(one)
         return self
 
     def delete(self, at_s: float, *numbers: int, outcome: Outcome = Outcome.DONE) -> Story:
-        self.history.deletes += [Delete("q", f"m{number}", at_s, at_s + 0.1, outcome) for number in numbers]
+        self.history.deletes += [Delete(self.queue, f"m{number}", at_s, at_s + 0.1, outcome) for number in numbers]
         return self
 
+    def pop(self, at_s: float, *numbers: int, error: str = "") -> Story:
+        self.history.calls.append(Call(POPS[self.queue], at_s, at_s + 0.1, not error, error, self.queue))
+        return self.receive(at_s, *numbers).delete(at_s + 0.1, *numbers)
+
     def let_go(self, at_s: float, number: int, *, is_given_back: bool = False) -> Story:
-        self.history.let_go.append(LetGo("q", f"m{number}", at_s, is_given_back))
+        self.history.let_go.append(LetGo(self.queue, f"m{number}", at_s, is_given_back))
         return self
 
     def fault(self, started_s: float, ended_s: float) -> Story:
@@ -213,6 +219,48 @@ def test_rows_that_stay_in_the_store_are_stuck() -> None:
     story.history.left = {"q": 2}
 
     assert story.judge().stuck == 2
+
+
+@pytest.mark.parametrize("queue", POPS)
+def test_no_fault_excuses_a_second_pop_even_at_the_same_time(queue: str) -> None:
+    verdict = Story(queue).send(1).fault(0, 9).pop(1, 1).pop(1, 1).judge()
+
+    assert (verdict.repeated, verdict.problems) == (1, [f"{queue} 1 (m1) was popped 2 times"])
+
+
+@pytest.mark.parametrize("queue", POPS)
+def test_message_that_an_interrupted_pop_may_have_deleted_is_named(queue: str) -> None:
+    for story in (Story(queue).pop(1, error="ConnectionLost"), Story(queue).pop(1).fault(1.05, 2)):
+        verdict = story.send(1, 2).pop(3, 2).judge()
+
+        assert (verdict.lost, verdict.lost_in_pops) == (0, [f"{queue} 1 (m1)"])
+
+
+def test_missing_message_is_lost_unless_a_pop_of_its_queue_was_interrupted_after_its_send() -> None:
+    def lost(story: Story) -> int:
+        return story.send(1).judge().lost
+
+    elsewhere = Story("single")
+    elsewhere.history.calls.append(Call("ReceiveMessage", 1, 2, False, "503", "q"))
+
+    assert lost(elsewhere) == 1
+    assert lost(Story("single").pop(1).fault(2, 3)) == 1
+    assert lost(Story("single").pop(1, error="400 RequestThrottled").fault(0, 3)) == 1
+    assert lost(Story("single").pop(-1, error="503")) == 1
+
+
+def test_interrupted_pop_accounts_for_one_batch() -> None:
+    verdict = Story("single").send(*range(25)).pop(1, error="503").pop(2, error="503").judge()
+
+    assert (len(verdict.lost_in_pops), verdict.lost) == (20, 5)
+
+
+def test_delayed_message_is_due_after_its_delay() -> None:
+    history = History(sends=[Send("q", 1, "", 0, 0.5, "m1", 0, delay_s=2)], empties=[Empty("q", 2, 3)])
+    assert judge(history).overdue == 0
+
+    history.empties.append(Empty("q", 4, 5))
+    assert judge(history).overdue == 1
 
 
 def test_group_keeps_its_order() -> None:

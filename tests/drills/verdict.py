@@ -10,6 +10,12 @@ Its terms are those of Jepsen's total-queue, per message id where one is known:
     stuck         in the store after the drain, and not deliverable
     overdue       due for a second, held by nobody, and withheld from a receive (`tests.drills.lateness`)
 
+A popped message has two more, of which no fault excuses the first:
+
+    repeated      delivered again
+    lost in a pop acknowledged and never received, but a pop that failed, or ran during a fault, may have deleted it.
+                  Each such pop accounts for one batch of what was sent before its end; any further message is lost
+
 Causes of duplicates. SQS allows all but the last, which is a bug in any drill:
 
     copy          the send was retried because its outcome was unknown: two messages, two ids
@@ -29,7 +35,7 @@ from itertools import pairwise
 from typing import TypeVar
 
 from tests.drills.fifo_order import disorders
-from tests.drills.history import Delete, Fault, History, LetGo, Outcome, Receive, Send
+from tests.drills.history import BATCH, POPS, Delete, Fault, History, LetGo, Outcome, Receive, Send
 from tests.drills.lateness import overdue
 
 CLOCK_STEP_S = 0.005
@@ -66,6 +72,8 @@ class Verdict:
     out_of_order: int = 0
     shared_groups: int = 0
     redelivered: int = 0
+    repeated: int = 0
+    lost_in_pops: list[str] = field(default_factory=list)
     causes: Counter[Cause] = field(default_factory=Counter)
     problems: list[str] = field(default_factory=list)
 
@@ -90,6 +98,9 @@ def judge(history: History, settle_s: float = 0.0, fifo_copies: int = 1) -> Verd
             _judge_again(facts, before, receive, verdict)
     for message, receives in facts.received_by_id.items():
         _judge_leases(facts, message, receives, verdict)
+        if message[0] in POPS and len(receives) > 1:
+            verdict.repeated += len(receives) - 1
+            verdict.note(f"{message[0]} {receives[0].number} ({message[1]}) was popped {len(receives)} times")
     _judge_fifo(history, verdict)
     _judge_lateness(history, verdict)
     verdict.stuck = sum(history.left.values())
@@ -115,6 +126,13 @@ class _Facts:
                 self.received_by_id[receive.queue, receive.message_id].append(receive)
         self.deletes: dict[_Id, list[Delete]] = _by_id(history.deletes)
         self.let_go: dict[_Id, list[LetGo]] = _by_id(history.let_go)
+        self._pops = [one for one in history.calls if POPS.get(one.queue) == one.action and one.error[:1] != "4"]
+
+    def list_interrupted_pops(self, queue: str) -> list[float]:
+        """When the pops ended that failed or ran during a fault, the last one first. A 4xx deletes nothing."""
+        pops = [one for one in self._pops if one.queue == queue]
+        hit = [one for one in pops if not one.is_done or self.is_across_fault(one.started_s, one.ended_s)]
+        return sorted((one.ended_s for one in hit), reverse=True)
 
     def is_across_fault(self, started_s: float, ended_s: float) -> bool:
         return any(started_s <= until_s and ended_s >= since_s for since_s, until_s in self._windows)
@@ -140,11 +158,26 @@ def _by_id(records: Iterable[_Record]) -> dict[_Id, list[_Record]]:
     return found
 
 
+def _find_lost_in_pops(facts: _Facts, queue: str) -> list[Send]:
+    """Matches missing messages with interrupted pops, the latest with the latest."""
+    sent = [send for send in facts.sends.values() if send.queue == queue and send.message_id]
+    missing = [send for send in sent if not facts.is_seen_off((queue, send.message_id))]
+    ends_s = facts.list_interrupted_pops(queue)
+    found: list[Send] = []
+    for send in sorted(missing, key=lambda one: one.started_s, reverse=True):
+        if len(found) < BATCH * len(ends_s) and send.started_s <= ends_s[len(found) // BATCH]:
+            found.append(send)
+    return found
+
+
 def _judge_losses(facts: _Facts, verdict: Verdict) -> None:
+    excused = {send for queue in POPS for send in _find_lost_in_pops(facts, queue)}
     for (queue, number), send in facts.sends.items():
         receives = facts.received.get((queue, number), [])
         if not send.message_id:
             verdict.recovered += bool(receives)
+        elif send in excused:
+            verdict.lost_in_pops.append(f"{queue} {number} ({send.message_id})")
         elif not facts.is_seen_off((queue, send.message_id)):
             verdict.lost += 1
             seen = f"received {len(receives)} times, never deleted" if receives else "never received"
