@@ -134,6 +134,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def readable_count(self) -> int:
         return self.layout.readable if self.layout else 1
 
+    @property
+    def shard_count(self) -> int:
+        """Retired shards count, too."""
+        return self.layout.extent if self.layout else 1
+
     def with_shard(self, number: int) -> Queue:
         """This queue, standing for that shard; it need not be in the layout."""
         return self if number == self.shard else msgspec.structs.replace(self, shard=number)
@@ -144,7 +149,7 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     def list_shards(self) -> list[Queue]:
         """All its shards in order, also the retired ones."""
-        return [self.with_shard(number) for number in range(self.layout.extent if self.layout else 1)]
+        return [self.with_shard(number) for number in range(self.shard_count)]
 
     @property
     def pool_version(self) -> int:

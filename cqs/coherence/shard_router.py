@@ -53,7 +53,7 @@ class ShardRouter:
         """The number of the shard for each receipt of the queue; 0 for None. Reads the layout again if another node
         has just added one of them, and then raises QueueDoesNotExist, StoreUnavailable."""
         numbers = [(one and find_number(queue.uid, one.queue_uid)) or 0 for one in receipts]
-        if max(numbers, default=0) >= (queue.layout.extent if queue.layout else 1):
+        if max(numbers, default=0) >= queue.shard_count:
             await self.registry_sync.reread(queue)
         return numbers
 

@@ -84,7 +84,7 @@ def check_change(before: Queue | None, after: Queue, wanted: ShardRange) -> None
     if wanted.low != wanted.high:
         raise _invalid(value, f"{reason} Give a count, not a range.")
     if before is not None:
-        count = before.layout.extent if before.layout else 1
+        count = before.shard_count
         if wanted.low != count or (count > 1 and not is_routed_by_group(before)):
             raise _invalid(value, f"{reason} Create a new queue.")
 

@@ -21,13 +21,13 @@ ATTEMPTS_MAX = 3
 
 
 async def decide(
-    session: Session, writes: Sequence[Write], is_ours: Callable[[], Awaitable[bool]]
+    session: Session, writes: Sequence[Write], is_ours: Callable[[], Awaitable[bool]], *, needs_all: bool = False
 ) -> tuple[bool, Decision]:
     """Whether this call's writes are in effect, and the last answer. `is_ours` is called only after an attempt without
-    an answer. Raises StoreUnavailable, OutcomeUnknown."""
+    an answer. `needs_all`: this data centre never decides alone. Raises StoreUnavailable, OutcomeUnknown."""
     for attempt in range(ATTEMPTS_MAX):
         try:
-            decision = await _decided(session, writes)
+            decision = await (session.decide(writes) if needs_all else _decided(session, writes))
             return decision.is_applied or (attempt > 0 and await is_ours()), decision
         except OutcomeUnknown:
             if attempt == ATTEMPTS_MAX - 1:

@@ -5,15 +5,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import cast
+from unittest.mock import AsyncMock
 
 import pytest
 from cassandra import Unavailable
+from msgspec.structs import replace
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.layout import Layout
+from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.catalog import Catalog
 from cqs.store.cassandra.driver.lwt import decide
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision, Statement, Write
+from cqs.testing.clock import ManualClock
 
 LOST, AWAY = OutcomeUnknown("lost answer"), StoreUnavailable("away")
 DONE, REFUSED = Decision(True, []), Decision(False, [])
@@ -100,3 +106,16 @@ async def test_where_every_data_centre_must_decide_nothing_is_asked_again_in_the
 
 async def test_all_else_is_decided_once() -> None:
     assert await decided_of(cql.RENEW_LEAD, too_few()) == [False]
+
+
+@pytest.mark.parametrize(("extent", "asked"), [(2, [False, True]), (3, [False])])
+async def test_a_data_centre_that_is_alone_saves_a_queue_unless_it_gains_shards(extent, asked) -> None:
+    known = Queue(account="a", name="q", region="r", uid=1, created_ms=0, modified_ms=0, layout=Layout(extent=2))
+    session = Scripted(too_few(), DONE)
+    catalog = Catalog(cast(Session, session), ManualClock())
+    catalog.find = AsyncMock(return_value=known)
+
+    with suppress(StoreUnavailable):
+        await catalog.save(replace(known, version=1, layout=Layout(extent=extent)))
+
+    assert session.asked == asked
