@@ -108,11 +108,13 @@ class Node:
                 await asyncio.sleep(0)
 
     async def poll(self, queue: Queue) -> asyncio.Task[list[Delivery]]:
-        """Starts a receive of one message that waits, and returns once it has looked for messages."""
+        """Starts a receive of one message that waits, and returns once it has looked for messages, or need not."""
         looked = self.cache.looked = asyncio.Event()
         request = ReceiveRequest(1, wait_ms=WAIT_MS)
         task = asyncio.create_task(receive(self.engine, queue, request, lambda: True))
-        await asyncio.wait((task, asyncio.ensure_future(looked.wait())), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.sleep(0)
+        if not self.engine.waiters.is_idle() or not self.engine.coherence.router.is_known_empty(queue):
+            await asyncio.wait((task, asyncio.ensure_future(looked.wait())), return_when=asyncio.FIRST_COMPLETED)
         return task
 
 

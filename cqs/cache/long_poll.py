@@ -178,6 +178,11 @@ class Waiters:
         queue = self._queues.get(queue_uid)
         return 0 if queue is None else len(queue.asleep)
 
+    def has_idle(self, queue_uid: int) -> bool:
+        """Whether one of the queue's waiters has found nothing, and sleeps."""
+        queue = self._queues.get(queue_uid)
+        return queue is not None and any(waiter.is_idle for waiter in queue.asleep)
+
     def register(self, queue_uid: int, account: str = "") -> Waiter:
         """`account`: the account of the receive. Raises RequestThrottled if too many receives of the account wait
         already."""

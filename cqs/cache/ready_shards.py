@@ -3,6 +3,7 @@ a cache call, and a missing one is found by `QueueCache.find_ready`."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from cqs.queue import Queue
@@ -12,12 +13,13 @@ REFRESH_PICKS = 8
 
 
 class _Turns:
-    __slots__ = ("numbers", "picks", "refreshes")
+    __slots__ = ("empty_s", "numbers", "picks", "refreshes")
 
     def __init__(self) -> None:
         self.numbers: dict[int, None] = {}
         """In the order of their turns."""
         self.picks = self.refreshes = 0
+        self.empty_s = -math.inf
 
 
 class ReadyShards:
@@ -54,6 +56,13 @@ class ReadyShards:
 
     def replace(self, queue: Queue, numbers: Iterable[int]) -> None:
         self._get(queue).numbers = dict.fromkeys(numbers)
+
+    def set_empty_s(self, queue: Queue, at_s: float | None) -> None:
+        self._get(queue).empty_s = -math.inf if at_s is None else at_s
+
+    def get_empty_s(self, queue: Queue) -> float:
+        """When a long poll last found every shard empty; long ago, if it could not tell."""
+        return self._get(queue).empty_s
 
     def forget(self, queue_uid: int) -> None:
         self._queues.pop(queue_uid, None)

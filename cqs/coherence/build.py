@@ -170,12 +170,13 @@ class Coherence:
             filler=self.filler,
         )
         self.router = ShardRouter(
+            clock=clock,
             cache=cache,
+            waiters=waiters,
             registry_sync=self.registry_sync,
             dirty=self.dirty,
             marks=self.marks,
             idle=self.idle,
-            ready=waiters.ready_shards,
         )
         self.write_path = WritePath(
             clock=clock,

@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from cqs.cache.interface import QueueCache, TakeRequest
-from cqs.cache.ready_shards import ReadyShards
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
 from cqs.coherence.dirty_marks import DirtyMarks
 from cqs.coherence.dirty_set import DirtySet
 from cqs.coherence.idle import IdleQueues
@@ -25,9 +26,11 @@ from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUna
 from cqs.layout import find_number
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.sharding.routing import find_shard
+from cqs.sharding.routing import find_shard, is_routed_by_group
 from cqs.sharding.shard import Shard, shard_of
 
+EMPTY_S = 0.25
+"""For so long a queue that was found empty is trusted to be; this bounds what a lost wake-up holds up."""
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -36,12 +39,13 @@ R = TypeVar("R")
 class ShardRouter:
     """Takes a queue, and returns it standing for one of its shards (`Queue.with_shard`)."""
 
+    clock: Clock
     cache: QueueCache
+    waiters: Waiters
     registry_sync: RegistrySync
     dirty: DirtySet
     marks: DirtyMarks
     idle: IdleQueues
-    ready: ReadyShards
     _turn: int = 0
 
     def route(self, queue: Queue, producer: str, groups: Sequence[str | None]) -> list[int]:
@@ -57,15 +61,26 @@ class ShardRouter:
             await self.registry_sync.reread(queue)
         return numbers
 
+    def is_known_empty(self, queue: Queue) -> bool:
+        """Whether a long poll that registers now may sleep without asking each server. Another one sleeps here, so the
+        node is registered on all shards, and every ready message has woken somebody. That holds only where no message
+        can hold up others."""
+        return (
+            queue.readable_count > 1
+            and not is_routed_by_group(queue)
+            and self.clock.monotonic_s() - self.waiters.ready_shards.get_empty_s(queue) < EMPTY_S
+            and self.waiters.has_idle(queue.uid)
+        )
+
     def pick(self, queue: Queue, woken_for: int | None = None) -> Queue | None:
         """The shard that a receive asks first, without a cache call. None: it must call `find_ready`."""
-        number = self.ready.pick(queue) if woken_for is None else woken_for
+        number = self.waiters.ready_shards.pick(queue) if woken_for is None else woken_for
         return None if number is None else queue.with_shard(number)
 
     async def find_ready(self, queue: Queue, request: TakeRequest, woken_for: int | None = None) -> list[Queue]:
         """The shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell. A waiting
         request is woken by the others. One that would replay it comes first, then `woken_for`. Never raises."""
-        shards = [queue.with_shard(number) for number in self.ready.list_in_turn(queue)]
+        shards = [queue.with_shard(number) for number in self.waiters.ready_shards.list_in_turn(queue)]
         active = [shard for shard in map(shard_of, shards) if shard not in self.idle]
         try:
             found = await self.cache.find_ready(active, request) if active else {}
@@ -74,12 +89,16 @@ class ShardRouter:
         wanted = [shard for shard in active if shard in found or self._is_doubted(shard)]
         wanted.sort(key=lambda shard: (not found.get(shard), shard.number != woken_for))
         numbers = [shard.number for shard in wanted]
-        self.ready.replace(queue, numbers[1:] + numbers[:1])
+        self.waiters.ready_shards.replace(queue, numbers[1:] + numbers[:1])
         return list(map(queue.with_shard, numbers))
 
     def record_drained(self, shard: Queue) -> None:
         """A take found fewer messages than it wanted."""
-        self.ready.discard(shard)
+        self.waiters.ready_shards.discard(shard)
+
+    def record_empty(self, queue: Queue, is_sure: bool) -> None:
+        """A long poll has asked all shards in vain. `is_sure`: each will wake this node."""
+        self.waiters.ready_shards.set_empty_s(queue, self.clock.monotonic_s() if is_sure else None)
 
     def _is_doubted(self, shard: Shard) -> bool:
         return shard in self.dirty or (shard.is_fifo and self.marks.is_suspect(shard))

@@ -90,11 +90,12 @@ async def receive(
     message_rules.check_attempt(queue.settings, request.attempt_id)
     wait_ms = queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
-    polled = await _poll(engine, queue, request, is_still_wanted, will_wait=bool(wait_ms))
+    is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)
+    polled = _Polled([]) if is_empty else await _poll(engine, queue, request, is_still_wanted, will_wait=bool(wait_ms))
     deliveries = polled.deliveries
     if not deliveries and wait_ms:
         wait_ms = engine.waiters.limit_wait_ms(wait_ms)
-        deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect)
+        deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect, is_empty)
     elif polled.is_over_limit and not queue.settings.is_fifo:
         raise OverLimit(f"Too many messages in flight; the limit is {engine.tuning.in_flight_max} a queue.")
     if not deliveries:
@@ -116,6 +117,10 @@ async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], 
         await engine.coherence.read_path.release(shard, received, attempt_id)
 
 
+def _is_known_empty(engine: Engine, queue: Queue) -> bool:
+    return engine.coherence.router.is_known_empty(queue) and engine.coherence.read_path.gets_wakeups(queue)
+
+
 async def _wait(
     engine: Engine,
     queue: Queue,
@@ -123,9 +128,10 @@ async def _wait(
     wait_ms: int,
     is_still_wanted: Callable[[], bool],
     on_disconnect: OnDisconnect,
+    is_empty: bool,
 ) -> list[Delivery]:
     """A wake-up that this receive does not use is passed on. So is one after it found messages by chance while this
-    node gets no wake-ups: there may be more."""
+    node gets no wake-ups: there may be more. `is_empty`: it sleeps before its first poll."""
     clock, read_path = engine.clock, engine.coherence.read_path
     deadline_s = clock.monotonic_s() + wait_ms / 1000
     request = msgspec.structs.replace(request, is_waiting=True)
@@ -139,7 +145,10 @@ async def _wait(
             current = engine.registry.get(queue.key)
             if current is None or current.uid != queue.uid:
                 raise QueueDoesNotExist
-            polled = await _poll(engine, current, request, is_still_wanted, woken_for=woken_for)
+            if is_empty:
+                polled, is_empty = _Polled([]), False
+            else:
+                polled = await _poll(engine, current, request, is_still_wanted, woken_for=woken_for)
             owes_wakeup = bool(polled.deliveries) and not read_path.gets_wakeups(current)
             left_s = deadline_s - clock.monotonic_s()
             if polled.deliveries or left_s <= 0 or waiter.is_over:
@@ -230,6 +239,8 @@ async def _poll_any_shard(
             result = polled
         elif not request.is_waiting:
             break
+    if request.is_waiting:
+        router.record_empty(queue, is_sure=not (result.is_from_store or result.is_over_limit))
     return result
 
 

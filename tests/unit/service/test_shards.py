@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from unittest.mock import AsyncMock
 
 import pytest
 
 from cqs.cache.interface import State
 from cqs.cache.ready_shards import REFRESH_PICKS
+from cqs.coherence.shard_router import EMPTY_S
 from cqs.errors import InvalidParameterValue, ReceiptHandleIsInvalid, ServiceUnavailable, StoreUnavailable
 from cqs.layout import SHARDS_MAX, derive_uid, find_number
 from cqs.queue import DedupScope, Redrive, ThroughputLimit
@@ -132,6 +134,25 @@ async def test_a_long_poll_is_woken_by_any_shard():
     await bench.send(queue, "one", producer=key_on(3, 4))
 
     assert [one.message.body for one in await waiting] == ["one"]
+
+
+async def test_a_long_poll_beside_one_that_sleeps_asks_no_shard_unless_their_last_look_is_old():
+    bench = await make_bench()
+    queue = await create(bench, 4)
+    await send_to_each(bench, queue)
+    await receive_all(bench, queue)
+    bench.cache.find_ready = AsyncMock(wraps=bench.cache.find_ready)
+    waiters, polls, looks = bench.engine.waiters, [], []
+
+    for pause_ms in (0, 0, round(1_000 * EMPTY_S)):
+        bench.clock.advance_ms(pause_ms)
+        polls.append(asyncio.ensure_future(receive(bench.engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True)))
+        await until(lambda: waiters.count(queue.uid) == len(polls) and waiters.is_idle())
+        looks.append(bench.cache.find_ready.call_count)
+    await send_to_each(bench, queue)
+
+    assert looks == [1, 1, 2]
+    assert len({one.message.body for (one,) in await asyncio.gather(*polls)}) == 3
 
 
 async def test_a_shard_is_retired_only_when_its_delayed_and_in_flight_messages_are_gone():
