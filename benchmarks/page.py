@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from benchmarks import downloads, hint_points, paper, results
+from benchmarks import table as tables
 from benchmarks.figures import (
     CPU,
     DEFAULT_AGAINST,
@@ -21,7 +22,6 @@ from benchmarks.figures import (
     leading_metric,
     median_memory,
 )
-from benchmarks.pools import table as pool_tables
 from benchmarks.results import Run, Sample
 from benchmarks.scenarios import SCENARIOS
 
@@ -95,6 +95,28 @@ Jobs that sleep for 50 ms, 16 at a time in each `cqs work` process:
 
 {scaling}
 
+## Shards
+
+Two cores can't show what four Redis servers can do, so **a proxy limits each to 400 calls a second**. One server on
+SQLite, one hot queue with a shard for each Redis server, 96 clients, one message per call:
+
+{servers}
+
+The EQS paper's ramp on four such servers, in 90 s: 16 producers of 5 kB messages join one after another, then
+leave. The autoscaler acts after 2 and 4 s, at 50 messages/s a shard. Median time from send to receive:
+
+![Load, shards and latency over time](images/ramp.svg)
+
+{ramp}
+
+## Zero hop and pop
+
+The ZDMQ paper's plan on two nodes, Redis and Cassandra, which share the cores with the client's threads; medians. The
+paper's push and pop take 2 to 4 ms, in memory and on a machine for each node, which needs 10 MB. `node MB` is a node's
+peak so far above its idle size; `failed` counts errors and empty answers.
+
+{zero_hop}
+
 ## Journal and audit
 
 {journal}
@@ -139,7 +161,7 @@ These have no raw results in the repository. All are from two cores.
 
 
 def write(files: Iterable[Path], page: Path = PAGE, against: str = DEFAULT_AGAINST) -> None:
-    """Writes the page from these results of servers, and the stored results of pools, journal, audit and hint."""
+    """Writes the page from these results of servers, and the stored results of the other benchmarks."""
     page.write_text(render(files, against))
 
 
@@ -156,7 +178,9 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         journal=_journal(),
         spark=_spark(),
         hint=_hint(),
-        **{name: _pools(name) for name in ("pickup", "zones", "jobs", "scaling")},
+        **{name: _stored(f"pools.{name}") for name in ("pickup", "zones", "jobs", "scaling")},
+        **{name: _stored(f"shards.{name}") for name in ("servers", "ramp")},
+        zero_hop=_stored("zero_hop", _compare_routes),
     )
 
 
@@ -284,11 +308,24 @@ def _hint() -> str:
     ) + _table(["hint", "duplicates %", "mean displacement", "messages/s"], rows)
 
 
-def _pools(name: str) -> str:
-    measured = pool_tables.load(name)
-    rows = ([cell if isinstance(cell, str) else f"{cell:,}" for cell in row.values()] for row in measured.rows)
+def _compare_routes(rows: list[tables.Row]) -> list[tables.Row]:
+    """The rows of zero hop, each with how the next one, through HAProxy, compares."""
+    shown = ("bytes", "threads", "push p50 ms", "pop p50 ms", "receive + delete p50 ms")
+    return [
+        {title.replace(" p50", ""): direct[title] for title in shown}
+        | {"push ms, HAProxy": proxied["push p50 ms"], "pop ms, HAProxy": proxied["pop p50 ms"]}
+        | {"failed": sum(int(direct[title]) for title in direct if title.endswith("failed"))}
+        | {"node MB": direct["node MB above idle"]}
+        for direct, proxied in zip(rows[::2], rows[1::2], strict=True)
+    ]
+
+
+def _stored(name: str, select: Callable[[list[tables.Row]], list[tables.Row]] = list) -> str:
+    measured = tables.load(name)
+    shown = select(measured.rows)
+    rows = ([cell if isinstance(cell, str) else f"{cell:,}" for cell in row.values()] for row in shown)
     source = f"`{measured.command}`; {_machine(measured.machine)}; load average {measured.load_average}"
-    return f"{_table(list(measured.rows[0]), rows)}\n\n({source})"
+    return f"{_table(list(shown[0]), rows)}\n\n({source})"
 
 
 def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -8,7 +8,6 @@ load comes first. Needs haproxy, redis-server and java.
 
 from __future__ import annotations
 
-import argparse
 import contextlib
 import csv
 import itertools
@@ -23,8 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.request import urlopen
 
-from benchmarks import proc, results
-from benchmarks.pools import table
+from benchmarks import proc, table
 from benchmarks.running import free_port, stop, stop_on_signals
 from cqs.client import CallFailed, Client
 from deploy.cluster.cluster import Cluster, Share
@@ -139,10 +137,7 @@ def measure(balancer: Balancer, threads: int, size: int, seconds: float, *, is_z
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(
-        "python -m benchmarks.zero_hop", None, __doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--output", type=Path, default=results.FOLDER / "zero-hop.json")
+    parser = table.build_parser("zero_hop", __doc__)
     parser.add_argument("--seconds", type=float, default=2, help="of pushing, in each row")
     parser.add_argument("--quick", action="store_true", help="only the fewest and most threads and bytes, briefly")
     options = parser.parse_args()

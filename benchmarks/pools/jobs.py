@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from statistics import median
 
-from benchmarks.pools import table
+from benchmarks import table
 from benchmarks.pools.deployment import APPS, Deployment, Library, deployed
 from benchmarks.running import stop_on_signals
 
@@ -57,7 +57,7 @@ def _run_round(deployment: Deployment, jobs: int) -> dict[str, float]:
 
 
 def main() -> None:
-    parser = table.build_parser("jobs", __doc__)
+    parser = table.build_parser("pools.jobs", __doc__)
     parser.add_argument("--libraries", nargs="+", choices=LIBRARIES, default=list(LIBRARIES))
     parser.add_argument("--jobs", type=int, default=5_000, help="in each round")
     parser.add_argument("--rounds", type=int, default=3)

@@ -18,8 +18,8 @@ from collections.abc import Sequence
 
 import uvloop
 
+from benchmarks import table
 from benchmarks.peers import PEERS
-from benchmarks.pools import table
 from benchmarks.running import running, stop_on_signals
 from cqs.client import AsyncClient
 from cqs.runtime import gc_tuning
@@ -109,7 +109,7 @@ def _summarize(name: str, times_s: Sequence[float]) -> table.Row:
 
 
 def main() -> None:
-    parser = table.build_parser("pickup", __doc__)
+    parser = table.build_parser("pools.pickup", __doc__)
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=LOADS)
     parser.add_argument("--zones", type=int, default=150_000)
     parser.add_argument("--rate", type=float, default=200, help="enqueues per second")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from benchmarks.pools import table
+from benchmarks import table
 from benchmarks.pools.deployment import APPS, Library, deployed
 from benchmarks.running import stop_on_signals
 
@@ -28,7 +28,7 @@ def measure(workers: int, seconds: float) -> table.Row:
 
 
 def main() -> None:
-    parser = table.build_parser("scaling", __doc__)
+    parser = table.build_parser("pools.scaling", __doc__)
     parser.add_argument("--workers", nargs="+", type=int, default=[1, 2, 4, 8])
     parser.add_argument("--seconds", type=float, default=5)
     options = parser.parse_args()

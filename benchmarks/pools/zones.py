@@ -21,7 +21,7 @@ from time import perf_counter_ns
 
 import uvloop
 
-from benchmarks.pools import table
+from benchmarks import table
 from cqs.cache.interface import TakeRequest
 from cqs.clock import SystemClock
 from cqs.config import load
@@ -123,7 +123,7 @@ def _run(cache_name: str, tenants: int, options: argparse.Namespace) -> table.Ro
 
 
 def main() -> None:
-    parser = table.build_parser("zones", __doc__)
+    parser = table.build_parser("pools.zones", __doc__)
     parser.add_argument("--caches", nargs="+", choices=("memory", "redis"), default=["memory", "redis"])
     parser.add_argument("--zones", type=int, default=1_000_000)
     parser.add_argument("--tenants", nargs="+", type=int, default=[100, 0], help="0: each zone is its own tenant")

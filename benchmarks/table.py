@@ -1,4 +1,4 @@
-"""The result of a benchmark of pools: rows of figures, and how they were measured."""
+"""The result of a small benchmark: rows of figures, and how they were measured."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ class Table(msgspec.Struct, frozen=True):
 
 
 def build_parser(name: str, description: str | None) -> argparse.ArgumentParser:
-    """Returns a parser with the flag that `save` needs."""
+    """Returns a parser with the flag that `save` needs. `name` is the module's, below `benchmarks`."""
     parser = argparse.ArgumentParser(
-        f"python -m benchmarks.pools.{name}", None, description, formatter_class=argparse.RawDescriptionHelpFormatter
+        f"python -m benchmarks.{name}", None, description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--output", type=Path, default=_locate(name))
     return parser
@@ -47,4 +47,4 @@ def load(name: str) -> Table:
 
 
 def _locate(name: str) -> Path:
-    return results.FOLDER / f"pools-{name}.json"
+    return results.FOLDER / f"{name.replace('.', '-').replace('_', '-')}.json"

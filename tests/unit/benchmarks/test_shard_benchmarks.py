@@ -1,0 +1,29 @@
+"""The benchmarks of shards: their bookkeeping, and that the proxy's limit holds."""
+
+from xml.etree import ElementTree
+
+import pytest
+
+from benchmarks.shards import plot, ramp, servers
+
+
+def test_ramp_tells_low_load_from_high():
+    seconds = [ramp.Second(10, 1, 1, 3.0), ramp.Second(100, 4, 4, 50.0), ramp.Second(0, 1, 2, 0)]
+
+    assert list(ramp.summarize("on", seconds).values()) == ["on", 3.0, 50.0, 50, 4, 2]
+
+
+def test_plot_has_a_point_for_each_second_with_a_value():
+    drawn = plot.draw([plot.Panel("latency", {"on": [2, 0, 900], "off": [5]}, is_logarithmic=True)])
+
+    lines = ElementTree.fromstring(drawn).findall("{*}polyline")
+    assert [len(line.get("points").split()) for line in lines] == [1, 2]
+
+
+@pytest.mark.extended
+@pytest.mark.needs("redis-server")
+async def test_servers_runs_and_each_server_gets_calls():
+    row = await servers.measure("backlog", servers=2, calls_per_s=400, seconds=1)
+
+    assert 0 < row["messages/s"] < 2 * 400
+    assert row["busiest server %"] < 100
