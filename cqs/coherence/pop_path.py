@@ -33,6 +33,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 
+import structlog
 from msgspec.structs import replace
 
 from cqs.cache.interface import TOMBSTONE_MS, Received, Taken, TakeRequest
@@ -49,6 +50,7 @@ from cqs.store.interface import Store
 
 LEASE_MS = TOMBSTONE_MS // 2
 """How long a pop hides what it takes. It begins its delete only in the first half of that."""
+_log = structlog.get_logger("cqs.pop")
 
 
 @dataclass(eq=False, kw_only=True)
@@ -113,8 +115,13 @@ class PopPath:
         finally:
             if won:
                 self.listener.received(queue, won, is_from_store=False, receiver_id=receiver_id)
-            if len(won) < len(found):
-                self.listener.given_back(queue, [one for one in found if one not in won])
+            if withheld := [one for one in found if one not in won]:
+                self.listener.given_back(queue, withheld)
+                _log.warning(
+                    "popped_messages_withheld",
+                    queue=queue.name,
+                    ids=[one.message.message_id for one in withheld if one.message],
+                )
             if found:
                 self.listener.deleted(queue, addresses, begun_ms)
         return won

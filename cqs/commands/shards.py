@@ -29,7 +29,7 @@ def _list_parts(found: Mapping[str, Any]) -> Iterator[str]:
     if found["AtCap"]:
         lines.append("The load needs more shards than the tag cqs:shards allows.")
     if found["NeedsServers"]:
-        lines.append("More Redis servers would help: see `cqs redis add`.")
+        lines.append("More Redis servers would help: see the setting `redis` or, in a cluster, `cqs redis add`.")
     yield "\n".join(lines)
     rows = [
         [one["Shard"], one["State"], one["Server"] or "-", *_round_traffic(one), round(one["Latency"])]

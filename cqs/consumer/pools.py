@@ -10,12 +10,12 @@ from cqs.client import AsyncClient, CallFailed
 from cqs.errors import ConfigError
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_MAX, RETENTION_S_MAX
 
-_TAG = "cqs:pool"
+_TAG, _DELIVERY_TAG = "cqs:pool", "cqs:delivery"
 _DEAD = "-dead"
 
 
 class NotAPool(ConfigError):
-    """The queue exists, but is no pool."""
+    """The queue exists, but is no pool, or none that workers can use."""
 
 
 class Location(NamedTuple):
@@ -38,7 +38,7 @@ def locate(pool: str, endpoint: str | None) -> Location:
     return location
 
 
-async def open_pool(client: AsyncClient, location: Location) -> str:
+async def open_pool(client: AsyncClient, location: Location, *, needs_leases: bool = False) -> str:
     """The pool's URL. A missing one is created, with the dead-letter queue NAME-dead; both keep messages as long as
     SQS allows. Raises NotAPool or CallFailed."""
     try:
@@ -54,6 +54,11 @@ async def open_pool(client: AsyncClient, location: Location) -> str:
         if error.status != 403:
             raise
         return url  # a policy may allow an account to send and nothing else
+    if needs_leases and tags.get(_DELIVERY_TAG) == "single":
+        raise NotAPool(
+            f"the queue {location.name} has single delivery, but a worker needs leases to run and retry jobs; "
+            f"remove the tag {_DELIVERY_TAG}"
+        )
     if tags.get(_TAG) != "true":
         raise NotAPool(
             f"the queue {location.name} is no pool; `cqs set {location.name} --tag {_TAG}=true` makes it one"

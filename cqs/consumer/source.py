@@ -70,7 +70,7 @@ class Source:
 
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
         """Raises NotAPool or CallFailed."""
-        self._url = self._url or await open_pool(self.client, self._location)
+        self._url = self._url or await open_pool(self.client, self._location, needs_leases=True)
         try:
             answer = await self.client.call(
                 "ReceiveMessage",
@@ -84,7 +84,7 @@ class Source:
             )
         except CallFailed as error:
             if error.is_not_found:
-                self._url = await open_pool(self.client, self._location)
+                self._url = await open_pool(self.client, self._location, needs_leases=True)
             raise
         self._pause_s = 0.0
         messages: list[dict[str, Any]] = answer.get("Messages", [])

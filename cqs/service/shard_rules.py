@@ -83,10 +83,10 @@ def check_change(before: Queue | None, after: Queue, wanted: ShardRange) -> None
     reason = f"The number of shards of {kind} is chosen when it is created, since each {unit} must stay on one shard."
     if wanted.low != wanted.high:
         raise _invalid(value, f"{reason} Give a count, not a range.")
-    if before is not None:
-        count = before.shard_count
-        if wanted.low != count or (count > 1 and not is_routed_by_group(before)):
-            raise _invalid(value, f"{reason} Create a new queue.")
+    if before is not None and before.shard_count > 1 and not is_routed_by_group(before):
+        raise _invalid("true", f"A queue that has had shards can't become a pool. {reason} Create a new queue.")
+    if before is not None and wanted.low != before.shard_count:
+        raise _invalid(value, f"{reason} Create a new queue.")
 
 
 def check_settings(queue: Queue) -> None:

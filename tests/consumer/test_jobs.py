@@ -268,6 +268,15 @@ async def test_a_queue_that_is_no_pool_is_refused(app, client, note):
     assert count_messages(client) == (0, 0, 0)
 
 
+async def test_a_worker_refuses_a_pool_with_single_delivery_and_takes_no_job(app, client, note):
+    client.create_queue("jobs", tags={"cqs:pool": "true", "cqs:delivery": "single"})
+    await note.enqueue("a")
+
+    with pytest.raises(NotAPool, match="has single delivery, but a worker needs leases"):
+        await app.run_until_idle()
+    assert count_messages(client) == (1, 0, 0)
+
+
 async def test_a_pool_that_has_gone_is_created_again(app, client, cqs_server, note, seen):
     note.enqueue_sync("before")
     cqs_server.reset()
