@@ -11,7 +11,8 @@
     holds no message of the shard ───────► mark removed ───────────────► trusts the cache again
     dies before that                                                     a leader drops the shard, which is refilled
 
-B trusts the cache until it has read the mark. So a delete is acknowledged only when the mark is visible to every node:
+B trusts the cache until it has read the mark. So a delete, like a change of visibility, is acknowledged only when the
+mark is visible to every node:
 
     node A                                 node B
     ──────                                 ──────

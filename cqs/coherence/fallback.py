@@ -130,7 +130,7 @@ class Fallback:
         self, queue: Queue, ticket: Ticket, until_ms: int, amend: Callable[[Lease], Lease] | None = None
     ) -> Outcome:
         """Changes the end of a lease, if the store's leases say that it is current; `amend` changes more of it.
-        Durable when it returns."""
+        When it returns, the change is durable, and no node trusts a cache that lacks it."""
         lease = (await self.store.leases(queue, [ticket.address]))[0]
         if lease is None:
             return Outcome.GONE if not await self.store.read(queue, [ticket.address]) else Outcome.STALE
@@ -144,6 +144,7 @@ class Fallback:
             self.leases.add(shard, changed)
         await self.store.lease(queue, [changed])
         await self.marks.record_unconfirmed(shard, [ticket.address])
+        await self.marks.wait_until_visible(shard)
         return Outcome.DONE
 
     async def check_leases(self, queue: Queue, tickets: Sequence[Ticket]) -> list[Outcome]:

@@ -38,6 +38,18 @@ async def test_what_a_cut_off_node_deleted_is_not_handed_out_by_another(monkeypa
     assert await b.bodies(queue) == ["two"]
 
 
+async def test_a_cut_off_node_acknowledges_a_longer_timeout_only_when_the_others_know_its_mark(monkeypatch) -> None:
+    waits_ms = waits_for_marks(monkeypatch)
+    town, a, _, queue = await two_nodes()
+    await a.send(queue, "one")
+    (one,) = await a.receive(queue, 1, visibility_ms=SECOND_MS)
+    Cut(town, "a").cut()
+
+    await change(a.engine, queue, one.handle, 60 * SECOND_MS)
+
+    assert FRESH_S * SECOND_MS in waits_ms
+
+
 async def test_what_a_cut_off_node_was_sent_another_hands_out_at_the_next_beat() -> None:
     town, a, b, queue = await two_nodes()
     cut = Cut(town, "a")
