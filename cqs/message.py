@@ -80,3 +80,8 @@ class Message(msgspec.Struct, frozen=True, gc=False):
         for attribute in self.attributes:
             weight += len(attribute.value)
         return weight
+
+
+def format_sequence(sequence: int) -> str:
+    """A FIFO sequence number in 20 digits, so that texts sort like numbers; "" for no number."""
+    return f"{sequence:020d}" if sequence else ""

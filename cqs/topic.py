@@ -149,3 +149,8 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """0 on a standard topic."""
     is_duplicate: bool = False
     copies: tuple[Copy, ...] = ()
+
+
+def infer_attributes(name: str) -> dict[str, str]:
+    """The attributes that a topic's name implies in commands and configuration files. CreateTopic infers none."""
+    return {"FifoTopic": "true"} if name.endswith(".fifo") else {}

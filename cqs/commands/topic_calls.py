@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from cqs.client import CallFailed, Client
 from cqs.commands.export_format import SubscriptionEntry, TopicLine
+from cqs.topic import infer_attributes
 
 _NOT_IMPLEMENTED = 501
 _READ_ONLY = (
@@ -55,9 +56,9 @@ def describe_topic(client: Client, arn: str) -> TopicLine:
 
 def create_topic(client: Client, name: str, attributes: Mapping[str, str], tags: Mapping[str, str]) -> str:
     """Returns its ARN. A name that ends in .fifo makes a FIFO topic."""
-    implied = {"FifoTopic": "true"} if name.endswith(".fifo") else {}
+    given = {**infer_attributes(name), **attributes}
     listed = [{"Key": key, "Value": value} for key, value in tags.items()]
-    return str(client.call_sns("CreateTopic", Name=name, Attributes={**implied, **attributes}, Tags=listed)["TopicArn"])
+    return str(client.call_sns("CreateTopic", Name=name, Attributes=given, Tags=listed)["TopicArn"])
 
 
 def _keep_settable(attributes: Mapping[str, str]) -> dict[str, str]:

@@ -17,7 +17,7 @@ from cqs.identity import Caller
 from cqs.queue import QueueName
 from cqs.service.engine import Engine
 from cqs.service.topics import subscriptions, topics
-from cqs.topic import Topic, TopicName
+from cqs.topic import Topic, TopicName, infer_attributes
 
 
 async def declare(engine: Engine, declared: Sequence[DeclaredTopic]) -> None:
@@ -32,7 +32,7 @@ async def declare(engine: Engine, declared: Sequence[DeclaredTopic]) -> None:
 
 async def _declare_topic(engine: Engine, wanted: DeclaredTopic) -> Topic:
     key = TopicName(wanted.account, wanted.name)
-    attributes = {**({"FifoTopic": "true"} if key.name.endswith(".fifo") else {}), **wanted.attributes}
+    attributes = {**infer_attributes(key.name), **wanted.attributes}
     existing = await topics.find(engine, key)
     if existing is None:
         return await topics.create(engine, key, attributes, wanted.tags)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header
-from cqs.api.actions.messages import parse_message, sequence_text
+from cqs.api.actions.messages import parse_message
 from cqs.api.context import Context
 from cqs.api.shapes.batches import (
     BatchResultErrorEntry,
@@ -23,6 +23,7 @@ from cqs.api.shapes.batches import (
     SendMessageBatchResultEntry,
 )
 from cqs.errors import MissingParameter, SqsError
+from cqs.message import format_sequence
 from cqs.service import delete, send, visibility
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import Sent
@@ -54,7 +55,7 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
             md5_of_message_body=sent.md5_of_body,
             md5_of_message_attributes=sent.md5_of_attributes,
             md5_of_message_system_attributes=sent.md5_of_system_attributes if entry.message_system_attributes else "",
-            sequence_number=sequence_text(sent.sequence),
+            sequence_number=format_sequence(sent.sequence),
         )
         for entry, sent in zip(parsed, answers, strict=True)
         if isinstance(sent, Sent)

@@ -8,7 +8,7 @@ import re
 from cqs import digests, ids, limits
 from cqs.api.actions import parameters, queues
 from cqs.api.actions.message_attributes import parse_attributes, to_wire
-from cqs.api.actions.messages import sequence_text, system_attributes
+from cqs.api.actions.messages import system_attributes
 from cqs.api.actions.node_statistics import node_statistics
 from cqs.api.context import Context
 from cqs.api.shapes.extensions import (
@@ -32,6 +32,7 @@ from cqs.api.shapes.extensions import (
 from cqs.api.shapes.queues import ListQueuesResult
 from cqs.cache.interface import State
 from cqs.errors import InvalidParameterValue, MissingParameter
+from cqs.message import format_sequence
 from cqs.node import drain, statistics
 from cqs.queue import Queue
 from cqs.service import by_id, peek
@@ -105,7 +106,7 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
     return ResendMessageResult(
         message_id=resent.sent.message_id,
         md5_of_message_body=resent.sent.md5_of_body,
-        sequence_number=sequence_text(resent.sent.sequence),
+        sequence_number=format_sequence(resent.sent.sequence),
         original_deleted=resent.is_original_deleted,
     )
 

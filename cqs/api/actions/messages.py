@@ -28,6 +28,7 @@ from cqs.api.shapes.messages import (
 )
 from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
 from cqs.message import Message as StoredMessage
+from cqs.message import format_sequence
 from cqs.queue import Queue
 from cqs.service import delete, receive, send, visibility
 from cqs.service.message_rules import MessageInput
@@ -46,7 +47,6 @@ SYSTEM_ATTRIBUTES = frozenset(
         "DeadLetterQueueSourceArn",
     }
 )
-_SEQUENCE_DIGITS = 20
 
 
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
@@ -59,7 +59,7 @@ async def send_message(context: Context, request: SendMessageRequest) -> SendMes
         md5_of_message_body=sent.md5_of_body,
         md5_of_message_attributes=sent.md5_of_attributes,
         md5_of_message_system_attributes=sent.md5_of_system_attributes if request.message_system_attributes else "",
-        sequence_number=sequence_text(sent.sequence),
+        sequence_number=format_sequence(sent.sequence),
     )
 
 
@@ -121,11 +121,6 @@ def parse_message(
     )
 
 
-def sequence_text(sequence: int) -> str:
-    """20 digits, so that texts sort like numbers; "" for no number."""
-    return f"{sequence:0{_SEQUENCE_DIGITS}d}" if sequence else ""
-
-
 def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
     """The names in the old parameter and in the new one, combined. Unknown names select nothing."""
     if not request.attribute_names and not request.message_system_attribute_names:
@@ -170,7 +165,7 @@ def system_attributes(message: StoredMessage, receive_count: int, first_receive_
         "SentTimestamp": str(message.sent_ms),
         "ApproximateReceiveCount": str(receive_count),
         "ApproximateFirstReceiveTimestamp": str(message.earlier_first_ms or first_receive_ms) if receive_count else "",
-        "SequenceNumber": sequence_text(message.sequence) if message.dedup_id else "",  # only FIFO messages have both
+        "SequenceNumber": format_sequence(message.sequence) if message.dedup_id else "",  # only FIFO messages have both
         "MessageDeduplicationId": message.dedup_id or "",
         "MessageGroupId": message.group or "",
         "AWSTraceHeader": message.trace_header or "",

@@ -14,6 +14,7 @@ from functools import cached_property
 import msgspec
 
 from cqs import digests, limits
+from cqs.message import format_sequence
 from cqs.service.message_rules import MessageInput
 from cqs.topic import Notification, Subscription, Topic
 
@@ -58,7 +59,7 @@ class Envelope:
         members = {
             "Type": "Notification",
             "MessageId": self.message_id,
-            "SequenceNumber": f"{self.sequence:020d}" if self.sequence else None,
+            "SequenceNumber": format_sequence(self.sequence) or None,
             "TopicArn": self.topic.arn,
             "Subject": self.notification.subject,
             "Message": self.notification.message,

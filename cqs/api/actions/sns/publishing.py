@@ -8,12 +8,12 @@ from collections.abc import Sequence
 from cqs import limits
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header, parse_value
-from cqs.api.actions.messages import sequence_text
 from cqs.api.actions.sns.lookup import find_topic
 from cqs.api.context import Context
 from cqs.api.producers import name_producer
 from cqs.api.shapes import topics as shapes
 from cqs.errors import EmptyBatchRequest, InvalidParameter, TooManyEntriesInBatchRequest
+from cqs.message import format_sequence
 from cqs.service.topics import publish as service
 from cqs.service.topics.registry import CompiledTopic
 from cqs.topic import Notification, Published
@@ -29,7 +29,7 @@ async def publish(context: Context, request: shapes.PublishInput) -> shapes.Publ
         raise InvalidParameter("TopicArn or TargetArn Reason: no value for required parameter")
     compiled = await find_topic(context, arn, "TargetArn" if request.target_arn else "TopicArn")
     (published,) = await _publish(context, compiled, [request])
-    return shapes.PublishResponse(message_id=published.message_id, sequence_number=sequence_text(published.sequence))
+    return shapes.PublishResponse(message_id=published.message_id, sequence_number=format_sequence(published.sequence))
 
 
 async def publish_batch(context: Context, request: shapes.PublishBatchInput) -> shapes.PublishBatchResponse:
@@ -40,7 +40,7 @@ async def publish_batch(context: Context, request: shapes.PublishBatchInput) -> 
         raise TooManyEntriesInBatchRequest(len(entries))
     entry_ids = parameters.check_ids(entries)
     successful = [
-        shapes.PublishBatchResultEntry(id=id_, message_id=one.message_id, sequence_number=sequence_text(one.sequence))
+        shapes.PublishBatchResultEntry(id=id_, message_id=one.message_id, sequence_number=format_sequence(one.sequence))
         for id_, one in zip(entry_ids, await _publish(context, compiled, entries), strict=True)
     ]
     return shapes.PublishBatchResponse(successful=successful, failed=[])
