@@ -196,6 +196,7 @@ class TestOthers:
 
             assert server.stop()[0] == 0
 
+    @pytest.mark.extended
     def test_each_keeps_a_journal_and_an_audit_reads_them_all(self, flags: list[str], tmp_path: Path) -> None:
         folder, sent = tmp_path / "journal", 0
         journaling = ["--journal", "full", "--journal-dir", str(folder), "--journal-node", "api-1"]

@@ -10,7 +10,7 @@ import pytest
 
 from tests.simulation.world import simulate
 
-QUICK, SLOW, BATCH, EXTENDED_BATCHES = 6, 300, 50, 34
+QUICK, SLOW, BATCH, EXTENDED_BATCHES = 6, 100, 50, 38
 
 
 def check(seeds):
@@ -30,7 +30,7 @@ def test_a_seed_breaks_no_promise(number):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(QUICK, SLOW, BATCH))
-def test_hundreds_of_seeds_break_no_promise(first):
+def test_a_hundred_seeds_break_no_promise(first):
     check(range(first, first + BATCH))
 
 

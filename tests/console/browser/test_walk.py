@@ -83,15 +83,10 @@ def list_paths(eye: Eye) -> dict[str, str]:
     return paths
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("size", "theme"),
-    [
-        (DESK, "light"),
-        pytest.param(DESK, "dark", marks=pytest.mark.extended),
-        pytest.param(PHONE, "light", marks=pytest.mark.extended),
-        pytest.param(PHONE, "dark", marks=pytest.mark.extended),
-        pytest.param(NARROW, "light", marks=pytest.mark.extended),
-    ],
+    [(DESK, "light"), (DESK, "dark"), (PHONE, "light"), (PHONE, "dark"), (NARROW, "light")],
     ids=["desk-light", "desk-dark", "phone-light", "phone-dark", "narrow"],
 )
 def test_every_page(look: Callable[..., Eye], axe: str, size: tuple[int, int], theme: str) -> None:

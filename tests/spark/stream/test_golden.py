@@ -23,6 +23,8 @@ from tests.spark.golden import Golden
 from tests.spark.oracle import order
 from tests.unit.journal.bench import lines_of
 
+pytestmark = pytest.mark.extended
+
 DELAY_MS = 135_000
 LAG_MS = 60_000
 """How much later than the other node's the lines of node-b arrive, except the last ones."""
