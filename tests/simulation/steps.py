@@ -136,7 +136,9 @@ STEPS = {
     ),
     "failover": Step("cluster.failover.Failover.step", answers(), ("kill_cache for good",)),
     "terms": Step(
-        "cache.router.Shard", lambda real: lambda storage_id, is_fifo, _: real(storage_id, is_fifo), ("change_servers",)
+        "sharding.server_list.ServerList.place",
+        lambda real: lambda servers, shard: (real(servers, shard)[0], 0),
+        ("change_servers",),
     ),
     "wait for all revisions": Step(
         "cache.router.Router.settle", lambda real: lambda router, _: real(router, router.list.revision), (MOVED,)
