@@ -100,8 +100,9 @@ def seed(pytestconfig: pytest.Config) -> int:
 @pytest.fixture(scope="session")
 def cassandra_ring() -> Iterator[cassandra_server.Ring]:
     """One real Cassandra node for all tests. A test may pause it, but not stop it. Its tombstone failure threshold is
-    low, so that tests reach it quickly."""
-    tuning = cassandra_server.Tuning(tombstones_max=2_000, is_brief=True, is_started_once=True)
+    low, so that tests reach it quickly. Its heap holds the tables of all keyspaces of `make test-all`: none is
+    dropped."""
+    tuning = cassandra_server.Tuning(tombstones_max=2_000, heap_max="3g", is_brief=True, is_started_once=True)
     with cassandra_server.Ring(tuning=tuning) as ring:
         yield ring
 
