@@ -24,6 +24,8 @@ PUBLISHERS = 4
 """Of each topic; on the FIFO topic each has its own group."""
 MESSAGES = 12
 """Of each publisher, around each fault."""
+HIDDEN_S = round(PATIENCE_S / 2)
+"""Messages whose receive timed out come again while `check` still waits."""
 FILTERS: list[tuple[dict[str, str], Callable[[int], bool]]] = [
     ({}, lambda number: True),
     ({"FilterPolicy": '{"parity": ["odd"]}'}, lambda number: number % 2 == 1),
@@ -94,7 +96,7 @@ class TopicRun:
         )
 
     async def _subscribe(self, topic: str, queue: str, number: int) -> None:
-        attributes = {"VisibilityTimeout": "3600"} | ({"FifoQueue": "true"} if queue.endswith(".fifo") else {})
+        attributes = {"VisibilityTimeout": f"{HIDDEN_S}"} | ({"FifoQueue": "true"} if queue.endswith(".fifo") else {})
         url = (await self._call("CreateQueue", QueueName=queue, Attributes=attributes))["QueueUrl"]
         arn = f"{topic.replace(':sns:', ':sqs:').rpartition(':')[0]}:{queue}"
         (attributes, is_wanted), is_raw = FILTERS[number % len(FILTERS)], number % 2 == 0
