@@ -1,7 +1,7 @@
 """The steps of the cluster's protocols, each with a way to switch it off. Without any one of them, some seed must fail.
 
 `needs` only saves time: it names the queues, faults or data centres without which a run can't miss the step. Steps
-that matter in fewer than one such run in fifty are left to tests/unit/coherence.
+that matter in fewer than one such run in fifty are left to the unit tests.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import chain, islice
-from math import inf
 from unittest import mock
 
 from msgspec.structs import replace
@@ -23,7 +22,7 @@ from tests.simulation.world import simulate
 
 RUNS_MAX = 300
 TWO_DATACENTERS, BUSY = "two data centres", "busy"
-DELAY, SKEW, OPERATOR, LONG = "delay", "skew", "operator", "long faults"
+DELAY, SKEW, OPERATOR = "delay", "skew", "operator"
 SHARDS, SINGLE = "shards", "single delivery"
 
 
@@ -47,7 +46,6 @@ class Step:
             DELAY: plan.fifo_delay_ms,
             SKEW: plan.skew_ms > 500,
             OPERATOR: plan.operations > 5,
-            LONG: max(plan.lengths_s) > 5,
             SHARDS: plan.shards > 1,
             SINGLE: plan.single_delivery,
         }
@@ -142,11 +140,6 @@ STEPS = {
     ),
     "wait for all revisions": Step(
         "cache.router.Router.settle", lambda real: lambda router, _: real(router, router.list.revision), (MOVED,)
-    ),
-    "lease on the list of servers": Step(
-        "cache.router.Router.renew",
-        lambda real: lambda router, _: real(router, inf),
-        (FIFO, LONG, MOVED, ("pause_node", "lose_partition")),
     ),
     "shards by group": Step("sharding.routing.is_routed_by_group", returns(False), (SHARDS, FIFO)),
     "retirement of shards": Step("service.shard_drain.step", answers(), (SHARDS, STANDARD)),
