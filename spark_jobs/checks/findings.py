@@ -44,6 +44,8 @@ class Kind(StrEnum):
     """In the store, and unknown to the journal."""
     STILL_STORED = "ended but still stored"
     STORED_CORRUPTED = "stored with another checksum"
+    VIEWS_DIFFER = "views differ"
+    """The clients saw something else than the journal says (`spark_jobs.clients.differences`)."""
 
 
 COLUMNS = ["kind", "account", "queue", "uid", "tenant", "run", "address", "at_ms", "amount", "detail"]

@@ -18,8 +18,9 @@ from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.session import driver_address
-from spark_jobs.replay.load_clients import OBSERVATION, ClientSpec, Observation, run_clients
+from spark_jobs.replay.load_clients import ClientSpec, run_clients
 from spark_jobs.replay.lossy_client import LossyClient
+from spark_jobs.replay.observations import OBSERVATION, Observation
 from spark_jobs.replay.progress import Reporter, fetch_totals, show_progress
 from spark_jobs.workload import Workload
 

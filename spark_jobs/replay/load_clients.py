@@ -26,35 +26,8 @@ from spark_jobs.replay.lossy_client import (
     build_body,
     parse_body,
 )
+from spark_jobs.replay.observations import Observation, Observe, compute_md5, now_us
 from spark_jobs.workload import Workload, tenant_rates
-
-OBSERVATION = (
-    "run string, client string, queue string, event string, outcome string, sender string, index long, "
-    "is_intact boolean, message_id string, receive_count long, at_ms long, took_ms double"
-)
-
-
-@dataclass(frozen=True, slots=True)
-class Observation:
-    """One call as its client saw it. `outcome`: ok, failed (it had no effect), unknown (no response), dropped (none, on
-    purpose), quit."""
-
-    run: str
-    client: str
-    queue: str
-    event: str
-    outcome: str
-    sender: str = ""
-    index: int = -1
-    is_intact: bool = True
-    message_id: str = ""
-    receive_count: int = 0
-    at_ms: int = 0
-    took_ms: float = 0.0
-
-
-Observe = Callable[[Observation], None]
-
 
 TRIES_MAX = 50
 MESSAGE_BYTES_MAX = 1_048_576
@@ -180,14 +153,16 @@ class LoadClient:
 
     def _send_once(self, body: str, content: Content, group: str, dedup_id: str, delay_s: int) -> tuple[str, str]:
         """The outcome, and its reason."""
-        outcome, message_id, why, began = "ok", "", "", _Stopwatch()
+        outcome, message_id, why, began = "ok", "", "", now_us()
         try:
             message_id = self._client.send(self._part.url, body, content, group, dedup_id, delay_s)
         except OutcomeUnknown as error:
             outcome, why = error.outcome, str(error)
         except CallRejected as error:
             outcome, why = "failed", str(error)
-        self._see("send", outcome, began, sender=content.sender, index=content.index, message_id=message_id)
+        ended = now_us()
+        known = {"sender": content.sender, "index": content.index, "message_id": message_id}
+        self._see("send", outcome, began, ended, **known, group=group, md5=compute_md5(body), hidden_ms=delay_s * 1_000)
         return outcome, why
 
     def _receive_all(self) -> None:
@@ -212,11 +187,11 @@ class LoadClient:
 
     def _receive(self) -> bool:
         """Whether a message came, or may have come and was lost with the answer."""
-        load, part, began = self._workload, self._part, _Stopwatch()
+        load, part, began = self._workload, self._part, now_us()
         try:
             messages = self._client.receive(part.url, load.receive_max, load.wait_s)
         except OutcomeUnknown as error:
-            self._see("receive", error.outcome, began)
+            self._see("receive", error.outcome, began, hidden_ms=load.visibility_s * 1_000)
             time.sleep(RETRY_S)
             self._comes_again = True
             self._unanswered += 1
@@ -225,28 +200,31 @@ class LoadClient:
             self._see("receive", "failed", began)
             time.sleep(RETRY_S)
             return False
-        self._unanswered = 0
+        ended, self._unanswered = now_us(), 0
         if not messages:
-            self._see("receive", "empty", began)
-        for message in messages:
-            content = parse_body(message["Body"]) or Content("", "", -1, False)
-            known: dict[str, Any] = {
-                "sender": content.sender,
-                "index": content.index,
-                "message_id": str(message["MessageId"]),
-            }
-            self._see("receive", "ok", began, **known, is_intact=content.is_intact)
+            self._see("receive", "empty", began, ended)
+        seen = [self._see_message(message, position, began, ended) for position, message in enumerate(messages)]
+        for message, known in zip(messages, seen, strict=True):
             time.sleep(load.process_ms / 1_000)
             if self._rng.random() < load.quit_probability:
-                self._see("delete", "quit", _Stopwatch(), **known)
+                self._see("delete", "quit", now_us(), **known)
                 self._client.close()
                 return True
             self._delete(message["ReceiptHandle"], known)
         return bool(messages)
 
+    def _see_message(self, message: dict[str, Any], position: int, began_us: int, ended_us: int) -> dict[str, Any]:
+        """Returns the fields that name the message."""
+        content = parse_body(message["Body"]) or Content("", "", -1, False)
+        known = {"sender": content.sender, "index": content.index, "message_id": str(message["MessageId"])}
+        body = {"md5": compute_md5(message["Body"]), "is_intact": content.is_intact}
+        hidden_ms = self._workload.visibility_s * 1_000
+        self._see("receive", "ok", began_us, ended_us, **known, **body, position=position, hidden_ms=hidden_ms)
+        return known
+
     def _delete(self, receipt: str, known: dict[str, Any]) -> None:
         for _ in range(TRIES_MAX):
-            outcome, began = "ok", _Stopwatch()
+            outcome, began = "ok", now_us()
             try:
                 self._client.delete(self._part.url, receipt)
             except OutcomeUnknown as error:
@@ -258,19 +236,9 @@ class LoadClient:
                 return
             time.sleep(RETRY_S)
 
-    def _see(self, event: str, outcome: str, began: _Stopwatch, **known: Any) -> None:
-        part, took_ms = self._part, began.took_ms()
-        self._observe(
-            Observation(part.run, part.name, part.queue, event, outcome, at_ms=began.at_ms, took_ms=took_ms, **known)
-        )
-
-
-class _Stopwatch:
-    """When a call started."""
-
-    def __init__(self) -> None:
-        self.at_ms = time.time_ns() // 1_000_000
-        self._start_s = time.perf_counter()
-
-    def took_ms(self) -> float:
-        return round((time.perf_counter() - self._start_s) * 1_000, 3)
+    def _see(self, event: str, outcome: str, began_us: int, ended_us: int = 0, **known: Any) -> None:
+        """`ended_us` 0: now."""
+        part, ended_us = self._part, ended_us or now_us()
+        known |= {"began_us": began_us, "ended_us": ended_us}
+        known |= {"at_ms": began_us // 1_000, "took_ms": (ended_us - began_us) / 1_000}
+        self._observe(Observation(part.run, part.name, part.queue, event, outcome, **known))

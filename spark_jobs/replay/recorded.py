@@ -37,7 +37,8 @@ from spark_jobs.common.staging import union_all
 from spark_jobs.journal.reader import Journal
 from spark_jobs.journal.tables import is_event
 from spark_jobs.replay.driver import Tell, plan_clients, report_progress, run_in_tasks, write_observations
-from spark_jobs.replay.load_clients import HELD_MAX, OBSERVATION, ClientSpec, LoadClient, Observation
+from spark_jobs.replay.load_clients import HELD_MAX, ClientSpec, LoadClient
+from spark_jobs.replay.observations import OBSERVATION, Observation
 from spark_jobs.replay.progress import show_progress
 from spark_jobs.workload import Workload
 

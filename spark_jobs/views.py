@@ -1,0 +1,68 @@
+"""The result of a run under load, which has up to two views: what the journal says, and what the clients saw."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from spark_jobs.audit import Audit
+from spark_jobs.checks.verdict import State, Verdict
+from spark_jobs.workload import Workload
+
+JOURNAL, CLIENTS = "journal", "clients"
+_SEVERITY = (State.PROVEN, State.UNPROVEN, State.VIOLATED)
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """What was played, and what the clients achieved."""
+
+    workload: Workload | None
+    """As it was played; None for a recorded journal."""
+    uncut: int
+    """How many messages the workload had before --messages cut it; 0 = it was not cut."""
+    endpoints: Sequence[str]
+    sent: int
+    sending_s: float
+    """From the first acknowledged send to the last."""
+    received: int
+    """Deliveries, duplicates included."""
+    receiving_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Differences:
+    """Where the views contradict each other: `reasons`, a sentence for each kind, and `examples`, rows of findings."""
+
+    reasons: tuple[str, ...] = ()
+    examples: Sequence[dict[str, Any]] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Views:
+    """`journal` is None for a server without one."""
+
+    clients: Audit
+    journal: Audit | None = None
+    differences: Differences = Differences()
+
+    @property
+    def by_name(self) -> dict[str, Audit]:
+        return ({JOURNAL: self.journal} if self.journal else {}) | {CLIENTS: self.clients}
+
+    @property
+    def leading(self) -> str:
+        """The view whose figures stand beside the verdict: the journal, unless the clients' verdict is worse, or they
+        contradict it."""
+        if self.journal is None or self.differences.reasons:
+            return CLIENTS
+        return max(self.by_name, key=lambda name: _SEVERITY.index(self.by_name[name].verdict.state))
+
+    @property
+    def verdict(self) -> Verdict:
+        """The worse of the two; violated if they differ. Each reason names its view; `lost` is the leading view's."""
+        leading = self.by_name[self.leading].verdict
+        reasons = [f"{name}: {reason}" for name, view in self.by_name.items() for reason in view.verdict.reasons]
+        differ = [f"the views differ: {reason}" for reason in self.differences.reasons]
+        return replace(leading, state=State.VIOLATED if differ else leading.state, reasons=(*differ, *reasons))
