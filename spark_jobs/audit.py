@@ -28,7 +28,7 @@ from spark_jobs.checks.deliveries import (
 )
 from spark_jobs.checks.fairness import measure_fairness, measure_tenants
 from spark_jobs.checks.fifo import find_fifo_violations
-from spark_jobs.checks.findings import Kind, Totals, is_kind
+from spark_jobs.checks.findings import Kind, Totals, is_kind, select_examples
 from spark_jobs.checks.groups import COUNTS, GROUPS, group_figures, group_latencies, select_lost, without_loss
 from spark_jobs.checks.latency import HOUR_MS, choose_span, count_receives, distribution, figures_over_time
 from spark_jobs.checks.lifecycles import (
@@ -73,8 +73,7 @@ from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import QUEUE, build_simple_transitions, build_transitions, select_message_events
 
 ROWS_SHOWN = 1_000
-"""Maximum number of groups and findings in the JSON; the Parquet beside it has all of them."""
-_FINDINGS_SHOWN = 200
+"""Maximum number of groups in the JSON; the Parquet beside it has all of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,7 +291,7 @@ def _tables(
     write_parquet(group_latencies(lifecycles, rules.bucket_ms), f"{output}/latencies")
     return {
         "redeliveries": _rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason")),
-        "findings": _rows(found.orderBy("kind", "at_ms", "address").limit(_FINDINGS_SHOWN)),
+        "findings": select_examples(found),
         "spans": _rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
         "waits": _rows(distribution(lifecycles).orderBy("below_ms")),
     }

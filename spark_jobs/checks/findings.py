@@ -6,8 +6,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as F
 
 
@@ -49,6 +50,8 @@ class Kind(StrEnum):
 
 
 COLUMNS = ["kind", "account", "queue", "uid", "tenant", "run", "address", "at_ms", "amount", "detail"]
+EXAMPLES_MAX = 20
+"""Of each kind."""
 
 
 def is_kind(*kinds: Kind) -> Column:
@@ -67,6 +70,15 @@ def to_findings(
         (F.lit(1) if amount is None else amount).cast("long").alias("amount"),
         detail.cast("string").alias("detail"),
     )
+
+
+def select_examples(found: DataFrame) -> list[dict[str, Any]]:
+    """The earliest EXAMPLES_MAX findings of each kind, by kind and time. Spark applies the limit in each partition
+    before it shuffles, so that no task gets all findings of a kind."""
+    place = F.row_number().over(Window.partitionBy("kind").orderBy("at_ms", "address"))
+    rows = found.withColumn("place", place).where(f"place <= {EXAMPLES_MAX}").collect()
+    ordered = sorted(rows, key=lambda row: (row["kind"], row["place"]))
+    return [{name: value for name, value in row.asDict().items() if name != "place"} for row in ordered]
 
 
 @dataclass(frozen=True, slots=True)

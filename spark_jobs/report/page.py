@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from html import escape
 from itertools import pairwise
@@ -16,7 +17,9 @@ from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
 from spark_jobs.journal.integrity import Gap
 from spark_jobs.report.comparison import FIGURES, render_comparison
+from spark_jobs.report.figures import name_views, to_figures
 from spark_jobs.report.html import STYLE, Series, bars, facts, lines, number, section, table, tiles
+from spark_jobs.views import Load, Views
 
 GROUPS_SHOWN = 20
 _FATES = {
@@ -151,7 +154,7 @@ def remove_report(output: str) -> None:
 
 
 def write_report(
-    found: Audit,
+    found: Audit | Views,
     output: str,
     *,
     title: str,
@@ -160,10 +163,11 @@ def write_report(
     faults: Sequence[str] = (),
     faults_by_span: Mapping[int, int] | None = None,
     before: Mapping[str, Any] | None = None,
+    load: Load | None = None,
 ) -> str:
     """Writes page and figures to `output`, and returns the page's path. `before`: the figures of an earlier run to
     compare with; `faults`: descriptions of injected faults, and `faults_by_span` their number, by the span's start."""
-    figures: dict[str, Any] = found.as_dict() | {
+    figures: dict[str, Any] = to_figures(found, load) | {
         "title": title,
         "command": command,
         "made": datetime.now(UTC).isoformat(timespec="seconds"),
@@ -171,15 +175,12 @@ def write_report(
         "faults": list(faults),
         "faults_by_span": dict(faults_by_span or {}),
     }
-    figures["totals"]["duplicate_rate"] = found.totals.duplicate_rate
-    figures["totals"]["loss_rate"] = found.verdict.loss_rate(found.totals)
-    if found.store is not None and found.verdict.lost is None:
-        figures["store"]["lost"] = None
+    leading = replace(name_views(found)[figures["view"]], verdict=found.verdict)
     folder = Path(output)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / FIGURES).write_text(json.dumps(figures, indent=1, default=str))
     page = folder / PAGE
-    page.write_bytes(_page(found, figures, before).encode(errors="replace"))
+    page.write_bytes(_page(leading, figures, before).encode(errors="replace"))
     return str(page)
 
 
