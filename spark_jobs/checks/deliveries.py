@@ -16,7 +16,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
-from spark_jobs.checks.findings import Kind, to_findings
+from spark_jobs.checks.findings import Kind, time_text, to_findings
 
 
 def find_duplicates(lifecycles: DataFrame) -> DataFrame:
@@ -37,7 +37,7 @@ def find_resends(lifecycles: DataFrame) -> DataFrame:
     numbered = lifecycles.where("is_known AND NOT is_arrival AND sender != '' AND index >= 0")
     first = numbered.groupBy("run", "sender", "index").agg(F.min("address").alias("first"), F.count("*").alias("sends"))
     again = numbered.join(first.where("sends > 1"), ["run", "sender", "index"]).where("address != first")
-    return to_findings(again, Kind.SENT_AGAIN, at_ms=F.col("sent_ms"), detail=F.col("first"))
+    return to_findings(again, Kind.SENT_AGAIN, at_ms=F.col("sent_ms"), detail=F.concat(F.lit("repeats "), "first"))
 
 
 def is_hidden_too_short(skew_ms: int = 0) -> str:
@@ -48,8 +48,7 @@ def is_hidden_too_short(skew_ms: int = 0) -> str:
 def find_hidden_too_short(transitions: DataFrame, skew_ms: int = 0) -> DataFrame:
     """Findings: one per delivery more than `skew_ms` before the message should have become visible."""
     early = transitions.where(is_hidden_too_short(skew_ms))
-    until = F.col("previous_until_ms").cast("string")
-    detail = F.concat(F.lit("hidden until "), until, F.lit(", then "), F.col("event"))
+    detail = F.concat(F.lit("hidden until "), time_text("previous_until_ms"), F.lit(", then "), F.col("event"))
     return to_findings(early, Kind.HIDDEN_TOO_SHORT, at_ms=F.col("received_ms"), detail=detail)
 
 
@@ -88,5 +87,5 @@ def find_resurrected(transitions: DataFrame, skew_ms: int = 0) -> DataFrame:
     """Findings: one per delivery taken more than `skew_ms` after a delete of the message was acknowledged, or after its
     move to another queue."""
     late = transitions.where(is_resurrected(skew_ms))
-    detail = F.concat(F.lit("gone at "), F.col("deleted_before_ms").cast("string"))
+    detail = F.concat(F.lit("gone at "), time_text("deleted_before_ms"))
     return to_findings(late, Kind.RESURRECTED, at_ms=F.col("received_ms"), detail=detail)

@@ -52,6 +52,7 @@ class Kind(StrEnum):
 COLUMNS = ["kind", "account", "queue", "uid", "tenant", "run", "address", "at_ms", "amount", "detail"]
 EXAMPLES_MAX = 20
 """Of each kind."""
+_YEAR_10000_MS = 253_402_300_800_000
 
 
 def is_kind(*kinds: Kind) -> Column:
@@ -70,6 +71,13 @@ def to_findings(
         (F.lit(1) if amount is None else amount).cast("long").alias("amount"),
         detail.cast("string").alias("detail"),
     )
+
+
+def time_text(ms: str) -> Column:
+    """The column `ms` for a finding's `detail`: 2026-09-21 22:40:00.250 UTC; the number itself if there is no such
+    date, which a damaged line may contain."""
+    date = f"date_format(timestamp_millis({ms}), 'yyyy-MM-dd HH:mm:ss.SSS z')"
+    return F.expr(f"if({ms} >= 0 AND {ms} < {_YEAR_10000_MS}, {date}, concat(cast({ms} AS string), ' ms'))")
 
 
 def select_examples(found: DataFrame) -> list[dict[str, Any]]:
