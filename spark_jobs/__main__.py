@@ -9,14 +9,16 @@ import shlex
 import sys
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 from pyspark.sql import SparkSession
 
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
-from spark_jobs.common.arguments import check_journal_dirs, duration_ms, heap, lock_output, master, span_ms
+from spark_jobs.common.arguments import check_journal_dirs, duration_ms, heap, location, lock_output, master, span_ms
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
+from spark_jobs.common.files import needs_spark
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
 from spark_jobs.report.comparison import read_figures
 from spark_jobs.report.page import remove_report, write_report
@@ -43,9 +45,8 @@ def main(given: Sequence[str] | None = None) -> int:
 def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit, str]:
     """The audit, and the path of its report."""
     check_journal_dirs(options.folders)
-    before = read_figures(options.compare) if options.compare else None
-    lock_output(options.output)
-    remove_report(options.output)
+    is_remote = needs_spark(options.output, options.compare)
+    before = None if is_remote else _prepare_output(options)
     asked = WindowOptions.of(options)
     check_store(options, is_running=asked is not None)
     read_from_s = asked.window(now_ms(), None).reach.files_from_ms / 1_000 if asked else 0.0
@@ -53,10 +54,19 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
         with interruptible(spark):
+            before = _prepare_output(options) if is_remote else before
             found = run_audit(spark, options)
             return found, write_report(found, options.output, title=options.title, command=command, before=before)
     finally:
         stop_session(spark)
+
+
+def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
+    """Returns the figures to compare with, which may be those of the report that it removes."""
+    before = read_figures(options.compare) if options.compare else None
+    lock_output(options.output)
+    remove_report(options.output)
+    return before
 
 
 def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
@@ -84,8 +94,12 @@ def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
 
 def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m spark_jobs", description="Audit event journals.")
-    parser.add_argument("folders", nargs="+", metavar="FOLDER", help="journal directory; name those of all nodes")
-    parser.add_argument("--output", default="build/audit", help="output directory (default: build/audit)")
+    parser.add_argument(
+        "folders", nargs="+", type=location, metavar="FOLDER", help="journal directory or URL; name those of all nodes"
+    )
+    parser.add_argument(
+        "--output", type=location, default="build/audit", help="output directory or URL (default: build/audit)"
+    )
     parser.add_argument("--title", default="audit", help="title of the report")
     parser.add_argument(
         "--drained",
@@ -100,7 +114,9 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--span-ms", type=span_ms, default=0, help="interval of the plots (default: an hour; less for a short journal)"
     )
-    parser.add_argument("--compare", metavar="FOLDER", help="output directory of an earlier run to compare with")
+    parser.add_argument(
+        "--compare", type=location, metavar="FOLDER", help="output directory of an earlier run to compare with"
+    )
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")
     parser.add_argument(
         "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"

@@ -9,10 +9,8 @@ driver, except for the few that a report shows. `python -m spark_jobs FOLDER` is
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
-from pathlib import Path
 from typing import Any
 
 from pyspark import StorageLevel
@@ -67,6 +65,7 @@ from spark_jobs.checks.publishes import TABLES, Publishes, count_publishes, find
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled, reconcile
 from spark_jobs.checks.verdict import Verdict, decide_verdict
 from spark_jobs.checks.window import Window, count_too_old, filter_by_time, filter_findings, filter_messages
+from spark_jobs.common import files
 from spark_jobs.common.staging import materialize, union_all, write_parquet
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.reader import Journal, read_journal
@@ -129,7 +128,7 @@ def audit(
         bucket_ms = rules.bucket_ms or choose_span(journal.began_ms, journal.ended_ms, rules.window)
         return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
     finally:
-        shutil.rmtree(Path(output) / "stage", ignore_errors=True)
+        files.remove(f"{output}/stage")
 
 
 def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFrame | None) -> Audit:
@@ -302,7 +301,7 @@ def _pool_tables(lifecycles: DataFrame, output: str) -> dict[str, list[dict[str,
     pooled = lifecycles.where("is_pool")
     if pooled.isEmpty():
         for name in ("pools", "pool_tenants"):
-            shutil.rmtree(Path(output) / name, ignore_errors=True)
+            files.remove(f"{output}/{name}")
         return {"pools": [], "pool_tenants": []}
     tenants = write_parquet(measure_tenants(pooled, f"{output}/stage/fairness"), f"{output}/pool_tenants")
     pools = write_parquet(measure_fairness(tenants), f"{output}/pools")
@@ -317,7 +316,7 @@ def _publish_tables(journal: Journal, found: DataFrame, window: Window | None, o
     """Without publishes, no earlier run's tables remain."""
     if journal.publishes is None:
         for name in TABLES:
-            shutil.rmtree(Path(output) / name, ignore_errors=True)
+            files.remove(f"{output}/{name}")
         return None
     return count_publishes(filter_by_time(journal.publishes, window), found, output, ROWS_SHOWN)
 

@@ -14,13 +14,13 @@ import json
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
 
 from spark_jobs.checks.verdict import EXIT_CODES, State
-from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, lock_output, master
+from spark_jobs.common import files
+from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, location, lock_output, master
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
@@ -67,14 +67,14 @@ def start(
     def step(lines: DataFrame, number: int) -> None:
         try:
             state, integrity = process_batch(
-                coalesce_if_small(lines).persist(), number, Path(output), Delays(delay_ms, skew_ms)
+                coalesce_if_small(lines).persist(), number, output, Delays(delay_ms, skew_ms)
             )
         except JobError:
             spark.sparkContext.setLogLevel("OFF")
             raise
         lines.unpersist()
         unended = find_abandoned_files(folders, state.read_metadata().mark_ms)
-        publish(state, Path(output), replace(integrity, gaps=[*integrity.gaps, *unended, *unread.gaps()]))
+        publish(state, output, replace(integrity, gaps=[*integrity.gaps, *unended, *unread.gaps()]))
 
     writer = parse_lines(raw).writeStream.foreachBatch(step).option("checkpointLocation", f"{output}/checkpoint")
     if is_once:
@@ -85,8 +85,15 @@ def start(
 def main(given: Sequence[str] | None = None) -> int:
     """Runs the command; returns its exit code."""
     parser = argparse.ArgumentParser(prog="python -m spark_jobs.streaming", description=__doc__.partition("\n")[0])
-    parser.add_argument("folders", nargs="+", metavar="FOLDER", help="journal directory; name those of all nodes")
-    parser.add_argument("--output", default="build/audit-stream", help="output directory (default: build/audit-stream)")
+    parser.add_argument(
+        "folders", nargs="+", type=location, metavar="FOLDER", help="journal directory or URL; name those of all nodes"
+    )
+    parser.add_argument(
+        "--output",
+        type=location,
+        default="build/audit-stream",
+        help="output directory or URL (default: build/audit-stream)",
+    )
     parser.add_argument("--once", action="store_true", help="stop after the files that exist now, with the verdict")
     parser.add_argument(
         "--delay-ms",
@@ -100,25 +107,24 @@ def main(given: Sequence[str] | None = None) -> int:
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")
     options = parser.parse_args(given)
     try:
-        _run(options)
-        return say_verdict(Path(options.output) / FIGURES)
+        return _run(options)
     except JobError as error:
         return report_failure(str(error))
     except SPARK_FAILURES as error:
         return report_failure(describe_failure(error, DRIVER_MEMORY))
 
 
-def say_verdict(path: Path) -> int:
+def say_verdict(path: str) -> int:
     """Prints the verdict of the published figures, and returns its exit code. Raises JobError without any."""
-    if not path.exists():
+    if not files.exists(path):
         raise JobError("No finished journal file was found: a server finishes one when it stops, or every ten minutes.")
-    verdict = json.loads(path.read_text())["verdict"]
+    verdict = json.loads(files.read(path))["verdict"]
     sys.stdout.write("".join(f"- {reason}\n" for reason in verdict["reasons"]))
     sys.stdout.write(f"verdict: {verdict['state']} figures {path}\n")
     return EXIT_CODES[State(verdict["state"])]
 
 
-def _run(options: argparse.Namespace) -> None:
+def _run(options: argparse.Namespace) -> int:
     check_journal_dirs(options.folders)
     figures = lock_output(options.output) / FIGURES
     unread = settings_for(options.folders, figures.stat().st_mtime if figures.exists() else 0.0)
@@ -135,6 +141,7 @@ def _run(options: argparse.Namespace) -> None:
                 delay_ms=options.delay_ms,
                 skew_ms=options.clock_skew_ms,
             ).awaitTermination()
+            return say_verdict(files.join(options.output, FIGURES))
     finally:
         stop_session(spark)
 

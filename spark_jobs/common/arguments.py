@@ -14,6 +14,9 @@ from typing import TextIO
 from urllib.parse import urlsplit
 
 from spark_jobs.common.errors import JobError, NoJournal
+from spark_jobs.common.failures import SPARK_FAILURES
+from spark_jobs.common.files import is_url, local_folder, local_journal
+from spark_jobs.common.session import qualify
 
 SPEED_MIN = 0.001
 _LOCKS: dict[Path, TextIO] = {}
@@ -95,10 +98,20 @@ def master(text: str) -> str:
     return text
 
 
+def location(text: str) -> str:
+    """A path or a URL that Spark reads or writes, as `qualify` returns it."""
+    try:
+        return qualify(text)
+    except SPARK_FAILURES as error:
+        raise argparse.ArgumentTypeError(
+            f"{text!r} has no scheme, and the default file system (fs.defaultFS) can't be used: give a URL"
+        ) from error
+
+
 def check_journal_dirs(folders: Iterable[str]) -> None:
     """Raises NoJournal for a local directory that does not exist, or is not a journal but has one in it, as a data
     directory and the output of `make audit` have."""
-    for folder in (Path(folder) for folder in folders if "://" not in folder):
+    for folder in filter(None, map(local_journal, folders)):
         if not folder.is_dir():
             raise NoJournal(f"{folder} is not a directory: name the one that `cqs serve --journal full` writes to.")
         inside = next((path for path in (folder / "journal", folder / "data" / "journal") if path.is_dir()), None)
@@ -127,7 +140,7 @@ def build_glob(folders: Sequence[str]) -> str:
     """One pattern that matches all the directories, because a stream has one path. Raises JobError when they have
     nothing in common, or a name that a stream can't read."""
     special = _PATTERN if len({os.path.realpath(folder) for folder in folders}) == 1 else rf"{_PATTERN}|:"
-    places = sorted({folder if "://" in folder else _resolve_path(folder, special) for folder in folders})
+    places = sorted({folder if is_url(folder) else _resolve_path(folder, special) for folder in folders})
     if len(places) == 1:
         return places[0]
     steps = [place.split("/") for place in places]
@@ -140,8 +153,9 @@ def build_glob(folders: Sequence[str]) -> str:
 
 
 def lock_output(folder: str) -> Path:
-    """Creates the directory if missing, and locks it for this process until it ends. Raises NoOutput."""
-    path = Path(folder)
+    """Creates the output's `local_folder` if missing, locks it for this process until it ends, and returns it. Hadoop
+    has no locks: runs that write to one URL exclude each other only if they start in one directory. Raises NoOutput."""
+    path = local_folder(folder)
     try:
         path.mkdir(parents=True, exist_ok=True)
         place = path.resolve()
@@ -156,6 +170,6 @@ def lock_output(folder: str) -> Path:
         ) from None
     except OSError as error:
         raise NoOutput(
-            f"{folder} can't be written to ({error.strerror}): name another directory with --output."
+            f"{path} can't be written to ({error.strerror}): name another directory with --output."
         ) from error
     return path

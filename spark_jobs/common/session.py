@@ -12,10 +12,13 @@ import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import pyspark
 from py4j.protocol import Py4JError
 from pyspark.sql import SparkSession
+
+from spark_jobs.common.files import is_url, local_journal
 
 DRIVER_MEMORY = "1g"
 """Shared by two concurrent tasks. The whole JVM takes about twice as much."""
@@ -57,9 +60,10 @@ partitions once it knows their size."""
 def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]:
     """SMALL if these local directories hold little that was written since then (by the clock of `os.stat`); otherwise a
     number of shuffle partitions that fits the data. Nothing on a cluster."""
-    if is_submitted() or any("://" in folder for folder in folders):
+    here = [path for folder in folders if (path := local_journal(folder))]
+    if is_submitted() or len(here) < len(folders):
         return {}
-    held = sum(_bytes_of(path, since_s) for folder in folders for path in Path(folder).glob("*.jsonl*"))
+    held = sum(_bytes_of(path, since_s) for folder in here for path in folder.glob("*.jsonl*"))
     if held < SMALL_BYTES_MAX:
         return dict(SMALL)
     return {"spark.sql.shuffle.partitions": str(max(8, held // PARTITION_BYTES))}
@@ -77,6 +81,20 @@ def _bytes_of(path: Path, since_s: float) -> int:
 def is_submitted() -> bool:
     """Whether the process was started by `spark-submit`."""
     return "SPARK_ENV_LOADED" in os.environ
+
+
+def qualify(path: str) -> str:
+    """The path, such that Python and Spark mean the same by it. Under `spark-submit`, one without a scheme is on the
+    cluster's default file system, and becomes a URL unless that is the local one. Needs no session."""
+    if is_url(path) or not is_submitted():
+        return path
+    pyspark.SparkContext._ensure_initialized()
+    jvm: Any = pyspark.SparkContext._jvm
+    settings = jvm.org.apache.spark.deploy.SparkHadoopUtil.get().newConfiguration(jvm.org.apache.spark.SparkConf())
+    hadoop = jvm.org.apache.hadoop.fs
+    if hadoop.FileSystem.getDefaultUri(settings).getScheme() == "file":
+        return path
+    return str(hadoop.FileSystem.get(settings).makeQualified(hadoop.Path(path or ".")).toString())
 
 
 def start_session(

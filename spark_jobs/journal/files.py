@@ -21,6 +21,7 @@ from py4j.protocol import Py4JJavaError
 from pyspark.sql import SparkSession
 
 from cqs.events import EventName
+from spark_jobs.common.files import local_journal, write
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind
 
 
@@ -40,21 +41,18 @@ RECORDER_EVENTS = (EventName.OPENED, EventName.CLOSED, EventName.DROPPED_EVENTS,
 _TAIL_BYTES = 1 << 20
 
 
-def copy_open_files(folders: Sequence[str], place: Path) -> list[str]:
+def copy_open_files(folders: Sequence[str], place: str) -> list[str]:
     """Directories below `place` with copies of the currently open files of these local directories, cut to whole lines.
     A listing made afterwards has every file: one that was finished in the meantime appears in both forms, of which the
-    complete one counts. Raises OSError."""
-    found: list[str] = []
+    complete one counts. Raises OSError, JobError."""
+    found: set[str] = set()
     for number, folder in enumerate(folders):
-        here = place / str(number)
         for path in _open_in([folder]):
             with suppress(FileNotFoundError):
                 text = path.read_bytes()
-                here.mkdir(parents=True, exist_ok=True)
-                (here / path.name).write_bytes(text[: text.rfind(b"\n") + 1])
-        if here.is_dir():
-            found.append(str(here))
-    return found
+                write(f"{place}/{number}/{path.name}", text[: text.rfind(b"\n") + 1])
+                found.add(f"{place}/{number}")
+    return sorted(found)
 
 
 def find_lagging_files(folders: Sequence[str], at_ms: int) -> list[str]:
@@ -76,8 +74,12 @@ def find_abandoned_files(folders: Sequence[str], before_ms: int) -> list[Gap]:
     ]
 
 
+def _local(folders: Iterable[str]) -> list[Path]:
+    return [path for folder in folders if (path := local_journal(folder))]
+
+
 def _open_in(folders: Iterable[str]) -> list[Path]:
-    return [path for folder in folders if "://" not in folder for path in sorted(Path(folder).glob(OPEN))]
+    return [path for folder in _local(folders) for path in sorted(folder.glob(OPEN))]
 
 
 def _writer_of(path: Path) -> tuple[str, str]:
@@ -128,8 +130,7 @@ _HIDDEN = ("_", ".")
 
 def find_hidden_files(folders: Sequence[str]) -> set[str]:
     """Paths of the files in these local directories, finished or not, that Spark takes for hidden."""
-    here = [Path(folder) for folder in folders if "://" not in folder]
-    hidden = [path for folder in here for path in folder.iterdir() if path.name.startswith(_HIDDEN)]
+    hidden = [path for folder in _local(folders) for path in folder.iterdir() if path.name.startswith(_HIDDEN)]
     return {f"file:{path}" for path in hidden if path.name.endswith((".jsonl.gz", ".jsonl.open", ".jsonl"))}
 
 
@@ -138,7 +139,7 @@ class UnreadableFiles:
     ones. A file is opened until it has been found readable once."""
 
     def __init__(self, folders: Sequence[str]) -> None:
-        self._folders = [Path(folder) for folder in folders if "://" not in folder]
+        self._folders = _local(folders)
         self._readable: set[Path] = set()
 
     def gaps(self) -> list[Gap]:

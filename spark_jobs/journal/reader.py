@@ -11,7 +11,6 @@ import os
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 from pyspark.sql import Column, DataFrame, Row, SparkSession
 from pyspark.sql import functions as F
@@ -19,6 +18,7 @@ from pyspark.sql import functions as F
 from cqs.events import COLUMNS, VERSION, EventName
 from spark_jobs.common.arguments import check_journal_dirs, escape_glob
 from spark_jobs.common.errors import NoJournal, UnknownVersion
+from spark_jobs.common.files import is_url, local_journal
 from spark_jobs.common.staging import materialize, union_all
 from spark_jobs.journal.files import RECORDER_EVENTS, copy_open_files, find_hidden_files, mark_torn
 from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity
@@ -54,7 +54,9 @@ def read_journal(spark: SparkSession, folders: Sequence[str], stage: str, reach:
     """Everything in the directories, each read once; with a `reach`, what is written so far while servers keep writing,
     without the files that lie outside. `stage` is a directory for intermediate files. Raises NoJournal,
     UnknownVersion."""
-    folders = list(dict.fromkeys(folder if "://" in folder else os.path.realpath(folder) for folder in folders))
+    folders = list(
+        dict.fromkeys(os.path.realpath(path) if (path := local_journal(folder)) else folder for folder in folders)
+    )
     check_journal_dirs(folders)
     parts = [_raw(spark, some, names) for some, names in _parts(folders, stage, is_running=reach is not None) if some]
     paths = _listed(parts, folders)
@@ -105,11 +107,13 @@ def _select(lines: DataFrame, integrity: Integrity, is_wanted: Column) -> DataFr
 
 
 def _parts(folders: Sequence[str], stage: str, *, is_running: bool) -> list[tuple[Sequence[str], str]]:
-    """Directories, and which files to read in them."""
+    """Patterns of directories, and which files to read in them. Local ones get a scheme, since Spark's default file
+    system may be another."""
+    here = [f"file://{escape_glob(folder)}" for folder in folders if not is_url(folder)]
+    elsewhere = [folder for folder in folders if is_url(folder)]
     if not is_running:
-        return [(folders, _FILES)]
-    here, elsewhere = ([folder for folder in folders if ("://" in folder) is is_far] for is_far in (False, True))
-    copies = copy_open_files(here, Path(stage) / "open")
+        return [([*here, *elsewhere], _FILES)]
+    copies = map(escape_glob, copy_open_files(folders, f"{stage}/open"))
     return [([*copies, *elsewhere], _FILES), (here, _NOT_OPEN)]
 
 
@@ -123,12 +127,12 @@ def _listed(parts: Sequence[DataFrame], folders: Sequence[str]) -> set[str]:
 
 def _path(text: str) -> str:
     """Normalizes a path, so that a file has the same name in every source."""
-    return "file:" + text.removeprefix("file:").removeprefix("//") if text.startswith("file:") else text
+    return text.replace(":///", ":/")
 
 
 def _path_of_rows() -> Column:
     """The same of the file that a row was read from. Spark opens no file that a condition on it excludes."""
-    return F.regexp_replace("_metadata.file_path", "^file:///", "file:/")
+    return F.regexp_replace("_metadata.file_path", ":///", ":/")
 
 
 def _raw(spark: SparkSession, folders: Sequence[str], names: str) -> DataFrame:
@@ -137,7 +141,7 @@ def _raw(spark: SparkSession, folders: Sequence[str], names: str) -> DataFrame:
         .option("lineSep", "\n")
         .option("ignoreCorruptFiles", "true")
         .option("ignoreMissingFiles", "true")
-        .text([folder if "://" in folder else escape_glob(folder) for folder in folders])
+        .text(list(folders))
     )
 
 

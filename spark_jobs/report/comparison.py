@@ -5,12 +5,10 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
-from cqs.errors import UnreadableText
-from cqs.util.text import read_text
 from spark_jobs.checks.findings import Totals
+from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
 from spark_jobs.report.html import section, table
 
@@ -24,13 +22,13 @@ class NoFigures(JobError):
 
 def read_figures(path: str) -> dict[str, Any]:
     """The figures of an earlier run, from its output directory or from the JSON file itself. Raises NoFigures."""
-    file = Path(path) / FIGURES if Path(path).is_dir() else Path(path)
+    file = files.join(path, FIGURES) if files.is_dir(path) else path
     try:
-        figures: dict[str, Any] = json.loads(read_text(file))
+        figures: dict[str, Any] = json.loads(files.read(file))
         missing = [name for name in _TOTALS if not _is_figure(figures["totals"].get(name))]
         lost = figures["verdict"].get("lost", "")
         missing += ["lost"] if lost is not None and not _is_figure(lost) else []
-    except (OSError, UnreadableText, ValueError, LookupError, TypeError, AttributeError) as error:
+    except (OSError, JobError, ValueError, LookupError, TypeError, AttributeError) as error:
         raise NoFigures(f"There are no figures in {file}: name the output directory of a run.") from error
     if missing:
         raise NoFigures(f"{file} lacks {', '.join(missing)}: another version wrote it; audit that run again.")

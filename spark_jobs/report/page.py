@@ -9,12 +9,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from html import escape
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
 from spark_jobs.audit import ROWS_SHOWN, Audit
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
+from spark_jobs.common import files
 from spark_jobs.journal.integrity import Gap
 from spark_jobs.report.comparison import FIGURES, render_comparison
 from spark_jobs.report.figures import name_views, to_figures
@@ -150,7 +150,7 @@ _MEANING = {
 def remove_report(output: str) -> None:
     """Removes an earlier report, so that nobody mistakes it for that of an audit that fails."""
     for name in (PAGE, FIGURES):
-        (Path(output) / name).unlink(missing_ok=True)
+        files.remove(files.join(output, name))
 
 
 def write_report(
@@ -176,12 +176,10 @@ def write_report(
         "faults_by_span": dict(faults_by_span or {}),
     }
     leading = replace(name_views(found)[figures["view"]], verdict=found.verdict)
-    folder = Path(output)
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / FIGURES).write_text(json.dumps(figures, indent=1, default=str))
-    page = folder / PAGE
-    page.write_bytes(_page(leading, figures, before).encode(errors="replace"))
-    return str(page)
+    files.write(files.join(output, FIGURES), json.dumps(figures, indent=1, default=str).encode())
+    page = files.join(output, PAGE)
+    files.write(page, _page(leading, figures, before).encode(errors="replace"))
+    return page
 
 
 def _page(found: Audit, figures: Mapping[str, Any], before: Mapping[str, Any] | None) -> str:

@@ -57,7 +57,7 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
     low, high = low or 0, (high or 0) + 1
     edges = [low + (high - low) * part // tasks for part in range(tasks + 1)]
     ranges = spark.createDataFrame(list(pairwise(edges)), "first long, end long").repartition(tasks)
-    name = str(path)
+    name = str(path.absolute())
 
     def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:

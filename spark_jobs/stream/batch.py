@@ -13,9 +13,7 @@ has to account for each.
 
 from __future__ import annotations
 
-import shutil
 from dataclasses import dataclass
-from pathlib import Path
 
 from pyspark import StorageLevel
 from pyspark.sql import DataFrame
@@ -27,6 +25,7 @@ from spark_jobs.checks.groups import count_findings
 from spark_jobs.checks.latency import count_receives
 from spark_jobs.checks.lifecycles import build_lifecycles, find_purges, with_fate
 from spark_jobs.common.errors import JobError
+from spark_jobs.common.files import remove
 from spark_jobs.common.staging import materialize, union_all
 from spark_jobs.journal.files import mark_torn
 from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity, condense
@@ -47,11 +46,11 @@ class Delays:
     skew_ms: int = 0
 
 
-def process_batch(lines: DataFrame, number: int, output: Path, delays: Delays) -> tuple[StateDirectory, Integrity]:
+def process_batch(lines: DataFrame, number: int, output: str, delays: Delays) -> tuple[StateDirectory, Integrity]:
     """Writes state `number`, and sets bad lines aside. Idempotent. Raises JobError: UnknownVersion, or the previous
     state is missing or incomplete."""
-    spark, stage = lines.sparkSession, str(output / "stage")
-    before, here = (StateDirectory(spark, output / "states" / str(one)) for one in (number - 1, number))
+    spark, stage = lines.sparkSession, f"{output}/stage"
+    before, here = (StateDirectory(spark, f"{output}/states/{one}") for one in (number - 1, number))
     if number and not before.is_whole:
         raise JobError(f"{before.folder}, from which the streaming audit continues, is missing: name a new --output.")
     metadata = before.read_metadata()
@@ -84,10 +83,10 @@ def process_batch(lines: DataFrame, number: int, output: Path, delays: Delays) -
         stepped_ms = _Batch(before, here, marks, now, delays.skew_ms, stage).add_up(heard, events)
         now = now.with_skew(max(behind_ms, stepped_ms), delays.skew_ms)
     finally:
-        shutil.rmtree(stage, ignore_errors=True)
-    _set_aside(lines, output / "bad_lines" / f"batch={number}", sum(file.bad for file in new))
+        remove(stage)
+    _set_aside(lines, f"{output}/bad_lines/batch={number}", sum(file.bad for file in new))
     here.write_metadata(now)
-    shutil.rmtree(output / "states" / str(number - STATES_KEPT), ignore_errors=True)
+    remove(f"{output}/states/{number - STATES_KEPT}")
     return here, integrity
 
 
@@ -192,7 +191,7 @@ def _merged(known: Purges, new: DataFrame) -> Purges:
     return merged
 
 
-def _set_aside(lines: DataFrame, folder: Path, count: int) -> None:
-    shutil.rmtree(folder, ignore_errors=True)
+def _set_aside(lines: DataFrame, folder: str, count: int) -> None:
+    remove(folder)
     if count:
-        lines.where("is_bad").select("path", "text").write.parquet(str(folder))
+        lines.where("is_bad").select("path", "text").write.parquet(folder)

@@ -4,14 +4,12 @@ everything else."""
 from __future__ import annotations
 
 import json
-import os
 from dataclasses import asdict, dataclass, field, fields, replace
-from pathlib import Path
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
-from cqs.util import system
+from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.staging import coalesce_if_small, local_frame
@@ -51,37 +49,37 @@ class StateDirectory:
     """The directory of a state."""
 
     spark: SparkSession
-    folder: Path
+    folder: str
 
     def read(self, name: str, schema: str | StructType) -> DataFrame:
         """Empty when there is no state. Raises JobError when a part of the state is missing."""
-        path = self.folder / name
-        if not path.exists():
+        path = f"{self.folder}/{name}"
+        if not files.exists(path):
             if self.is_whole:
                 raise JobError(f"{path} is missing from the streaming audit's state: name a new --output.")
             return local_frame(self.spark, [], schema)
-        return coalesce_if_small(self.spark.read.schema(schema).parquet(escape_glob(str(path))))
+        return coalesce_if_small(self.spark.read.schema(schema).parquet(escape_glob(path)))
 
     def write(self, name: str, rows: DataFrame) -> None:
-        rows.write.mode("overwrite").parquet(str(self.folder / name))
+        rows.write.mode("overwrite").parquet(f"{self.folder}/{name}")
 
     @property
     def is_whole(self) -> bool:
         """Whether the state is complete: the metadata is written last."""
-        return (self.folder / _METADATA).exists()
+        return files.exists(f"{self.folder}/{_METADATA}")
 
     def write_metadata(self, metadata: StateMetadata) -> None:
         """Atomic and durable; completes the state."""
-        replace_text(self.folder / _METADATA, json.dumps(asdict(metadata)))
+        files.write(f"{self.folder}/{_METADATA}", json.dumps(asdict(metadata)).encode())
 
     def read_metadata(self) -> StateMetadata:
         """Raises JobError for one that is damaged, or of another version."""
         if not self.is_whole:
             return StateMetadata()
         try:
-            told = json.loads((self.folder / _METADATA).read_text())
+            told = json.loads(files.read(f"{self.folder}/{_METADATA}"))
         except ValueError as error:
-            raise JobError(f"{self.folder / _METADATA} is damaged ({error}): name a new --output.") from error
+            raise JobError(f"{self.folder}/{_METADATA} is damaged ({error}): name a new --output.") from error
         if not told.keys() >= {one.name for one in fields(StateMetadata)}:
             raise JobError(f"{self.folder} was written by another version of the streaming audit: name a new --output.")
         return StateMetadata(
@@ -89,13 +87,3 @@ class StateDirectory:
             gone={int(uid): tuple(one) for uid, one in told["gone"].items()},
             **{name: told[name] for name in ("latest_ms", "mark_ms", "settled_ms", "late_lines", "skew_ms")},
         )
-
-
-def replace_text(path: Path, text: str) -> None:
-    """Readers see the whole new text or the whole previous one, also after a power failure."""
-    part = path.with_suffix(".part")
-    with part.open("w") as file:
-        file.write(text)
-        file.flush()
-        system.sync(file.fileno())
-    os.replace(part, path)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
-from pathlib import Path
 from typing import Any
 
 from pyspark.sql import Column, DataFrame
@@ -20,10 +19,11 @@ from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.groups import GROUPS, column_name
 from spark_jobs.checks.latency import PERCENTILES
 from spark_jobs.checks.verdict import State, Verdict, decide_verdict
+from spark_jobs.common import files
 from spark_jobs.common.staging import union_all
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.tables import QUEUE
-from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata, replace_text
+from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
 from spark_jobs.stream.latency import LATENCIES, percentiles
 from spark_jobs.stream.state import (
     COUNTS,
@@ -65,7 +65,7 @@ _AT_ONCE = (Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE)
 _WHEN_SETTLED = (Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS, Kind.NEVER_STORED)
 
 
-def publish(state: StateDirectory, output: Path, integrity: Integrity) -> None:
+def publish(state: StateDirectory, output: str, integrity: Integrity) -> None:
     """Writes both files, each atomically."""
     metadata = state.read_metadata()
     settled, begun = state.read("totals", TOTALS), state.read("begun", TOTALS)
@@ -88,8 +88,8 @@ def publish(state: StateDirectory, output: Path, integrity: Integrity) -> None:
         "bad_lines": integrity.bad,
         "gaps": [asdict(gap) for gap in integrity.gaps],
     }
-    replace_text(output / FIGURES, json.dumps(figures))
-    replace_text(output / METRICS, _metrics(rows, all_of["waiting"], verdict, integrity, metadata))
+    files.write(f"{output}/{FIGURES}", json.dumps(figures).encode())
+    files.write(f"{output}/{METRICS}", _metrics(rows, all_of["waiting"], verdict, integrity, metadata).encode())
 
 
 def _of_shares(totals: DataFrame, latencies: DataFrame, label: str) -> list[dict[str, Any]]:

@@ -6,7 +6,9 @@ that is audited anyway (checks/test_scenarios.py, checks/test_loss.py), and mark
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from pyspark.sql import SparkSession
@@ -54,6 +56,14 @@ def in_parts(spark: SparkSession) -> Iterator[None]:
     spark.conf.set(_PARTITIONS, "3")
     yield
     spark.conf.set(_PARTITIONS, "1")
+
+
+@pytest.fixture
+def mounted(spark: SparkSession, tmp_path: Path) -> str:
+    """A URL of `tmp_path` that only Hadoop can serve."""
+    table = uuid.uuid4().hex
+    spark.sparkContext._jsc.hadoopConfiguration().set(f"fs.viewfs.mounttable.{table}.link./mounted", tmp_path.as_uri())
+    return f"viewfs://{table}/mounted"
 
 
 @pytest.fixture

@@ -203,7 +203,7 @@ def test_files_that_are_written_are_copied_in_whole_lines(tmp_path: Path) -> Non
     (folders[0] / "b.jsonl.gz").write_text("finished")
     (folders[1] / "a.jsonl.open").write_text("{}\n")
 
-    found = copy_open_files([*map(str, folders), "hdfs://journals"], tmp_path / "stage")
+    found = copy_open_files([*map(str, folders), "hdfs://journals"], f"{tmp_path}/stage")
 
     assert found == [str(tmp_path / "stage" / name) for name in ("0", "1")]
     assert {path.name: path.read_text() for path in Path(found[0]).iterdir()} == {"a.jsonl.open": '{"v":2}\n'}

@@ -175,7 +175,7 @@ def test_state_keeps_what_may_still_come(streamed: Streamed) -> None:
 
 def test_command_ends_with_the_verdict_and_its_code(streamed: Streamed, capsys: pytest.CaptureFixture[str]) -> None:
     """Unproven in spite of its faults: `Stream.feed` writes the files anew, so their checksums differ."""
-    assert say_verdict(streamed.output / "figures.json") == 3
+    assert say_verdict(f"{streamed.output}/figures.json") == 3
     assert capsys.readouterr().out.splitlines()[-1].startswith("verdict: unproven figures ")
     with pytest.raises(JobError, match="No finished journal file"):
-        say_verdict(streamed.output / "none.json")
+        say_verdict(f"{streamed.output}/none.json")

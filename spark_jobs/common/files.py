@@ -1,0 +1,137 @@
+"""The files that a job's driver reads and writes itself, by the paths that Spark takes.
+
+A path without a scheme, or a `file:` URL, is local and needs no Spark. Any other URL (`hdfs:`, `s3a:`, `viewfs:`) is
+served by Hadoop's FileSystem in the running session. As in Hadoop, `%` in a URL is an ordinary character. Every
+function that touches a file raises OSError for a local path, and JobError for a URL.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from py4j.protocol import Py4JJavaError
+from pyspark import SparkContext
+from pyspark.errors import PySparkException
+
+from cqs.util import system
+from spark_jobs.common.errors import JobError
+
+_URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:/")
+_FILE_URL = re.compile(r"file:(?://)?(/(?!/).*)")
+
+
+def is_url(path: str) -> bool:
+    """Whether it has a scheme."""
+    return _URL.match(path) is not None
+
+
+def local_path(path: str) -> Path | None:
+    """The path for Python's own file calls; None if only Hadoop can serve it."""
+    if not is_url(path):
+        return Path(path)
+    return Path(match[1]) if (match := _FILE_URL.fullmatch(path)) else None
+
+
+def local_journal(folder: str) -> Path | None:
+    """The same for a journal directory, whose URL may be a pattern that Spark expands."""
+    return None if is_url(folder) and re.search(r"[*?\[{]", folder) else local_path(folder)
+
+
+def needs_spark(*paths: str | None) -> bool:
+    """Whether one of them can be used only while a session runs."""
+    return any(local_path(path) is None for path in paths if path)
+
+
+def local_folder(output: str) -> Path:
+    """Where a run keeps what must be on this machine: the output itself if that is local, otherwise a directory below
+    `build` that is always the same for this URL. It may not exist yet."""
+    digest = hashlib.sha256(os.fsencode(output.rstrip("/"))).hexdigest()
+    return local_path(output) or Path("build", f"audit-{digest[:12]}")
+
+
+def join(folder: str, name: str) -> str:
+    """The path of a file in that directory."""
+    return f"{folder.removesuffix('/')}/{name}" if is_url(folder) else str(Path(folder, name))
+
+
+def exists(path: str) -> bool:
+    """Whether it is a file or a directory."""
+    if local := local_path(path):
+        return local.exists()
+    with _hadoop(path) as (files, place):
+        return bool(files.exists(place))
+
+
+def is_dir(path: str) -> bool:
+    """False if it does not exist."""
+    if local := local_path(path):
+        return local.is_dir()
+    with _hadoop(path) as (files, place):
+        return bool(files.isDirectory(place))
+
+
+def read(path: str) -> bytes:
+    """The whole file."""
+    if local := local_path(path):
+        return local.read_bytes()
+    with _hadoop(path) as (files, place):
+        source = files.open(place)
+        try:
+            return bytes(source.readAllBytes())
+        finally:
+            source.close()
+
+
+def write(path: str, content: bytes) -> None:
+    """Creates or replaces the file, and creates its directory. Readers never see a part of it, also after a power
+    failure; at a URL they may find no file for a moment."""
+    if local := local_path(path):
+        local.parent.mkdir(parents=True, exist_ok=True)
+        with Path(f"{local}.part").open("wb") as file:
+            file.write(content)
+            file.flush()
+            system.sync(file.fileno())
+        os.replace(file.name, local)
+        return
+    with _hadoop(path) as (files, place):
+        part = place.suffix(".part")
+        sink = files.create(part, True)
+        try:
+            sink.write(content)
+        finally:
+            sink.close()
+        files.delete(place, False)
+        if not files.rename(part, place):
+            raise JobError(f"{path} can't be replaced.")
+
+
+def remove(path: str) -> None:
+    """Removes the file, or the directory with all in it, if there is one."""
+    if (local := local_path(path)) is None:
+        with _hadoop(path) as (files, place):
+            files.delete(place, True)
+    elif local.is_dir():
+        shutil.rmtree(local, ignore_errors=True)
+    elif local.exists():
+        local.unlink(missing_ok=True)
+
+
+@contextmanager
+def _hadoop(url: str) -> Iterator[tuple[Any, Any]]:
+    """Hadoop's FileSystem and Path."""
+    context: Any = SparkContext._active_spark_context
+    if context is None:
+        raise JobError(f"{url} can't be used before Spark has started.")
+    try:
+        place = context._jvm.org.apache.hadoop.fs.Path(url)
+        yield place.getFileSystem(context._jsc.hadoopConfiguration()), place
+    except (Py4JJavaError, PySparkException) as error:
+        cause = str(error.java_exception.toString() if isinstance(error, Py4JJavaError) else error)
+        raise JobError(f"{url} can't be used: {cause.strip().splitlines()[0]}") from error
