@@ -139,7 +139,8 @@ def _finding(row: _Row) -> Finding | None:
 
 
 class Audit(msgspec.Struct, frozen=True, kw_only=True):
-    """An audit, in one line. `name`: the page to open, relative to the directory; `lost` None = not proven."""
+    """An audit, in one line. `name`: the page to open, relative to the directory; `lost` None = not proven; `view`:
+    whose figures these are, the journal's or the clients'."""
 
     name: str
     title: str
@@ -148,6 +149,7 @@ class Audit(msgspec.Struct, frozen=True, kw_only=True):
     acknowledged: int
     lost: int | None
     duplicates: int
+    view: str
     changed_ms: int
 
 
@@ -188,6 +190,7 @@ class _Summary(msgspec.Struct):
     verdict: _Verdict
     totals: _Totals
     title: str = ""
+    view: str = "journal"
 
 
 def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) -> list[Audit]:
@@ -210,6 +213,7 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
                     acknowledged=parsed.totals.acknowledged,
                     lost=parsed.verdict.lost,
                     duplicates=parsed.totals.duplicates,
+                    view=parsed.view,
                     changed_ms=report.changed_ms,
                 )
             )

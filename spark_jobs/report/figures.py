@@ -6,6 +6,7 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from spark_jobs.audit import Audit
+from spark_jobs.report.findings import MEANINGS
 from spark_jobs.views import JOURNAL, Differences, Load, Views
 
 
@@ -15,12 +16,14 @@ def name_views(found: Audit | Views) -> dict[str, Audit]:
 
 
 def to_figures(found: Audit | Views, load: Load | None) -> dict[str, Any]:
-    """The top level is the view that `view` names, but for `verdict`, which covers all views."""
+    """The top level is the view that `view` names, but for `verdict`, which covers all views. Findings are
+    worst first."""
     views = name_views(found)
     name, differences = (found.leading, found.differences) if isinstance(found, Views) else (JOURNAL, Differences())
     figures = replace(views[name], verdict=found.verdict).as_dict()
     if figures["store"] is not None and found.verdict.lost is None:
         figures["store"]["lost"] = None
+    figures["tables"]["findings"].sort(key=lambda row: list(MEANINGS).index(row["kind"]))
     return figures | {
         "totals": _totals(views[name]),
         "view": name,

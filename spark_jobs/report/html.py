@@ -1,4 +1,4 @@
-"""HTML building blocks of the report: sections, tiles, tables, and plots as inline SVG for light and dark mode. All
+"""HTML building blocks of the report: sections, lists, tables, and plots as inline SVG for light and dark mode. All
 external text is escaped here."""
 
 from __future__ import annotations
@@ -129,13 +129,19 @@ font:15px/1.5 system-ui,-apple-system,"Segoe UI",sans-serif}
 main{max-width:1000px;margin:0 auto;padding:24px 20px 60px}
 header{border-left:8px solid;padding:4px 0 4px 20px;margin-bottom:24px}
 h1{font-size:44px;line-height:1.1;margin:0;text-transform:capitalize}.run{margin:0;color:var(--soft)}
-header ul{margin:.4em 0;padding-left:1.2em}
+ul{margin:.4em 0;padding-left:1.2em}li,.run{overflow-wrap:anywhere}
 header.proven{border-color:var(--proven)}header.proven h1{color:var(--proven)}
 header.violated{border-color:var(--violated)}header.violated h1{color:var(--violated)}
 header.unproven{border-color:var(--unproven)}header.unproven h1{color:var(--unproven)}
-.tiles{display:grid;grid-template-columns:repeat(auto-fit,minmax(200px,1fr));gap:12px;margin-bottom:8px}
-.tile{border:1px solid var(--edge);border-radius:10px;padding:12px 14px}.tile b{display:block;font-size:26px;
-font-variant-numeric:tabular-nums}.tile small,.tile span{color:var(--soft)}
+.source,small{color:var(--soft)}.source{margin:0}
+.violation{--severity:var(--violated)}.doubt{--severity:var(--unproven)}.allowed{--severity:var(--soft)}
+article{border:1px solid var(--edge);border-left:4px solid var(--severity);border-radius:6px;padding:10px 14px;
+margin:12px 0}article h3{font-size:17px;color:var(--ink);margin:0}article p,article ul{margin:4px 0}
+article table{font-size:13px;margin-bottom:10px}article td,article th{padding:3px 10px}
+article td.text:last-child{white-space:normal;min-width:260px;max-width:none}
+.badge{border:1px solid;border-radius:10px;padding:0 8px;font-size:12px;color:var(--severity);white-space:nowrap}
+.summary th{font-size:15px;color:var(--ink)}.summary tbody th{text-align:left;padding-left:0}
+.summary small{display:block;font-weight:400}.summary td{vertical-align:top}
 h2{font-size:20px;margin:36px 0 8px;border-bottom:1px solid var(--edge);padding-bottom:6px}
 h3{font-size:14px;color:var(--soft);font-weight:600;margin:18px 0 4px}
 .wide{overflow-x:auto}table{border-collapse:collapse;width:100%;font-variant-numeric:tabular-nums}
@@ -158,13 +164,9 @@ def section(heading: str, content: str) -> str:
     return f"<section><h2>{escape(heading)}</h2>{content}</section>"
 
 
-def tiles(entries: Sequence[tuple[str, str, str]]) -> str:
-    """Name, figure, and meaning of the figure."""
-    cells = [
-        f'<div class="tile"><span>{escape(name)}</span><b>{escape(figure)}</b><small>{escape(meaning)}</small></div>'
-        for name, figure, meaning in entries
-    ]
-    return f'<div class="tiles">{"".join(cells)}</div>'
+def bullets(items: Sequence[str]) -> str:
+    """Nothing if there are none."""
+    return f"<ul>{''.join(f'<li>{escape(item)}</li>' for item in items)}</ul>" if items else ""
 
 
 def facts(entries: Mapping[str, str]) -> str:

@@ -13,12 +13,14 @@ from cqs.admin.console import About
 from cqs.admin.queries.reports import DRILLS_MAX, READ_BYTES_MAX, parse_drills
 from cqs.identity import Role
 from spark_jobs.report.page import write_report
+from spark_jobs.views import Views
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through
 from tests.drills.report import DOCS, keep
 from tests.drills.test_report import ROW
 from tests.engine import ACCOUNT
 from tests.spark.test_report import found
+from tests.spark.test_report_views import view
 
 pytestmark = pytest.mark.slow
 
@@ -157,10 +159,13 @@ async def empty(tmp_path: Path) -> AsyncIterator[Desk]:
 async def test_verdicts_of_audits_lead_to_their_pages(empty: Desk, tmp_path: Path) -> None:
     write_report(found(), str(tmp_path / "nightly"), title="<b>night", command="c")
     write_report(found(has_gap=True), str(tmp_path / "hourly"), title="hour", command="c")
+    write_report(Views(view({"not received": 5}, acknowledged=145), found()), str(tmp_path), title="both", command="c")
 
     page = await empty.get("/reports")
 
-    assert "<b>night proven 1,000 0 1" in page.words
+    assert "both violated 145 5 0 clients" in page.words
+    assert (await empty.get("/reports/report.html")).status == 200
+    assert "<b>night proven 1,000 0 1 journal" in page.words
     assert "hour unproven 1,000" in page.words
     assert page.text.count('href="/ADMIN/reports/nightly/report.html"') == 2
     assert not let_through(page.text)

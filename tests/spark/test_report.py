@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from dataclasses import replace
+from html import unescape
 from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
@@ -17,8 +18,10 @@ from spark_jobs.checks.reconcile import Reconciled
 from spark_jobs.checks.verdict import decide_verdict
 from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 from spark_jobs.report.comparison import NoFigures, read_figures
+from spark_jobs.report.groups import render_groups
 from spark_jobs.report.html import Series, bars, lines, number
-from spark_jobs.report.page import fill_empty_spans, format_time, render_groups, write_report
+from spark_jobs.report.page import write_report
+from spark_jobs.report.times import fill_empty_spans, format_time
 
 HOSTILE = "<script>alert(1)</script>\"'&"
 
@@ -44,6 +47,16 @@ class Tags(HTMLParser):
         assert self.open.pop() == tag
 
 
+def words(html: str) -> str:
+    return " ".join(unescape(re.sub("<[^>]*>", " ", html.rpartition("</style>")[2])).split())
+
+
+def summary(page: str) -> dict[str, list[str]]:
+    """The table of figures: a value for each view."""
+    rows = re.findall('<th scope="row">([^<]*).*?</th>(.*?)</tr>', page)
+    return {name: re.findall("<td>(.*?)</td>", cells) for name, cells in rows}
+
+
 def found(*, has_gap: bool = False) -> Audit:
     gap = Gap(GapKind.MISSING, HOSTILE, "i", HOSTILE, 3, 1, 2)
     integrity = Integrity(gaps=[gap] if has_gap else [], lines=10, kept=["a"])
@@ -52,7 +65,7 @@ def found(*, has_gap: bool = False) -> Audit:
     row |= {"queue": HOSTILE, "account": "1", "tenant": HOSTILE, "acknowledged": 5, "out_of_order": 0.375}
     span: dict[str, Any] = {"from_ms": 1_000, "messages": 5, "again": 2, "displacement": 0.5}
     span |= {"p50": 1, "p95": 2, "p99": 3}
-    finding = {"kind": "corrupted", "queue": HOSTILE, "address": HOSTILE, "detail": HOSTILE}
+    finding = {"kind": "duplicate", "queue": HOSTILE, "address": HOSTILE, "detail": HOSTILE}
     tables = {
         "queues": [row],
         "tenants": [row],
@@ -82,7 +95,7 @@ def test_page_is_whole_and_nothing_in_it_runs(tmp_path: Path, has_gap: bool) -> 
     assert not tags.open
     assert not {"script", "link", "iframe", "img", "object"} & set(tags.names)
     assert "http://" not in text
-    assert text.index("<h1>") < text.index("<table>")
+    assert text.index("<h1>") < text.index("<table")
     assert f"<h1>{'unproven' if has_gap else 'proven'}</h1>" in text
 
 
@@ -91,9 +104,9 @@ def test_nothing_lost_is_not_shown_over_a_gap(tmp_path: Path) -> None:
     text = Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()
 
     assert json.loads((tmp_path / "report.json").read_text())["store"]["lost"] is None
-    assert "<span>lost</span><b>unproven</b>" in text
+    assert summary(text)["lost"] == summary(text)["loss rate ε"] == ["unproven"]
     gap = text.partition(">missing events<")[2].partition("</tr>")[0]
-    assert re.sub("<[^>]*>", " ", gap).count("1970-01-01 00:00:00 UTC") == 2
+    assert "1970-01-01 00:00:00.001 UTC 1970-01-01 00:00:00.002 UTC" in words(gap)
 
 
 def test_figures_stand_beside_the_page_and_can_be_compared_with(tmp_path: Path) -> None:
@@ -163,12 +176,13 @@ def test_spans_that_are_not_drawn_are_told(tmp_path: Path) -> None:
     assert told not in page_of(ROWS_SHOWN - 1)
 
 
-def test_store_and_fifo_have_their_tiles_and_order_is_in_percent(tmp_path: Path) -> None:
+def test_store_and_fifo_have_their_figures_and_order_is_in_percent(tmp_path: Path) -> None:
     run = replace(found(), store=Reconciled(stored=3))
 
     page = Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()
 
-    assert all(text in page for text in ("in the store</span><b>3<", "FIFO violations</span><b>0<", "<td>37.5<"))
+    assert (summary(page)["in the store"], summary(page)["FIFO violations"]) == (["3"], ["0"])
+    assert "<td>37.5<" in page
 
 
 def test_latencies_are_drawn_as_a_histogram(tmp_path: Path) -> None:
@@ -214,7 +228,7 @@ def test_run_of_days_is_drawn_with_its_dates(tmp_path: Path, days: float, label:
     page = (tmp_path / "report.html").read_text()
     assert f">{label}</text>" in page
     assert "<dd>a, b</dd>" in page
-    assert "<dd>2026-09-21 22:40:00 UTC</dd>" in page
+    assert "<dd>2026-09-21 22:40:00.000 UTC</dd>" in page
 
 
 def test_time_that_is_no_date_is_told_as_it_is() -> None:
@@ -277,4 +291,4 @@ def test_rates_and_checks_without_findings_are_told(tmp_path: Path, has_gap: boo
 
     totals = json.loads((tmp_path / "report.json").read_text())["totals"]
     assert (totals["duplicate_rate"], totals["loss_rate"]) == (0.001, loss_rate)
-    assert "resurrected</span></td><td>0</td>" in page
+    assert summary(page)["resurrected"] == ["0"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from pathlib import Path
 
@@ -142,3 +143,12 @@ def test_verdict_is_violated_and_says_why(played: Played) -> None:
     assert verdict.state is State.VIOLATED
     assert verdict.lost == FAULTS["lost"] + FAULTS["unexpected"] + FAULTS["corrupted"]
     assert len(verdict.reasons) == 7
+
+
+def test_each_kind_has_examples_whose_times_are_dates(played: Played) -> None:
+    details = {row["kind"]: row["detail"] for row in played.audit.tables["findings"]}
+    date = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} UTC"
+
+    assert set(details) == set(played.golden.planted)
+    assert re.fullmatch(f"gone at {date}", details["resurrected"])
+    assert re.fullmatch(f"hidden until {date}, then .+", details["hidden too short"])

@@ -1,0 +1,123 @@
+"""The report's findings: each kind with its meaning, its count in each view, and examples. Violations come first."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import Enum
+from html import escape
+from typing import Any
+
+from spark_jobs.audit import Audit
+from spark_jobs.checks.findings import Kind
+from spark_jobs.checks.verdict import State
+from spark_jobs.report.html import bullets, number, section, table
+from spark_jobs.report.sources import SOURCES, folder_of
+from spark_jobs.report.times import format_moment
+from spark_jobs.views import JOURNAL, Differences
+
+EXAMPLES_SHOWN = 5
+
+
+class Severity(Enum):
+    """Worst first."""
+
+    VIOLATION = "violation"
+    DOUBT = "in doubt"
+    ALLOWED = "no violation"
+
+
+VIOLATIONS = {
+    Kind.LOST: "The send was acknowledged and the message never ended, yet it is not in the store.",
+    Kind.NOT_RECEIVED: "The send was acknowledged, and nobody received the message: it is lost, unless it still waits.",
+    Kind.NOT_SENT: "A publish was acknowledged, but a subscribed queue did not get its copy.",
+    Kind.NEVER_STORED: "A send was answered as the duplicate of a message that does not exist.",
+    Kind.CORRUPTED: "The message arrived with another body than it was sent with. It counts as lost.",
+    Kind.STORED_CORRUPTED: "The store holds another body than was sent.",
+    Kind.VIEWS_DIFFER: "The clients saw something else than the journal says, so it does not tell all that happened.",
+    Kind.UNEXPECTED: "A message was received that nobody sent.",
+    Kind.FIFO_ORDER: "A message was delivered while an earlier one of its FIFO group was unfinished.",
+    Kind.FIFO_TWO_CONSUMERS: "A message was delivered while another receive held a message of its FIFO group.",
+    Kind.POPPED_TWICE: "A queue that promises single delivery delivered a message twice.",
+    Kind.RESURRECTED: "The message was delivered after its delete was acknowledged, or after it had been moved.",
+    Kind.HIDDEN_TOO_SHORT: "The message was delivered again before its visibility timeout had run out.",
+    Kind.STILL_STORED: "The message was deleted, moved or expired, but is still in the store.",
+    Kind.ORPHAN: "The store holds a message that nobody sent.",
+}
+DOUBTS = {
+    Kind.PERHAPS_ENDED: "The message is gone: it is lost, or a purge or its age ended it without a record.",
+    Kind.EARLIER: "The message was sent before the window and did not end. If it is lost, it is unknown when.",
+    Kind.OLDER: "The message is from before the journal began, so its sender is unknown.",
+    Kind.NOT_DUE: "The message was sent, or became visible, only after the last receive from its queue.",
+}
+ALLOWED = {
+    Kind.LOST_TO_POP: "A fault struck while the message was popped: that is the price of single delivery.",
+    Kind.DUPLICATE: "A delivery of a message after its first. SQS promises at least one delivery, and allows more.",
+    Kind.SENT_AGAIN: "A sender got no answer and sent again. The second message is the client's doing.",
+}
+MEANINGS = VIOLATIONS | DOUBTS | ALLOWED
+"""Worst first."""
+_APPARENT = "As it appears in the lines that were read. The reasons at the top say what else may explain it."
+_EXAMPLE = {"when": "when", "queue": "queue", "address": "message", "detail": "detail"}
+_Rows = Sequence[Mapping[str, Any]]
+
+
+def count_kind(view: Audit, kind: Kind) -> int:
+    return view.totals.duplicates if kind is Kind.DUPLICATE else view.totals.of(kind)
+
+
+def judge_kind(view: Audit, kind: Kind) -> Severity:
+    """What the findings of this kind mean for the view's verdict."""
+    totals, lost = view.totals, view.verdict.lost
+    if kind in (Kind.LOST, Kind.NOT_RECEIVED) and lost is None:
+        return Severity.DOUBT
+    if kind is Kind.NOT_RECEIVED and (lost or 0) + totals.lost_twice <= totals.of(Kind.LOST) + totals.of(
+        Kind.CORRUPTED
+    ):
+        # The verdict did not count them as lost, so the store was read, and those that it lacks are of the kind LOST.
+        return Severity.ALLOWED
+    if kind in ALLOWED or (kind is Kind.NOT_DUE and view.store is not None):
+        return Severity.ALLOWED
+    return Severity.VIOLATION if kind in VIOLATIONS and view.verdict.state is State.VIOLATED else Severity.DOUBT
+
+
+def render_findings(views: Mapping[str, Audit], differences: Differences) -> str:
+    """A kind stands where the view that judges it worst puts it."""
+    found: dict[Kind, list[tuple[Severity, str]]] = {
+        kind: [_of_view(name, view, kind) for name, view in views.items() if count_kind(view, kind)]
+        for kind in MEANINGS
+    }
+    if differences.reasons:
+        told = f"<p>{_badge(Severity.VIOLATION)} All are in differences/ beside this page.</p>"
+        examples = _examples(differences.examples[: EXAMPLES_SHOWN * len(differences.reasons)])
+        found[Kind.VIEWS_DIFFER] = [(Severity.VIOLATION, told + bullets(differences.reasons) + examples)]
+    order = list(Severity)
+    worst = {kind: min((severity for severity, _ in parts), key=order.index) for kind, parts in found.items() if parts}
+    cards = [
+        f'<article class="{worst[kind].name.lower()}"><h3>{kind.value}</h3><p>{escape(MEANINGS[kind])}</p>'
+        f"{''.join(text for _, text in found[kind])}</article>"
+        for kind in sorted(worst, key=lambda kind: order.index(worst[kind]))
+    ]
+    return section("Findings", "".join(cards) or "<p>None.</p>")
+
+
+def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
+    severity, count = judge_kind(view, kind), count_kind(view, kind)
+    rows = [row for row in view.tables["findings"] if row["kind"] == kind.value][:EXAMPLES_SHOWN]
+    notes = []
+    if name == JOURNAL and kind in VIOLATIONS and (view.verdict.lost is None or view.totals.skew_ms):
+        notes.append(_APPARENT)
+    if sum(row.get("amount") or 1 for row in rows) < count:
+        notes.append(f"All are in {folder_of(name, 'findings')} beside this page.")
+    told = f"<p>{_badge(severity)} <b>{number(count)}</b> {SOURCES[name]}. <small>{' '.join(notes)}</small></p>"
+    again = view.tables["redeliveries"] if kind is Kind.DUPLICATE else []
+    reasons = bullets([f"{row['reason']}: {number(row['count'])}" for row in again])
+    return severity, told + reasons + _examples(rows)
+
+
+def _badge(severity: Severity) -> str:
+    return f'<span class="badge {severity.name.lower()}">{severity.value}</span>'
+
+
+def _examples(rows: _Rows) -> str:
+    shown = [{**row, "when": format_moment(row.get("at_ms"))} for row in rows]
+    return table({key: name for key, name in _EXAMPLE.items() if any(row[key] for row in shown)}, shown) if rows else ""

@@ -1,0 +1,20 @@
+"""Where a part of the report is from. No figure is shown without its view."""
+
+from __future__ import annotations
+
+from html import escape
+
+from spark_jobs.report.html import section
+from spark_jobs.views import CLIENTS, JOURNAL
+
+SOURCES = {JOURNAL: "in the journal", CLIENTS: "as the clients saw it"}
+
+
+def view_section(heading: str, view: str, content: str) -> str:
+    """A section all of whose figures are of one view."""
+    return section(heading, f'<p class="source">{escape(SOURCES[view].capitalize())}.</p>{content}')
+
+
+def folder_of(view: str, table: str) -> str:
+    """Where the whole table is, as Parquet, relative to the page."""
+    return f"{table}/" if view == JOURNAL else f"{view}/{table}/"
