@@ -7,17 +7,17 @@ The tasks of one phase must run at the same time, so there are never more of the
 
 from __future__ import annotations
 
-import json
 import random
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import asdict, fields
+from dataclasses import fields
 from typing import TYPE_CHECKING
 
 from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.session import driver_address
+from spark_jobs.replay.connection import read_access
 from spark_jobs.replay.load_clients import ClientSpec, run_clients
 from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.replay.observations import OBSERVATION, Observation
@@ -65,7 +65,7 @@ def plan_clients(workload: Workload, endpoints: Sequence[str], run: str, seed: i
     """Creates the queues, and returns one part per client. The endpoints alternate among the senders of a queue, and
     among its receivers."""
     rng = random.Random(seed)
-    client = LossyClient(endpoints[0], "driver", rng)
+    client = LossyClient(endpoints[0], "driver", rng, access=read_access())
     parts: list[ClientSpec] = []
     for number in range(workload.queues):
         name = f"{run}-{number}" + (".fifo" if workload.is_fifo else "")
@@ -81,6 +81,7 @@ def plan_clients(workload: Workload, endpoints: Sequence[str], run: str, seed: i
                     url,
                     place,
                     rng.getrandbits(60),
+                    client.access,
                 )
                 for place in range(count)
             ]
@@ -99,14 +100,14 @@ def run_in_tasks(
     """The clients' observations, made by at most `tasks_max` tasks; the clients start when the result is read.
     Receivers do not leave before the driver has heard of `sends` sends, unless nothing comes for a long time."""
     tasks = max(1, min(tasks_max, len(parts)))
-    rows = [(place % tasks, json.dumps(asdict(part))) for place, part in enumerate(parts)]
-    spread = spark.sparkContext.parallelize(sorted(rows), tasks).toDF("task long, part string")
 
+    # The parts hold the keys, so they travel with the function: rows and plans may be shown or spilled.
     def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        mine = [ClientSpec(**json.loads(text)) for batch in batches for text in batch.to_pydict()["part"]]
+        (task,) = [number for batch in batches for number in batch.to_pydict()["id"]]
+        mine = list(parts[task::tasks])
         return report_progress(run_clients(mine, workload, lambda: is_sending(address, sends)), address)
 
-    return spread.mapInArrow(run, OBSERVATION)
+    return spark.range(tasks, numPartitions=tasks).mapInArrow(run, OBSERVATION)
 
 
 def is_sending(address: tuple[str, int], sends: int) -> bool:

@@ -3,6 +3,8 @@ recorded as an observation, whatever its outcome.
 
 A send with an unknown outcome is retried with the same index (and on a FIFO queue with the same deduplication ID), as
 real clients do; the audit distinguishes such resends from the queue's duplicates.
+
+Clients outlast a restart of the server, and create a queue again that it has forgotten, so that the loss is counted.
 """
 
 from __future__ import annotations
@@ -11,17 +13,21 @@ import queue
 import random
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from itertools import count
+from dataclasses import dataclass, field
 from typing import Any
 
 from spark_jobs.common.errors import EndpointFailed
+from spark_jobs.replay.connection import Access
 from spark_jobs.replay.lossy_client import (
     CallRejected,
     Content,
+    Dropped,
     LossyClient,
     OutcomeUnknown,
+    QueueGone,
+    Unavailable,
     attribute_bytes,
     build_body,
     parse_body,
@@ -33,9 +39,14 @@ TRIES_MAX = 50
 MESSAGE_BYTES_MAX = 1_048_576
 RETRY_S = 0.2
 PATIENCE_S = 60.0
-"""How long a receiver that gets nothing waits for sends still in progress, and a sender for an answer."""
+"""How long a receiver that gets nothing waits for sends still in progress, and any client for a server that is away."""
 HELD_MAX = 10_000
 """Maximum number of observations waiting to be written."""
+DELETES_MAX = 5
+"""A message that comes again after so many deletes does not keep its receiver: it may come for ever."""
+_REMEMBERED_MAX = 10_000
+_CREATING = threading.Lock()
+"""Some servers crash when queues are created at the same time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +62,7 @@ class ClientSpec:
     number: int
     """Its number among the senders, or receivers, of its queue."""
     seed: int
+    access: Access = field(default_factory=Access)
 
 
 IsSending = Callable[[], bool]
@@ -104,18 +116,23 @@ class LoadClient:
         self._part = part
         self._workload = workload
         self._rng = random.Random(part.seed)
-        self._client = LossyClient(part.endpoint, part.name, self._rng, workload.drop_probability)
+        self._client = LossyClient(part.endpoint, part.name, self._rng, workload.drop_probability, part.access)
+        self._url = part.url
         self._observe = observe
         self._is_sending = is_sending
-        self._unanswered = 0
+        self._refusals = 0
+        self._away_since_s: float | None = None
+        self._deletes: Counter[str] = Counter()
         self._comes_again = bool(workload.quit_probability or workload.drop_probability)
 
     def run(self) -> None:
-        if self._part.is_sender:
-            self._send_all()
-        else:
-            self._receive_all()
-        self._client.close()
+        try:
+            if self._part.is_sender:
+                self._send_all()
+            else:
+                self._receive_all()
+        finally:
+            self._client.close()
 
     def _send_all(self) -> None:
         load, part = self._workload, self._part
@@ -133,77 +150,73 @@ class LoadClient:
 
     def send(self, index: int, size: int, group: str, delay_s: int = 0) -> None:
         """Sends a message, with a body of `size` bytes or the largest possible one, until it is acknowledged. Raises
-        EndpointFailed after TRIES_MAX tries if the last one was refused, because the server or the queue is not what
-        the run expects, or if none was answered within PATIENCE_S, because every message would have to wait as long."""
+        EndpointFailed as `_recover` does, and if the server stays away, since every message would wait as long."""
         part = self._part
         content = Content(part.run, part.name, index, True)
         size = min(size, MESSAGE_BYTES_MAX - attribute_bytes(content))
         body = build_body(part.run, part.name, index, size, self._rng)
         dedup_id = f"{part.run}-{part.name}-{index}" if self._workload.is_fifo else ""
-        first_s = time.monotonic()
-        for tries in count(1):
-            outcome, why = self._send_once(body, content, group, dedup_id, delay_s)
-            if outcome == "ok":
+        known: dict[str, Any] = {"sender": part.name, "index": index, "group": group}
+        known |= {"md5": compute_md5(body), "hidden_ms": delay_s * 1_000}
+        while True:
+            began = now_us()
+            try:
+                message_id = self._client.send(self._url, body, content, group, dedup_id, delay_s)
+            except (CallRejected, OutcomeUnknown) as error:
+                self._see("send", error.outcome, began, **known)
+                if not self._recover("send", error):
+                    reason = f"has not answered a send for {PATIENCE_S:g} s: {error}"
+                    raise EndpointFailed(f"{part.endpoint} {reason}") from error
+            else:
+                self._see("send", "ok", began, **known, message_id=message_id)
                 return
-            if tries >= TRIES_MAX and outcome == "failed":
-                raise EndpointFailed(f"{part.endpoint} refused a send {TRIES_MAX} times: {why}")
-            if tries >= TRIES_MAX and time.monotonic() - first_s >= PATIENCE_S:
-                raise EndpointFailed(f"{part.endpoint} has not answered a send for {PATIENCE_S:g} s: {why}")
-            time.sleep(RETRY_S)
-
-    def _send_once(self, body: str, content: Content, group: str, dedup_id: str, delay_s: int) -> tuple[str, str]:
-        """The outcome, and its reason."""
-        outcome, message_id, why, began = "ok", "", "", now_us()
-        try:
-            message_id = self._client.send(self._part.url, body, content, group, dedup_id, delay_s)
-        except OutcomeUnknown as error:
-            outcome, why = error.outcome, str(error)
-        except CallRejected as error:
-            outcome, why = "failed", str(error)
-        ended = now_us()
-        known = {"sender": content.sender, "index": content.index, "message_id": message_id}
-        self._see("send", outcome, began, ended, **known, group=group, md5=compute_md5(body), hidden_ms=delay_s * 1_000)
-        return outcome, why
 
     def _receive_all(self) -> None:
         """Receives until nothing has come for as long as something could still come: hidden messages come after their
         timeout, and messages still being sent after their send. When all is sent and nothing comes, calls are no longer
-        lost on purpose: each might have taken a message, which would have to be waited for."""
+        lost on purpose: each might have taken a message, which would have to be waited for.
+
+            a call fails ──── visibility timeout + 2 s ────► the last receive begins ──► empty
+
+        Only a server that stays away for PATIENCE_S is left without that last receive."""
         load = self._workload
         came_s = time.monotonic() + (0.0 if load.is_two_phase else load.sending_s)
-        until_s = came_s + self._idle_s()
-        while time.monotonic() < until_s:
-            if self._receive():
+        last_s = came_s + self._idle_s()
+        while True:
+            began_s, began = time.monotonic(), now_us()
+            try:
+                messages = self._client.receive(self._url, load.receive_max, load.wait_s)
+            except (CallRejected, OutcomeUnknown) as error:
+                hidden_ms = load.visibility_s * 1_000 if isinstance(error, OutcomeUnknown) else 0
+                self._see("receive", error.outcome, began, hidden_ms=hidden_ms)
+                if not self._recover("receive", error):
+                    return
+                may_be_more = True
+            else:
+                may_be_more = self._process(messages, began, now_us())
+            if may_be_more:
                 came_s = max(came_s, time.monotonic())
-                until_s = came_s + self._idle_s()
+                last_s = came_s + self._idle_s()
                 self._client.drop_probability = load.drop_probability
             elif time.monotonic() < came_s + PATIENCE_S and self._is_sending():
-                until_s = max(until_s, time.monotonic() + self._idle_s())
+                last_s = max(last_s, time.monotonic() + self._idle_s())
+            elif began_s >= last_s:
+                return
             else:
                 self._client.drop_probability = 0.0
 
     def _idle_s(self) -> float:
-        return self._workload.wait_s + 2.0 + (self._workload.visibility_s if self._comes_again else 0.0)
+        return 2.0 + (self._workload.visibility_s if self._comes_again else 0.0)
 
-    def _receive(self) -> bool:
-        """Whether a message came, or may have come and was lost with the answer."""
-        load, part, began = self._workload, self._part, now_us()
-        try:
-            messages = self._client.receive(part.url, load.receive_max, load.wait_s)
-        except OutcomeUnknown as error:
-            self._see("receive", error.outcome, began, hidden_ms=load.visibility_s * 1_000)
-            time.sleep(RETRY_S)
-            self._comes_again = True
-            self._unanswered += 1
-            return self._unanswered <= TRIES_MAX
-        except CallRejected:
-            self._see("receive", "failed", began)
-            time.sleep(RETRY_S)
-            return False
-        ended, self._unanswered = now_us(), 0
+    def _process(self, messages: list[dict[str, Any]], began_us: int, ended_us: int) -> bool:
+        """Records and deletes what a receive returned. False if there was nothing, or only what no delete removes."""
+        load = self._workload
         if not messages:
-            self._see("receive", "empty", began, ended)
-        seen = [self._see_message(message, position, began, ended) for position, message in enumerate(messages)]
+            self._see("receive", "empty", began_us, ended_us)
+        seen = [self._see_message(message, position, began_us, ended_us) for position, message in enumerate(messages)]
+        if len(self._deletes) > _REMEMBERED_MAX:
+            self._deletes.clear()
+        is_news = False
         for message, known in zip(messages, seen, strict=True):
             time.sleep(load.process_ms / 1_000)
             if self._rng.random() < load.quit_probability:
@@ -211,7 +224,10 @@ class LoadClient:
                 self._client.close()
                 return True
             self._delete(message["ReceiptHandle"], known)
-        return bool(messages)
+            key = "{message_id} {sender} {index}".format_map(known)
+            self._deletes[key] += 1
+            is_news |= self._deletes[key] <= DELETES_MAX
+        return is_news
 
     def _see_message(self, message: dict[str, Any], position: int, began_us: int, ended_us: int) -> dict[str, Any]:
         """Returns the fields that name the message."""
@@ -223,21 +239,51 @@ class LoadClient:
         return known
 
     def _delete(self, receipt: str, known: dict[str, Any]) -> None:
-        for _ in range(TRIES_MAX):
+        """Repeats the call only while the server is away: a receipt that was refused stays invalid."""
+        while True:
+            began = now_us()
+            try:
+                self._client.delete(self._url, receipt)
+            except (CallRejected, OutcomeUnknown) as error:
+                self._see("delete", error.outcome, began, **known)
+                self._comes_again = True
+                if not isinstance(error, Unavailable | OutcomeUnknown) or not self._recover("delete", error):
+                    return
+            else:
+                self._see("delete", "ok", began, **known)
+                return
+
+    def _recover(self, event: str, error: Exception) -> bool:
+        """Prepares the next try after a call that failed. False once the server has been away for PATIENCE_S. Raises
+        EndpointFailed after TRIES_MAX refusals in a row: the server or the queue is not what the run expects."""
+        self._comes_again |= not isinstance(error, QueueGone)
+        if isinstance(error, Unavailable | OutcomeUnknown):
+            if self._away_since_s is None and not isinstance(error, Dropped):
+                self._away_since_s = time.monotonic()
+            if self._away_since_s is not None and time.monotonic() - self._away_since_s > PATIENCE_S:
+                return False
+        else:
+            self._refusals += 1
+            if self._refusals >= TRIES_MAX:
+                raise EndpointFailed(f"{self._part.endpoint} refused a {event} {TRIES_MAX} times: {error}")
+            if isinstance(error, QueueGone):
+                self._create_again()
+        time.sleep(RETRY_S)
+        return True
+
+    def _create_again(self) -> None:
+        with _CREATING:
             outcome, began = "ok", now_us()
             try:
-                self._client.delete(self._part.url, receipt)
-            except OutcomeUnknown as error:
+                self._url = self._client.create_queue(self._part.queue, self._workload.visibility_s)
+            except (CallRejected, OutcomeUnknown) as error:
                 outcome = error.outcome
-            except CallRejected:
-                outcome = "failed"
-            self._see("delete", outcome, began, **known)
-            if outcome in ("ok", "failed"):
-                return
-            time.sleep(RETRY_S)
+        self._see("create", outcome, began)
 
     def _see(self, event: str, outcome: str, began_us: int, ended_us: int = 0, **known: Any) -> None:
-        """`ended_us` 0: now."""
+        """`ended_us` 0: now. A call on messages that succeeds ends a series of failures."""
+        if outcome in ("ok", "empty") and event != "create":
+            self._refusals, self._away_since_s = 0, None
         part, ended_us = self._part, ended_us or now_us()
         known |= {"began_us": began_us, "ended_us": ended_us}
         known |= {"at_ms": began_us // 1_000, "took_ms": (ended_us - began_us) / 1_000}

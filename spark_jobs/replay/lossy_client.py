@@ -1,4 +1,4 @@
-"""The SQS client of a replay: `cqs.client`, with calls that are dropped on purpose and bodies that check themselves.
+"""The SQS client of a replay: a connection with calls that are dropped on purpose and bodies that check themselves.
 
 A body describes itself, so that a receiver can check it without knowing the sender:
 
@@ -9,24 +9,33 @@ from __future__ import annotations
 
 import hashlib
 import random
+import re
 from dataclasses import dataclass
 from typing import Any
 
-from cqs.client import CallFailed, Client, Keys
-from cqs.errors import ConfigError
+from cqs.client import CallFailed
 from cqs.events import INDEX_ATTRIBUTE, RUN_ATTRIBUTE, SENDER_ATTRIBUTE
+from spark_jobs.replay.connection import Access, Connection
 
-_EXTRA_WAIT_S = 30
-"""Added to the client's timeout: it covers the longest long poll, and a server under overload."""
 _TEXT = "String"
 
 
 class CallRejected(Exception):
     """The server refused the call: it had no effect."""
 
+    outcome = "failed"
+
+
+class Unavailable(CallRejected):
+    """The server throttled the call, or took no connection."""
+
+
+class QueueGone(CallRejected):
+    """The server does not know the queue."""
+
 
 class OutcomeUnknown(Exception):
-    """No response: the call may have taken effect."""
+    """No response that can be read: the call may have taken effect."""
 
     outcome = "unknown"
 
@@ -57,7 +66,7 @@ def build_body(run: str, sender: str, index: int, size: int, rng: random.Random)
 def parse_body(body: str) -> Content | None:
     """What the body says; None when no client wrote it."""
     parts = body.split(" ", 4)
-    if len(parts) != 5 or not parts[2].isdigit():
+    if len(parts) != 5 or not re.fullmatch("[0-9]{1,18}", parts[2]):
         return None
     digest = hashlib.md5(parts[4].encode(), usedforsecurity=False).hexdigest()
     return Content(parts[0], parts[1], int(parts[2]), digest == parts[3])
@@ -74,19 +83,21 @@ def attribute_bytes(content: Content) -> int:
 
 
 class LossyClient:
-    """Not thread-safe. `name` is its access key ID. `drop_probability`: half of the dropped calls lose the request,
-    half the response."""
+    """Not thread-safe. `name` is its access key ID, unless `access` has keys. `drop_probability`: half of the dropped
+    calls lose the request, half the response."""
 
-    def __init__(self, endpoint: str, name: str, rng: random.Random, drop_probability: float = 0.0) -> None:
-        """Raises CallRejected for an invalid endpoint."""
-        try:
-            self._client = Client(
-                endpoint, keys=Keys(name, "unchecked"), attempts=1, auto_create=False, zero_hop=False, environ={}
-            )
-        except ConfigError as error:
-            raise CallRejected(str(error)) from error
+    def __init__(
+        self, endpoint: str, name: str, rng: random.Random, drop_probability: float = 0.0, access: Access | None = None
+    ) -> None:
+        """Raises EndpointFailed for an invalid endpoint."""
+        self._connection = Connection(endpoint, name, access or Access())
         self._rng = rng
         self.drop_probability = drop_probability
+
+    @property
+    def access(self) -> Access:
+        """With the protocol in which the server has created a queue."""
+        return self._connection.access
 
     def create_queue(self, name: str, visibility_s: int) -> str:
         """Its URL."""
@@ -94,10 +105,13 @@ class LossyClient:
         if name.endswith(".fifo"):
             attributes["FifoQueue"] = "true"
         request = {"QueueName": name, "Attributes": attributes}
-        return str(self.call("CreateQueue", request, "QueueUrl")["QueueUrl"])
+        try:
+            return _to_text(self._connection.negotiate("CreateQueue", request, "QueueUrl")["QueueUrl"])
+        except CallFailed as error:
+            raise _classify(error) from error
 
     def send(self, url: str, body: str, content: Content, group: str = "", dedup_id: str = "", delay_s: int = 0) -> str:
-        """The message id. Raises CallFailed, OutcomeUnknown."""
+        """The message id. Raises CallRejected, OutcomeUnknown."""
         says = build_attributes(content)
         request: dict[str, Any] = {
             "QueueUrl": url,
@@ -110,19 +124,22 @@ class LossyClient:
             request["MessageGroupId"] = group
         if dedup_id:
             request["MessageDeduplicationId"] = dedup_id
-        return str(self.call("SendMessage", request, "MessageId")["MessageId"])
+        return _to_text(self.call("SendMessage", request, "MessageId")["MessageId"])
 
     def receive(self, url: str, count_max: int, wait_s: int) -> list[dict[str, Any]]:
-        """Messages as SQS returns them. Raises as `send`."""
+        """Messages with their MessageId, Body and ReceiptHandle; "" for one that is missing. Raises as `send`."""
         request = {"QueueUrl": url, "MaxNumberOfMessages": count_max, "WaitTimeSeconds": wait_s}
-        return list(self.call("ReceiveMessage", request).get("Messages") or [])
+        messages = self.call("ReceiveMessage", request).get("Messages") or []
+        if not isinstance(messages, list) or not all(isinstance(message, dict) for message in messages):
+            raise OutcomeUnknown("its Messages are no list of messages")
+        return [{name: _to_text(one.get(name)) for name in ("MessageId", "Body", "ReceiptHandle")} for one in messages]
 
     def delete(self, url: str, receipt: str) -> None:
         """Raises as `send`."""
         self.call("DeleteMessage", {"QueueUrl": url, "ReceiptHandle": receipt})
 
     def close(self) -> None:
-        self._client.close()
+        self._connection.close()
 
     def call(self, action: str, request: dict[str, Any], *members: str) -> dict[str, Any]:
         """The response, which has these members. Raises CallRejected, OutcomeUnknown."""
@@ -130,14 +147,22 @@ class LossyClient:
             if self._rng.random() < self.drop_probability:
                 if self._rng.random() < 0.5:
                     raise Dropped("request dropped")
-                self._client.call_and_disconnect(action, **request)
+                self._connection.call_and_disconnect(action, request)
                 raise Dropped("response dropped")
-            response = self._client.call(action, wait_s=_EXTRA_WAIT_S, **request)
+            return self._connection.call(action, request, *members)
         except CallFailed as error:
-            if not error.status:
-                raise OutcomeUnknown(str(error.__cause__)) from error
-            kind = OutcomeUnknown if error.status >= 500 else CallRejected
-            raise kind(f"{error.status} {error.code}".rstrip() + f": {error}") from error
-        if any(name not in response for name in members):
-            raise CallRejected(f"it does not speak SQS's JSON protocol: {str(response)[:200]}")
-        return response
+            raise _classify(error) from error
+
+
+def _classify(error: CallFailed) -> CallRejected | OutcomeUnknown:
+    reason = str(error if error.status else error.__cause__)
+    if error.is_in_doubt:
+        return OutcomeUnknown(reason)
+    if error.is_transient:
+        return Unavailable(reason)
+    return QueueGone(reason) if error.is_not_found else CallRejected(reason)
+
+
+def _to_text(value: object) -> str:
+    """A text that Parquet can hold."""
+    return value.encode(errors="replace").decode() if isinstance(value, str) else ""

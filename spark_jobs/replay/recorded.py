@@ -36,6 +36,7 @@ from spark_jobs.common.session import driver_address
 from spark_jobs.common.staging import union_all
 from spark_jobs.journal.reader import Journal
 from spark_jobs.journal.tables import is_event
+from spark_jobs.replay.connection import Access
 from spark_jobs.replay.driver import Tell, plan_clients, report_progress, run_in_tasks, write_observations
 from spark_jobs.replay.load_clients import HELD_MAX, ClientSpec, LoadClient
 from spark_jobs.replay.observations import OBSERVATION, Observation
@@ -191,7 +192,7 @@ def replay_recorded(
 
         def send(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             rows = (RecordedSend(**row) for batch in batches for row in batch.to_pylist())
-            return report_progress(_send_rows(rows, urls, endpoints, run, start_s, speed), address)
+            return report_progress(_send_rows(rows, urls, endpoints, run, start_s, speed, parts[0].access), address)
 
         try:
             write_observations(ordered.mapInArrow(send, OBSERVATION), output, "senders")
@@ -244,6 +245,7 @@ def _send_rows(
     run: str,
     start_s: float,
     speed: float,
+    access: Access,
 ) -> Iterator[list[Observation]]:
     """Sends each row at its time, and yields the observations."""
     task = _task_number()
@@ -259,7 +261,7 @@ def _send_rows(
             if name not in clients:
                 seed = crc32(f"{task} {number} {name}".encode())
                 endpoint = endpoints[number % len(endpoints)]
-                part = ClientSpec(run, f"s{task}-{number}-{len(clients)}", True, endpoint, name, url, 0, seed)
+                part = ClientSpec(run, f"s{task}-{number}-{len(clients)}", True, endpoint, name, url, 0, seed, access)
                 clients[name] = LoadClient(part, Workload("recorded", is_fifo=row.is_fifo), seen.put)
             delay_s = round(row.delay_ms / 1_000 / speed) if speed else 0
             clients[name].send(index, row.bytes, row.tenant, delay_s)

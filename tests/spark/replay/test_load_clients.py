@@ -14,7 +14,14 @@ import pytest
 from spark_jobs.common.errors import EndpointFailed
 from spark_jobs.replay import load_clients
 from spark_jobs.replay.load_clients import PATIENCE_S, ClientSpec, LoadClient, Observation
-from spark_jobs.replay.lossy_client import CallRejected, Content, OutcomeUnknown, attribute_bytes
+from spark_jobs.replay.lossy_client import (
+    CallRejected,
+    Content,
+    OutcomeUnknown,
+    QueueGone,
+    Unavailable,
+    attribute_bytes,
+)
 from spark_jobs.replay.progress import Reporter, fetch_totals, show_progress
 from spark_jobs.workload import Workload, named
 
@@ -114,6 +121,45 @@ def test_receiver_leaves_a_server_that_does_not_answer(monkeypatch: pytest.Monke
 
     assert set(bench.run(monkeypatch, LOAD, lambda: True)) == {"unknown"}
     assert bench.now_s < PATIENCE_S + 20
+
+
+def test_receiver_outlasts_an_outage_and_then_the_visibility_timeout(monkeypatch):
+    bench = Bench(unanswered=lambda now_s: 1 <= now_s < PATIENCE_S)
+    monkeypatch.setattr(load_clients, "now_us", lambda: int(bench.now_s * 1e6))
+
+    bench.run(monkeypatch, LOAD, lambda: False)
+
+    unanswered, last = [one for one in bench.seen if one.outcome == "unknown"][-1], bench.seen[-1]
+    assert unanswered.ended_us > (PATIENCE_S - 1) * 1e6
+    assert last.outcome == "empty" and last.began_us > unanswered.ended_us + unanswered.hidden_ms * 1_000
+
+
+def test_throttled_calls_are_repeated_and_a_queue_that_is_gone_is_created_again(monkeypatch):
+    bench, urls = Bench(message_s=0), []
+    errors = {"receive": [QueueGone(), *[Unavailable()] * 99], "delete": [Unavailable()]}
+
+    def fail_first(name):
+        def call(url, *rest):
+            urls.append(url)
+            if errors[name]:
+                raise errors[name].pop()
+            return getattr(Bench, name)(bench, url, *rest)
+
+        return call
+
+    vars(bench).update({name: fail_first(name) for name in errors}, create_queue=lambda *_: "new")
+    bench.run(monkeypatch, LOAD, lambda: False)
+
+    calls = [f"{one.event} {one.outcome}" for one in bench.seen]
+    assert calls[99:104] == ["receive failed", "create ok", "receive ok", "delete failed", "delete ok"]
+    assert set(urls[100:]) == {"new"}
+
+
+def test_message_that_no_delete_removes_does_not_keep_a_receiver_for_ever(monkeypatch):
+    bench = Bench(message_s=0)
+    bench.delete = lambda *_: setattr(bench, "message_s", 0)
+
+    assert load_clients.DELETES_MAX < bench.run(monkeypatch, LOAD, lambda: False).count("ok") < 20
 
 
 class Refusing:

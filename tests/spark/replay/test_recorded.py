@@ -15,6 +15,7 @@ import pytest
 
 from spark_jobs.common.errors import EndpointFailed
 from spark_jobs.replay import load_clients, recorded
+from spark_jobs.replay.connection import Access
 from spark_jobs.replay.lossy_client import CallRejected
 from spark_jobs.replay.recorded import WAITING_MAX, KeyedDispatcher, RecordedSend
 
@@ -54,7 +55,9 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Server:
 
 def sent(rows: Iterator[RecordedSend], speed: float = 0.0) -> int:
     """Returns how many sends arrived."""
-    return sum(len(batch) for batch in recorded._send_rows(rows, URLS, ["http://127.0.0.1:1"], "run", 0.0, speed))
+    return sum(
+        len(batch) for batch in recorded._send_rows(rows, URLS, ["http://127.0.0.1:1"], "run", 0.0, speed, Access())
+    )
 
 
 def test_group_is_sent_in_its_order_and_everything_once(server: Server) -> None:

@@ -1,0 +1,125 @@
+"""What a run does at somebody else's server besides the load: it checks the server first, and removes its queues."""
+
+from __future__ import annotations
+
+import re
+import secrets
+import ssl
+import time
+from collections.abc import Callable
+from contextlib import closing
+from typing import Any
+
+from cqs.client import CallFailed
+from spark_jobs.common.errors import EndpointFailed
+from spark_jobs.replay.connection import Connection, NotSqs, read_access
+
+ANSWER_S_MAX = 10.0
+TRIES_MAX = 5
+RETRY_S = 0.5
+PAGES_MAX = 1_000
+_KEYS_REFUSED = re.compile("Token|Signature|AccessDenied|AccessKey|Unrecognized|Auth|Security|RequestExpired")
+
+
+def check_endpoint(endpoint: str) -> None:
+    """Creates and deletes a queue. Raises EndpointFailed, which says whether the server is down, refuses the keys or
+    is no SQS server."""
+    name = f"audit-check-{secrets.token_hex(8)}"
+    with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
+        doing = "create a queue"
+        try:
+            url = _retry(connection.negotiate, "CreateQueue", {"QueueName": name}, "QueueUrl")["QueueUrl"]
+            doing = f"delete the queue {name}"
+            _delete(connection, url)
+        except CallFailed as error:
+            raise EndpointFailed(f"{endpoint} {_explain(error, doing, connection)}") from None
+
+
+def remove_queues(endpoint: str, run: str) -> list[str]:
+    """Deletes the queues whose names begin with the run's and a hyphen. Never raises; returns what is left, each as
+    "name: reason", with "run-*" for queues that could not be listed."""
+    try:
+        with closing(Connection(endpoint, "driver", read_access(), ANSWER_S_MAX)) as connection:
+            return _delete_all(connection, _list_queues(connection, f"{run}-"))
+    except (CallFailed, EndpointFailed) as error:
+        return [f"{run}-*: {_get_reason(error)}"]
+
+
+def _list_queues(connection: Connection, prefix: str) -> dict[str, str]:
+    """URLs by name. A server may ignore the prefix."""
+    urls: dict[str, str] = {}
+    token = None
+    for _ in range(PAGES_MAX):
+        request = {"QueueNamePrefix": prefix, "MaxResults": 1_000, "NextToken": token}
+        page = _retry(connection.negotiate, "ListQueues", request)
+        listed = page.get("QueueUrls") or []
+        if not isinstance(listed, list):
+            raise NotSqs("its QueueUrls are no list")
+        urls |= {name: url for url in map(str, listed) if (name := url.rpartition("/")[2]).startswith(prefix)}
+        before, token = token, page.get("NextToken")
+        if not token or token == before:
+            return urls
+    raise NotSqs("its list of queues does not end")
+
+
+def _delete_all(connection: Connection, urls: dict[str, str]) -> list[str]:
+    """A server that has stopped answering is not waited for again."""
+    left, silence = [], ""
+    for name, url in urls.items():
+        if silence:
+            left.append(f"{name}: {silence}")
+            continue
+        try:
+            _delete(connection, url)
+        except CallFailed as error:
+            left.append(f"{name}: {_get_reason(error)}")
+            silence = "" if error.status else _get_reason(error)
+    return left
+
+
+def _delete(connection: Connection, url: str) -> None:
+    try:
+        _retry(connection.call, "DeleteQueue", {"QueueUrl": url})
+    except CallFailed as error:
+        # Some servers of the Query protocol confirm with an empty body.
+        if not error.is_not_found and not (error.status == 200 and connection.access.is_query):
+            raise
+
+
+def _retry(call: Callable[..., dict[str, Any]], *arguments: object) -> dict[str, Any]:
+    """Repeats a call that an SQS server asks to be repeated."""
+    for _ in range(TRIES_MAX - 1):
+        try:
+            return call(*arguments)
+        except CallFailed as error:
+            if not (error.code and error.is_transient):
+                raise
+        time.sleep(RETRY_S)
+    return call(*arguments)
+
+
+def _explain(error: CallFailed, doing: str, connection: Connection) -> str:
+    reason, cause = _get_reason(error), error.__cause__
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        return f"has a certificate that is not trusted: {reason}"
+    if isinstance(cause, TimeoutError) and (error.is_in_doubt or "handshake" in str(cause)):
+        return f"is no SQS server, or hangs: it accepts a connection and says nothing for {ANSWER_S_MAX:g} s"
+    if not error.status and not error.is_in_doubt and not isinstance(cause, ssl.SSLError | ConnectionResetError):
+        return f"is down or unreachable: {reason}"
+    if isinstance(error, NotSqs) and error.status in (502, 503, 504):
+        return f"is down or unreachable behind its proxy: {reason}"
+    if not error.code:
+        return f"is no SQS server: {reason}"
+    if error.is_transient or not (error.status in (401, 403) or _KEYS_REFUSED.search(error.code)):
+        return f"refuses to {doing}: {reason}"
+    return (
+        f"refuses {'the keys' if connection.has_keys else 'calls without keys'} ({reason}): set AWS_ACCESS_KEY_ID and "
+        f"AWS_SECRET_ACCESS_KEY to a key that may {doing}, and AWS_SESSION_TOKEN and AWS_REGION only as it needs them"
+    )
+
+
+def _get_reason(error: Exception) -> str:
+    """Without the endpoint, and without the advice of `cqs.client` to start a server."""
+    if isinstance(error.__cause__, ConnectionRefusedError):
+        return "connection refused"
+    return re.sub(r"^no answer from \S+ ", "", str(error))
