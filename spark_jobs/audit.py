@@ -91,6 +91,8 @@ class Rules:
     """Latencies are reported for spans of this length; 0 = as fits the period."""
     window: Window | None = None
     """The period that is judged; None: everything, of servers that have stopped."""
+    queue_prefix: str = ""
+    """If given, only the queues whose names begin with it are judged, and no topics."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +127,10 @@ def audit(
     try:
         reach = rules.window.reach if rules.window else None
         journal = read_journal(spark, folders, f"{output}/stage", reach)
+        if rules.queue_prefix:
+            events = journal.events.where(F.col("queue").startswith(rules.queue_prefix))
+            journal = replace(journal, events=events, publishes=None)
+            stored = stored and stored.join(events.select("uid").distinct(), "uid", "left_semi")
         bucket_ms = rules.bucket_ms or choose_span(journal.began_ms, journal.ended_ms, rules.window)
         return _audit_journal(journal, output, replace(rules, bucket_ms=bucket_ms), stored)
     finally:
@@ -161,7 +167,7 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
     finally:
         transitions.unpersist()
     write_parquet(journal.bad, f"{output}/bad_lines")
-    totals = _totals(found, lost_kinds, groups["queues"])
+    totals = sum_totals(found, lost_kinds, groups["queues"])
     if totals.found and not rules.has_all_nodes:
         taken = filter_by_time(journal.events, window, "received_ms")
         others = lifecycles.join(found.where(is_kind(Kind.LOST_TO_POP)), "address", "left_anti")
@@ -175,7 +181,7 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
         totals = replace(totals, too_old=count_too_old(window, journal.events, there))
     store = count_reconciled(found, there) if there is not None else None
     publishes = _publish_tables(journal, found, window, output)
-    return _with_groups(_conclude(journal, totals, rules, tables, store, publishes), groups, output)
+    return add_groups(_conclude(journal, totals, rules, tables, store, publishes), groups, output)
 
 
 def _conclude(
@@ -271,12 +277,12 @@ def _groups(
     return groups
 
 
-def _with_groups(judged: Audit, groups: dict[str, DataFrame], output: str) -> Audit:
+def add_groups(judged: Audit, groups: dict[str, DataFrame], output: str) -> Audit:
     """Writes the groups' figures, once it is known whether they may tell a loss rate."""
     tables = {}
     for name, figures in groups.items():
         told = write_parquet(without_loss(figures) if judged.verdict.lost is None else figures, f"{output}/{name}")
-        tables[name] = _rows(told.orderBy(F.desc("acknowledged"), *GROUPS[name]).limit(ROWS_SHOWN))
+        tables[name] = collect_rows(told.orderBy(F.desc("acknowledged"), *GROUPS[name]).limit(ROWS_SHOWN))
     return replace(judged, tables=tables | judged.tables)
 
 
@@ -289,10 +295,10 @@ def _tables(
     spans = write_parquet(figures_over_time(lifecycles, transitions, places, rules.bucket_ms), f"{output}/spans")
     write_parquet(group_latencies(lifecycles, rules.bucket_ms), f"{output}/latencies")
     return {
-        "redeliveries": _rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason")),
+        "redeliveries": collect_rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason")),
         "findings": select_examples(found),
-        "spans": _rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
-        "waits": _rows(distribution(lifecycles).orderBy("below_ms")),
+        "spans": collect_rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
+        "waits": collect_rows(distribution(lifecycles).orderBy("below_ms")),
     }
 
 
@@ -307,8 +313,8 @@ def _pool_tables(lifecycles: DataFrame, output: str) -> dict[str, list[dict[str,
     pools = write_parquet(measure_fairness(tenants), f"{output}/pools")
     worst = tenants.orderBy(F.asc_nulls_last("share"), F.desc("p99"), *QUEUE, "tenant")
     return {
-        "pools": _rows(pools.orderBy(F.desc("received"), *QUEUE).limit(ROWS_SHOWN)),
-        "pool_tenants": _rows(worst.limit(ROWS_SHOWN)),
+        "pools": collect_rows(pools.orderBy(F.desc("received"), *QUEUE).limit(ROWS_SHOWN)),
+        "pool_tenants": collect_rows(worst.limit(ROWS_SHOWN)),
     }
 
 
@@ -321,7 +327,7 @@ def _publish_tables(journal: Journal, found: DataFrame, window: Window | None, o
     return count_publishes(filter_by_time(journal.publishes, window), found, output, ROWS_SHOWN)
 
 
-def _totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> Totals:
+def sum_totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> Totals:
     """Order is the mean over all queues but pools, weighted by their messages."""
     counts = [F.coalesce(F.sum(name), F.lit(0)).alias(name) for name in COUNTS]
     summed = queues.agg(*counts).collect()[0].asDict()
@@ -341,5 +347,6 @@ def twice_in(found: DataFrame, lost_kinds: Sequence[Kind]) -> int:
     return int(counted.collect()[0][0])
 
 
-def _rows(rows: DataFrame) -> list[dict[str, Any]]:
+def collect_rows(rows: DataFrame) -> list[dict[str, Any]]:
+    """For JSON."""
     return [row.asDict() for row in rows.collect()]
