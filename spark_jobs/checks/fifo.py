@@ -221,5 +221,6 @@ def group_key(row: Mapping[str, object]) -> tuple[object, ...]:
 
 def to_finding(row: Mapping[str, object], entry: GroupEvent, kind: Kind, other: int) -> dict[str, object]:
     """The finding for what is wrong with the moment in a row of the timeline."""
-    told = {"kind": kind.value, "at_ms": entry.time_ms, "amount": 1, "detail": f"other sequence {other}"}
+    detail = f"sequence number {other} was {'unfinished' if kind is Kind.FIFO_ORDER else 'held'}"
+    told = {"kind": kind.value, "at_ms": entry.time_ms, "amount": 1, "detail": detail}
     return {name: told.get(name, row.get(name)) for name in COLUMNS}
