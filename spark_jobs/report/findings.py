@@ -28,12 +28,12 @@ class Severity(Enum):
 
 VIOLATIONS = {
     Kind.LOST: "The send was acknowledged and the message never ended, yet it is not in the store.",
-    Kind.NOT_RECEIVED: "The send was acknowledged, and nobody received the message: it is lost, unless it still waits.",
+    Kind.NOT_RECEIVED: "The send was acknowledged, and nobody received the message.",
     Kind.NOT_SENT: "A publish was acknowledged, but a subscribed queue did not get its copy.",
     Kind.NEVER_STORED: "A send was answered as the duplicate of a message that does not exist.",
-    Kind.CORRUPTED: "The message arrived with another body than it was sent with. It counts as lost.",
+    Kind.CORRUPTED: "The message arrived with another body (by its MD5) than it was sent with. It counts as lost.",
     Kind.STORED_CORRUPTED: "The store holds another body than was sent.",
-    Kind.VIEWS_DIFFER: "The clients saw something else than the journal says, so it does not tell all that happened.",
+    Kind.VIEWS_DIFFER: "The clients saw something else than the journal says, so the journal is not the whole truth.",
     Kind.UNEXPECTED: "A message was received that nobody sent.",
     Kind.FIFO_ORDER: "A message was delivered while an earlier one of its FIFO group was unfinished.",
     Kind.FIFO_TWO_CONSUMERS: "A message was delivered while another receive held a message of its FIFO group.",
@@ -57,7 +57,14 @@ ALLOWED = {
 MEANINGS = VIOLATIONS | DOUBTS | ALLOWED
 """Worst first."""
 _APPARENT = "As it appears in the lines that were read. The reasons at the top say what else may explain it."
-_EXAMPLE = {"when": "when", "queue": "queue", "address": "message", "detail": "detail"}
+_NOT_RECEIVED = {
+    Severity.VIOLATION: "Receivers emptied the queues, so these are lost.",
+    Severity.DOUBT: "These are lost, or still waiting.",
+    Severity.ALLOWED: "These wait in the store, unless they are listed as lost.",
+}
+_AT_SEND = (Kind.LOST, Kind.NOT_RECEIVED, Kind.NOT_DUE, Kind.EARLIER, Kind.LOST_TO_POP, Kind.VIEWS_DIFFER)
+_MOMENTS = dict.fromkeys(_AT_SEND, "sent") | dict.fromkeys((Kind.DUPLICATE, Kind.POPPED_TWICE), "first delivered")
+"""What a finding's time is, if not when it happened."""
 _Rows = Sequence[Mapping[str, Any]]
 
 
@@ -87,8 +94,9 @@ def render_findings(views: Mapping[str, Audit], differences: Differences) -> str
         for kind in MEANINGS
     }
     if differences.reasons:
-        told = f"<p>{_badge(Severity.VIOLATION)} All are in differences/ beside this page.</p>"
-        examples = _examples(differences.examples[: EXAMPLES_SHOWN * len(differences.reasons)])
+        where = " The messages are in differences/ beside this page." if differences.examples else ""
+        told = f"<p>{_badge(Severity.VIOLATION)}{where}</p>"
+        examples = _examples(Kind.VIEWS_DIFFER, differences.examples[: EXAMPLES_SHOWN * len(differences.reasons)])
         found[Kind.VIEWS_DIFFER] = [(Severity.VIOLATION, told + bullets(differences.reasons) + examples)]
     order = list(Severity)
     worst = {kind: min((severity for severity, _ in parts), key=order.index) for kind, parts in found.items() if parts}
@@ -103,21 +111,22 @@ def render_findings(views: Mapping[str, Audit], differences: Differences) -> str
 def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
     severity, count = judge_kind(view, kind), count_kind(view, kind)
     rows = [row for row in view.tables["findings"] if row["kind"] == kind.value][:EXAMPLES_SHOWN]
-    notes = []
+    notes = [_NOT_RECEIVED[severity]] if kind is Kind.NOT_RECEIVED else []
+    if kind is Kind.DUPLICATE and (again := view.tables["redeliveries"]):
+        notes.append("Why: " + ", ".join(f"{row['reason']} ({number(row['count'])})" for row in again) + ".")
     if name == JOURNAL and kind in VIOLATIONS and (view.verdict.lost is None or view.totals.skew_ms):
         notes.append(_APPARENT)
     if sum(row.get("amount") or 1 for row in rows) < count:
         notes.append(f"All are in {folder_of(name, 'findings')} beside this page.")
-    told = f"<p>{_badge(severity)} <b>{number(count)}</b> {SOURCES[name]}. <small>{' '.join(notes)}</small></p>"
-    again = view.tables["redeliveries"] if kind is Kind.DUPLICATE else []
-    reasons = bullets([f"{row['reason']}: {number(row['count'])}" for row in again])
-    return severity, told + reasons + _examples(rows)
+    told = f"<p>{_badge(severity)} <b>{number(count)}</b> {SOURCES[name]}. {escape(' '.join(notes))}</p>"
+    return severity, told + _examples(kind, rows)
 
 
 def _badge(severity: Severity) -> str:
     return f'<span class="badge {severity.name.lower()}">{severity.value}</span>'
 
 
-def _examples(rows: _Rows) -> str:
+def _examples(kind: Kind, rows: _Rows) -> str:
+    head = {"when": _MOMENTS.get(kind, "when"), "queue": "queue", "address": "message", "detail": "detail"}
     shown = [{**row, "when": format_moment(row.get("at_ms"))} for row in rows]
-    return table({key: name for key, name in _EXAMPLE.items() if any(row[key] for row in shown)}, shown) if rows else ""
+    return table({key: name for key, name in head.items() if any(row[key] for row in shown)}, shown) if rows else ""

@@ -54,7 +54,7 @@ def _group_section(kind: str, rows: _Rows, view: str) -> str:
     )
     folder = folder_of(view, f"{kind}s")
     more = f"<p>The {GROUPS_SHOWN} largest; all are in {folder} beside this page.</p>" if rows[GROUPS_SHOWN:] else ""
-    head = {name: name for name in _NAMES[kind]}
+    head = {name: name for name in _NAMES[kind] if any(row.get(name) for row in rows)}
     calls = {"receives": "receive calls", "empty": "of them empty"} if any(row.get("receives") for row in shown) else {}
     fates = f"<h3>What became of the messages</h3>{table(head | _FATES, shown)}"
     times = f"<h3>Order and latency</h3>{table(head | _TIMES | calls, shown)}"

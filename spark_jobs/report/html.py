@@ -138,7 +138,10 @@ header.unproven{border-color:var(--unproven)}header.unproven h1{color:var(--unpr
 article{border:1px solid var(--edge);border-left:4px solid var(--severity);border-radius:6px;padding:10px 14px;
 margin:12px 0}article h3{font-size:17px;color:var(--ink);margin:0}article p,article ul{margin:4px 0}
 article table{font-size:13px;margin-bottom:10px}article td,article th{padding:3px 10px}
-article td.text:last-child{white-space:normal;min-width:260px;max-width:none}
+article td.text:last-child{white-space:normal;max-width:none}
+@media(max-width:700px){article tr{display:block;border-bottom:1px solid var(--edge);padding:3px 0}
+article tr>.text{display:inline;border:0;padding:0;white-space:normal;overflow-wrap:anywhere}
+article .text+.text:before{content:" · ";color:var(--soft)}}
 .badge{border:1px solid;border-radius:10px;padding:0 8px;font-size:12px;color:var(--severity);white-space:nowrap}
 .summary th{font-size:15px;color:var(--ink)}.summary tbody th{text-align:left;padding-left:0}
 .summary small{display:block;font-weight:400}.summary td{vertical-align:top}

@@ -58,7 +58,7 @@ def _describe_workload(load: Workload) -> dict[str, str]:
         "workload": load.name,
         "queues": f"{load.queues:,} {'FIFO' if load.is_fifo else 'standard'}{groups}",
         "clients": f"{_counted(load.senders, 'sender')} and {_counted(load.receivers, 'receiver')} per queue",
-        "messages": f"{load.total:,} of {_counted(load.bytes, 'byte')}",
+        "messages": f"{load.total:,}, each of {_counted(load.bytes, 'byte')}",
         "receives": receives if load.receivers else "none",
         "rate asked for": (rate if load.send_rate else "as fast as possible") + ramp,
     }

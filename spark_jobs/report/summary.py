@@ -18,11 +18,6 @@ _VIEWS = {
 _DEFINITIONS = {
     "verdict": "Of this view alone.",
     "acknowledged": "Messages that a queue accepted.",
-    "received": "Messages that were delivered at least once.",
-    "deleted": "Messages whose delete was acknowledged.",
-    "held": "Messages that were received and have not ended.",
-    "ended otherwise": "Messages that were moved, expired or purged.",
-    "in the store": "Messages that the store held when it was compared with the journal.",
     "lost": "Acknowledged messages that are gone, or arrived with a changed body.",
     "loss rate ε": "Lost messages, divided by acknowledged ones.",
     "duplicates": "Deliveries of a message after its first.",
@@ -34,6 +29,11 @@ _DEFINITIONS = {
     "FIFO violations": "Deliveries out of their group's order, or while another receive held the group.",
     "resurrected": "Deliveries after an acknowledged delete.",
     "hidden too short": "Deliveries before the visibility timeout ran out.",
+    "received": "Messages that were delivered at least once.",
+    "deleted": "Messages whose delete was acknowledged.",
+    "held": "Messages that were received and have not ended.",
+    "ended otherwise": "Messages that were moved, expired or purged.",
+    "in the store": "Messages that the store held when it was compared with the journal.",
 }
 
 

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from spark_jobs.audit import ROWS_SHOWN, Audit
-from spark_jobs.report.html import Series, bars, lines
+from spark_jobs.report.html import Series, bars, lines, number
 from spark_jobs.report.sources import folder_of, view_section
 
 SPANS_DRAWN_MAX = 2_000
@@ -43,13 +43,15 @@ def render_spans(found: Audit, view: str, faults: Mapping[int, int]) -> str:
     plots = [
         drawn("Send to receive, ms", ["p50", "p95", "p99"]),
         counted("Messages received", "messages", [span["messages"] for span in spans], "a"),
-        counted("Redeliveries", "again", [span["again"] for span in spans], "b"),
+        counted("Duplicates", "duplicates", [span["again"] for span in spans], "b"),
         counted("Injected faults", "faults", [faults.get(span["from_ms"], 0) for span in spans], "c"),
         drawn("Displacement, places", ["displacement"]) if any(span["displacement"] for span in spans) else "",
     ]
     is_cut = len(found.tables["spans"]) == ROWS_SHOWN
     more = f" The first {ROWS_SHOWN} spans with deliveries; all are in {folder_of(view, 'spans')} beside this page."
-    note = f"<p>Times are UTC. Each point stands for the span that begins there.{more if is_cut else ''}</p>"
+    steps = {later - earlier for earlier, later in pairwise(moments)}
+    apart = f" The points are {number(min(steps) / 1_000)} s apart." if len(steps) == 1 else ""
+    note = f"<p>Times are UTC.{apart}{more if is_cut else ''}</p>"
     return view_section("Over time", view, note + "".join(plots))
 
 

@@ -56,9 +56,11 @@ def test_one_loss_stands_before_two_hundred_duplicates_and_both_have_examples(tm
     shown = cards(page)
     assert re.findall("<h2>(.*?)</h2>", page)[0] == "Findings"
     assert list(shown) == ["not received", "fifo order", "not due yet", "duplicate"]
-    assert ". violation 1 in the journal. when" in shown["not received"]
+    assert (
+        ". violation 1 in the journal. Receivers emptied the queues, so these are lost. sent" in shown["not received"]
+    )
     assert shown["not received"].endswith("2026-09-21 22:40:00.250 UTC q s0-1#0")
-    assert "no violation 200 in the journal. All are in findings/" in shown["duplicate"]
+    assert "no violation 200 in the journal. Why: timeout ran out (1). All are in findings/" in shown["duplicate"]
     assert shown["duplicate"].count("s0-1#") == 5
     assert figures["tables"]["findings"][0]["kind"] == "not received"
 
@@ -121,7 +123,8 @@ def test_server_without_a_journal_is_reported_without_a_word_of_one(tmp_path):
 def test_workload_is_told_with_the_rate_achieved_and_whether_it_was_cut(tmp_path, uncut):
     page, figures = write(Views(view()), tmp_path, load=replace(LOAD, uncut=uncut))
 
-    assert "queues 10 standard clients 2 senders and 2 receivers per queue messages 2,000 of 1,000 bytes" in words(page)
+    assert "queues 10 standard clients 2 senders and 2 receivers per queue messages 2,000," in words(page)
+    assert "each of 1,000 bytes" in page
     assert "rate asked for 500 messages/s" in words(page)
     assert "sends acknowledged 2,000 in 5 s: 400 messages/s" in words(page)
     assert ("cut to 2,000 of 30,000 messages by --messages; 0 plays all" in page) is bool(uncut)
