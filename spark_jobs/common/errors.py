@@ -21,3 +21,7 @@ class BadWorkload(JobError):
 
 class EndpointFailed(JobError):
     """A server under test refuses calls, or no longer answers."""
+
+
+class TaskRefused(JobError):
+    """A task of a replay may not start, since its calls might be made twice."""

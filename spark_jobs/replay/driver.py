@@ -2,7 +2,8 @@
 
     driver: create queues ─► one spec per client ─► tasks, each a few clients in threads ─► observations (Parquet)
 
-The tasks of one phase must run at the same time, so there are never more of them than the session has cores.
+The tasks of one phase must run at the same time, so there are never more of them than the session has cores. A task
+that Spark runs again fails before its first call (`spark_jobs.replay.progress`).
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import fields
 from typing import TYPE_CHECKING
 
+from pyspark import TaskContext
 from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.common.arguments import escape_glob
@@ -21,7 +23,7 @@ from spark_jobs.replay.connection import read_access
 from spark_jobs.replay.load_clients import ClientSpec, run_clients
 from spark_jobs.replay.lossy_client import LossyClient
 from spark_jobs.replay.observations import OBSERVATION, Observation
-from spark_jobs.replay.progress import Reporter, fetch_totals, show_progress
+from spark_jobs.replay.progress import Reporter, claim_task, fetch_totals, show_progress
 from spark_jobs.workload import Workload
 
 if TYPE_CHECKING:
@@ -105,9 +107,18 @@ def run_in_tasks(
     def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         (task,) = [number for batch in batches for number in batch.to_pydict()["id"]]
         mine = list(parts[task::tasks])
-        return report_progress(run_clients(mine, workload, lambda: is_sending(address, sends)), address)
+        return run_once(mine[0].name, run_clients(mine, workload, lambda: is_sending(address, sends)), address)
 
     return spark.range(tasks, numPartitions=tasks).mapInArrow(run, OBSERVATION)
+
+
+def run_once(task: str, batches: Iterator[list[Observation]], address: tuple[str, int]) -> Iterator[pa.RecordBatch]:
+    """In a Spark task: reads `batches`, which makes the calls, unless another attempt has begun to. Then it raises
+    TaskRefused. `task` is unique in the run."""
+    context = TaskContext.get()
+    assert context is not None
+    with claim_task(address, task, context.taskAttemptId()):
+        yield from report_progress(batches, address)
 
 
 def is_sending(address: tuple[str, int], sends: int) -> bool:

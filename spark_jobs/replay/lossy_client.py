@@ -27,7 +27,7 @@ class CallRejected(Exception):
 
 
 class Unavailable(CallRejected):
-    """The server throttled the call, or took no connection."""
+    """The server throttled the call."""
 
 
 class QueueGone(CallRejected):
@@ -156,7 +156,7 @@ class LossyClient:
 
 def _classify(error: CallFailed) -> CallRejected | OutcomeUnknown:
     reason = str(error if error.status else error.__cause__)
-    if error.is_in_doubt:
+    if error.is_in_doubt or not error.status:
         return OutcomeUnknown(reason)
     if error.is_transient:
         return Unavailable(reason)

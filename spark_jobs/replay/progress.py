@@ -1,5 +1,11 @@
 """Progress of a running job: tasks send small datagrams to the driver, which sums and shows them, and tells a task that
-asks how far all of them have got. A lost datagram costs only a figure on the screen, or a little time."""
+asks how far all of them have got. A lost datagram costs only a figure on the screen, or a little time.
+
+Spark may run a task again, and keeps the output of only one attempt. So the driver lets only the first one make calls:
+
+    attempt 7 ── claim s0-0 ──► driver: s0-0 is 7's ──► calls … the executor is lost, and its observations
+    attempt 9 ── claim s0-0 ──► driver: s0-0 is 7's ──► TaskRefused, before any call
+"""
 
 from __future__ import annotations
 
@@ -10,11 +16,16 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from typing import Any
+
+from spark_jobs.common.errors import TaskRefused
 
 EVERY_S = 2.0
 ANSWER_S_MAX = 1.0
+CLAIMS_MAX = 30
+"""How often a claim is sent without an answer."""
 _BYTES_MAX = 4_096
-_ASK = b"?"
+_REASON_MAX = 280
 
 
 class Reporter:
@@ -44,11 +55,35 @@ class Reporter:
 
 def fetch_totals(address: tuple[str, int]) -> dict[str, int] | None:
     """The totals that the driver has received from all tasks, at most about a second old; None without an answer."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
+    totals: dict[str, int] | None = _ask(address, [])
+    return totals
+
+
+@contextmanager
+def claim_task(address: tuple[str, int], task: str, attempt: int) -> Iterator[None]:
+    """Enters the block only for the first attempt that claims the task. Raises TaskRefused for any other, with the
+    error that ended the first, since Spark shows only the last; and if the driver does not answer."""
+    answers = (_ask(address, [task, attempt, ""]) for _ in range(CLAIMS_MAX))
+    answer = next(filter(None, answers), None)
+    if answer is None:
+        raise TaskRefused(f"A task can't reach the driver at {address[0]}, UDP port {address[1]}: allow UDP to it.")
+    first, reason = answer
+    if first != attempt:
+        reason = reason or "its executor was lost, or spark.speculation is on"
+        raise TaskRefused(f"Spark started the task of {task} again, which would repeat its calls: {reason}")
+    try:
+        yield
+    except Exception as error:
+        _ask(address, [task, attempt, " ".join(str(error).split())[:_REASON_MAX] or type(error).__name__])
+        raise
+
+
+def _ask(address: tuple[str, int], question: list[Any]) -> Any:
+    """None without an answer."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking, suppress(OSError, ValueError):
         asking.settimeout(ANSWER_S_MAX)
-        asking.sendto(_ASK, address)
-        with suppress(OSError, ValueError):
-            return dict(json.loads(asking.recv(_BYTES_MAX)))
+        asking.sendto(json.dumps(question).encode(), address)
+        return json.loads(asking.recv(_BYTES_MAX))
     return None
 
 
@@ -74,14 +109,20 @@ def show_progress(
 
 def _listen(listening: socket.socket, ending: threading.Event, tell: Callable[[str], None]) -> None:
     totals: Counter[str] = Counter()
+    claims: dict[str, tuple[int, str]] = {}
     told, told_s = "", time.monotonic()
     while not ending.is_set():
-        with suppress(TimeoutError, ValueError):
-            told_us, address = listening.recvfrom(_BYTES_MAX)
-            if told_us == _ASK:
-                listening.sendto(json.dumps(totals).encode(), address)
-            else:
-                totals.update(json.loads(told_us))
+        with suppress(OSError, ValueError, TypeError):
+            datagram, address = listening.recvfrom(_BYTES_MAX)
+            match json.loads(datagram):
+                case []:
+                    listening.sendto(json.dumps(totals).encode(), address)
+                case [str(task), int(attempt), str(reason)]:
+                    if task not in claims or (reason and claims[task][0] == attempt):
+                        claims[task] = (attempt, reason)
+                    listening.sendto(json.dumps(claims[task]).encode(), address)
+                case dict(counts):
+                    totals.update(counts)
         text = "  ".join(f"{name} {count}" for name, count in sorted(totals.items()))
         if text != told and time.monotonic() - told_s >= EVERY_S:
             tell(text)

@@ -1,8 +1,10 @@
 """Replays recorded traffic against a server: repeats the sends of a journal, with their queues, sizes, message
 groups, delays and pauses, and with self-checking bodies.
 
-    journal ─► sends (queue, tenant, bytes, delay, offset) ─► one task per few queues, in order of time ─► the server
+    journal ─► sends (queue, tenant, bytes, delay, offset) ─► tasks, each in order of time ─► the server
                                                               receivers beside them, as in any replay
+
+The sends of a standard queue are spread over all tasks; those of a FIFO queue by message group.
 
 Senders and receivers are two concurrent Spark jobs that share the cores, so the session needs at least two. `speed` 1
 is the original speed, 2 twice as fast, 0 as fast as possible, without delays. Each task sends through SENDER_THREADS
@@ -12,6 +14,7 @@ kept.
 
 from __future__ import annotations
 
+import math
 import queue
 import threading
 import time
@@ -24,7 +27,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 from zlib import crc32
 
 from pyspark import StorageLevel, TaskContext
-from pyspark.sql import Column, DataFrame, SparkSession, Window
+from pyspark.sql import Column, DataFrame, Row, SparkSession, Window
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
@@ -37,7 +40,7 @@ from spark_jobs.common.staging import union_all
 from spark_jobs.journal.reader import Journal
 from spark_jobs.journal.tables import is_event
 from spark_jobs.replay.connection import Access
-from spark_jobs.replay.driver import Tell, plan_clients, report_progress, run_in_tasks, write_observations
+from spark_jobs.replay.driver import Tell, plan_clients, run_in_tasks, run_once, write_observations
 from spark_jobs.replay.load_clients import HELD_MAX, ClientSpec, LoadClient
 from spark_jobs.replay.observations import OBSERVATION, Observation
 from spark_jobs.replay.progress import show_progress
@@ -106,6 +109,8 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 SENDER_THREADS = 8
+RECEIVERS_MIN = 2
+MESSAGES_PER_RECEIVER_MIN = 100
 START_S = 3.0
 """Time for all tasks to start."""
 
@@ -176,27 +181,33 @@ def _length_s(last_ms: int, speed: float) -> float:
 def replay_recorded(
     spark: SparkSession, sends: DataFrame, endpoints: Sequence[str], run: str, output: str, *, speed: float, tell: Tell
 ) -> DataFrame:
-    """Plays them once, with two receivers per queue, and returns the observations, which are appended to `output`."""
-    named = sends.groupBy("queue").agg(F.max("is_fifo").alias("is_fifo"), _last_ms()).collect()
+    """Plays them once, and returns the observations, which are appended to `output`."""
+    figures = (F.max("is_fifo").alias("is_fifo"), F.count("*").alias("messages"), _last_ms())
+    named = sends.groupBy("queue").agg(*figures, F.approx_count_distinct("tenant").alias("groups")).collect()
     length_s = _length_s(max((row["last_ms"] for row in named), default=0), speed)
-    load = Workload("recorded", senders=0, receivers=2, sending_ms=int((length_s + START_S) * 1_000))
-    urls, parts = _queues({row["queue"]: row["is_fifo"] for row in named}, load, endpoints, run)
+    load = Workload("recorded", senders=0, sending_ms=int((length_s + START_S) * 1_000))
     half = max(1, spark.sparkContext.defaultParallelism // 2)
-    ordered = _in_order(sends, max(1, min(half, len(named))))
+    urls, parts = _create_queues(named, half * SENDER_THREADS, endpoints, run)
+    access = parts[0].access if parts else Access()
+    ordered = _in_order(sends, half)
     count = ordered.count()
     with show_progress(tell, *driver_address(spark)) as address, ThreadPoolExecutor(1) as beside:
         receiving = beside.submit(
             lambda: write_observations(run_in_tasks(spark, parts, load, address, half, count), output, "receivers")
         )
+        receiving.add_done_callback(lambda done: spark.sparkContext.cancelAllJobs() if done.exception() else None)
         start_s = time.time() + START_S
 
         def send(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
             rows = (RecordedSend(**row) for batch in batches for row in batch.to_pylist())
-            return report_progress(_send_rows(rows, urls, endpoints, run, start_s, speed, parts[0].access), address)
+            seen = _send_rows(rows, urls, endpoints, run, start_s, speed, access)
+            return run_once(f"s{_task_number()}", seen, address)
 
         try:
             write_observations(ordered.mapInArrow(send, OBSERVATION), output, "senders")
         except BaseException:
+            if receiving.done():
+                receiving.result()
             spark.sparkContext.cancelAllJobs()
             raise
         receiving.result()
@@ -206,26 +217,31 @@ def replay_recorded(
 
 def _in_order(sends: DataFrame, tasks: int) -> DataFrame:
     """Persisted, so that a long journal is sorted before its clock starts."""
-    ordered = sends.repartition(tasks, "queue").sortWithinPartitions("offset_ms", "place")
+    key = F.when(F.col("is_fifo"), F.xxhash64("queue", "tenant")).otherwise(F.xxhash64("queue", "place"))
+    ordered = sends.repartition(tasks, key).sortWithinPartitions("offset_ms", "place")
     return ordered.drop("place").persist(StorageLevel.DISK_ONLY)
 
 
-def _queues(
-    queues: Mapping[str, bool], load: Workload, endpoints: Sequence[str], run: str
+def _create_queues(
+    queues: Sequence[Row], senders: int, endpoints: Sequence[str], run: str
 ) -> tuple[dict[str, tuple[str, str]], list[ClientSpec]]:
     """New queues by the names of the old ones: name and URL; and their receivers."""
     urls: dict[str, tuple[str, str]] = {}
     parts: list[ClientSpec] = []
-    for number, (name, is_fifo) in enumerate(sorted(queues.items())):
-        receivers = plan_clients(
-            Workload("queue", senders=0, receivers=load.receivers, is_fifo=is_fifo),
-            endpoints,
-            f"{run}-{number}",
-            number,
-        )
-        urls[name] = (receivers[0].queue, receivers[0].url)
+    total = sum(row["messages"] for row in queues)
+    for number, row in enumerate(sorted(queues, key=lambda row: row["queue"])):
+        count = _count_receivers(row["messages"], total, senders, row["groups"] if row["is_fifo"] else senders)
+        load = Workload("queue", senders=0, receivers=count, is_fifo=row["is_fifo"])
+        receivers = plan_clients(load, endpoints, f"{run}-{number}", number)
+        urls[row["queue"]] = (receivers[0].queue, receivers[0].url)
         parts += [replace(part, run=run, name=f"r{number}-{part.number}") for part in receivers]
     return urls, parts
+
+
+def _count_receivers(messages: int, total: int, senders: int, groups: int) -> int:
+    """A delete takes about as long as a send, so a queue gets as many as its share of all sending threads, if its
+    messages and groups can keep them busy."""
+    return max(RECEIVERS_MIN, min(math.ceil(senders * messages / total), messages // MESSAGES_PER_RECEIVER_MIN, groups))
 
 
 def _task_number() -> int:

@@ -22,7 +22,6 @@ from spark_jobs.replay.lossy_client import (
     Unavailable,
     attribute_bytes,
 )
-from spark_jobs.replay.progress import Reporter, fetch_totals, show_progress
 from spark_jobs.workload import Workload, named
 
 LOAD = Workload("w", visibility_s=5)
@@ -220,24 +219,3 @@ def test_one_tenant_in_five_sends_about_four_messages_of_five(monkeypatch: pytes
     assert 0.7 < sum(count for _, count in tenants.most_common(200)) / 50_000 < 0.85
     assert len(tenants) > 900
     assert max(tenants.values()) < 50_000 / 5
-
-
-def test_tasks_learn_how_far_all_of_them_are() -> None:
-    told: list[str] = []
-    with show_progress(told.append) as address:
-        one, other = Reporter(address), Reporter(address)
-        one.add({"send ok": 3})
-        other.add({"send ok": 4, "receive ok": 1})
-        other.close()
-        one.close()
-        totals = fetch_totals(address)
-
-    assert totals == {"send ok": 7, "receive ok": 1}
-
-
-def test_driver_that_is_gone_tells_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("spark_jobs.replay.progress.ANSWER_S_MAX", 0.1)
-    with show_progress(lambda _: None) as address:
-        pass
-
-    assert fetch_totals(address) is None

@@ -106,6 +106,12 @@ def test_sends_are_due_as_they_were_recorded(monkeypatch: pytest.MonkeyPatch) ->
     assert slept_s == [3, 3.25, 4, 3, 3.5, 5, 3, 3, 3]
 
 
+def test_large_queue_gets_receivers_by_its_share_and_its_groups():
+    queues = [(9_000, 32), (900, 32), (100, 32), (9_000, 5), (9_000, 1)]
+
+    assert [recorded._count_receivers(messages, 10_000, 32, groups) for messages, groups in queues] == [29, 3, 2, 5, 2]
+
+
 THREADS = 8
 
 

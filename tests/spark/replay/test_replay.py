@@ -16,14 +16,17 @@ from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.verdict import State
+from spark_jobs.common.failures import SPARK_FAILURES, describe_failure
 from spark_jobs.journal.reader import read_journal
 from spark_jobs.replay.client_checks import check_total_queue
-from spark_jobs.replay.driver import replay
-from spark_jobs.replay.recorded import START_S, extract_sends, replay_recorded
+from spark_jobs.replay.driver import plan_clients, replay, run_in_tasks
+from spark_jobs.replay.progress import show_progress
+from spark_jobs.replay.recorded import START_S, _in_order, extract_sends, replay_recorded
 from spark_jobs.stores.sqlite import NoStore, read_sqlite
 from spark_jobs.workload import Workload
 from tests.sdk.server_process import ServerProcess
 from tests.spark.golden import Golden
+from tests.spark.replay.stranger import respond, serve
 
 LOAD = Workload("small", queues=2, senders=2, receivers=2, messages=40, visibility_s=2, receive_max=5)
 
@@ -56,6 +59,39 @@ def test_each_receiver_that_quits_is_one_redelivery(spark: SparkSession, tmp_pat
     assert (found.verdict.state, found.verdict.lost) == (State.PROVEN, 0)
 
 
+@pytest.mark.extended
+def test_task_that_runs_again_makes_no_call(spark):
+    load, calls = Workload("w", senders=2, receivers=0, messages=3), []
+
+    def answer(action, _):
+        calls.append(action)
+        return respond({"QueueUrl": "q", "MessageId": "m"})
+
+    with serve(answer) as url, show_progress(lambda _: None) as address:
+        played = run_in_tasks(spark, plan_clients(load, [url], "run", 1), load, address, 2, 0)
+        assert len(played.collect()) == 6
+        with pytest.raises(SPARK_FAILURES) as raised:
+            played.select("event").collect()
+
+    assert describe_failure(raised.value, "1g").startswith("Spark started the task of s0-")
+    assert calls.count("SendMessage") == 6
+
+
+@pytest.mark.extended
+def test_one_recorded_queue_is_spread_over_tasks_and_a_fifo_group_is_not(spark):
+    columns = ("id % 2 = 0 AS is_fifo", "string(id % 2) AS queue", "string(IF(id % 2 = 0, id % 40, 0)) AS tenant")
+    sends = spark.range(600).selectExpr(*columns, "600 - id AS offset_ms", "struct(id) AS place")
+
+    ordered = _in_order(sends, 3)
+    rows = ordered.selectExpr("*", "spark_partition_id() AS task").collect()
+    ordered.unpersist()
+
+    for is_fifo in (False, True):
+        assert {row.task for row in rows if row.is_fifo == is_fifo} == {0, 1, 2}
+    assert len({(row.tenant, row.task) for row in rows if row.is_fifo}) == 20
+    assert rows == sorted(rows, key=lambda row: (row.task, row.offset_ms))
+
+
 def recorded(spark: SparkSession, tmp_path: Path, golden: Golden) -> DataFrame:
     """Returns the sends of its journal."""
     golden.close()
@@ -72,7 +108,7 @@ def test_recorded_journal_is_played_again_as_it_was(spark: SparkSession, tmp_pat
     begun_s = time.time()
 
     observations = replay_recorded(
-        spark, sends, (server.url,), "again", str(tmp_path / "observations"), speed=2, tell=lambda _: None
+        spark, sends, (server.url,), "again", (tmp_path / "observations").as_uri(), speed=2, tell=lambda _: None
     ).cache()
 
     seen = check_total_queue(observations)
