@@ -11,7 +11,6 @@ from spark_jobs.checks.verdict import State, Verdict
 from spark_jobs.workload import Workload
 
 JOURNAL, CLIENTS = "journal", "clients"
-_SEVERITY = (State.PROVEN, State.UNPROVEN, State.VIOLATED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,15 +52,16 @@ class Views:
 
     @property
     def leading(self) -> str:
-        """The view whose figures stand beside the verdict: the journal, unless the clients' verdict is worse, or they
-        contradict it."""
+        """The view whose figures stand beside the verdict: the journal, which can settle the clients' doubts, unless
+        they contradict it or they alone saw a violation."""
         if self.journal is None or self.differences.reasons:
             return CLIENTS
-        return max(self.by_name, key=lambda name: _SEVERITY.index(self.by_name[name].verdict.state))
+        violated = (name for name, view in self.by_name.items() if view.verdict.state is State.VIOLATED)
+        return next(violated, JOURNAL)
 
     @property
     def verdict(self) -> Verdict:
-        """The worse of the two; violated if they differ. Each reason names its view; `lost` is the leading view's."""
+        """The leading view's, but violated if the views differ, and with the reasons of both."""
         leading = self.by_name[self.leading].verdict
         reasons = [f"{name}: {reason}" for name, view in self.by_name.items() for reason in view.verdict.reasons]
         differ = [f"the views differ: {reason}" for reason in self.differences.reasons]

@@ -155,11 +155,15 @@ class GroupChecker:
 
 def find_fifo_violations(transitions: DataFrame, lifecycles: DataFrame, skew_ms: int = 0) -> DataFrame:
     """Findings of kind FIFO_ORDER and FIFO_TWO_CONSUMERS, one per wrong delivery."""
-    line = build_timeline(transitions, lifecycles, skew_ms)
+    return check_timeline(build_timeline(transitions, lifecycles, skew_ms), 2 * skew_ms)
+
+
+def check_timeline(line: DataFrame, early_ms: int) -> DataFrame:
+    """The same of a timeline, in which finishes may be up to `early_ms` early."""
     ordered = partition_by(line, *GROUP).sortWithinPartitions(*GROUP, *TIMELINE_ORDER)
 
     def check(batches: Iterable[pa.RecordBatch]) -> Iterable[pa.RecordBatch]:
-        return _check_batches(batches, 2 * skew_ms)
+        return _check_batches(batches, early_ms)
 
     return ordered.mapInArrow(check, FINDINGS)
 

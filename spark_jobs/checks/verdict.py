@@ -275,41 +275,38 @@ def decide_verdict(
     )
 
 
-_SEEN_BY_CLIENTS = {
-    "lost": (
-        "message was acknowledged to a client, and received by none",
-        "messages were acknowledged to a client, and received by none",
-    ),
-    "unexpected": (
-        "message was received by a client, and sent by none",
-        "messages were received by a client, and sent by none",
-    ),
-    "corrupted": (
-        "message was received by a client with another body than it was sent with",
-        "messages were received by a client with another body than they were sent with",
-    ),
-}
+def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) -> Verdict:
+    """The verdict on what clients saw (`spark_jobs.clients`), of which nothing is missing. `early`: the deliveries
+    before the end of a lease, of which those around an outage are no findings."""
+    waiting = totals.of(Kind.NOT_RECEIVED)
+    missing = waiting if is_drained else 0
+    wrong = [counted(missing, "acknowledged message is lost", "acknowledged messages are lost")] if missing else []
+    wrong += _describe_findings(totals, _CERTAIN | _CERTAIN_IF_COMPLETE, but=())
+    unended = (
+        (waiting - missing + totals.of(Kind.NOT_DUE), "not received, and may still be waiting"),
+        (totals.held, "received and never deleted, and did not come again"),
+    )
+    doubts = [f"{counted(count, 'message was', 'messages were')} {text}" for count, text in unended if count]
+    doubts += _list_doubts(totals, Integrity())
+    early -= totals.of(Kind.HIDDEN_TOO_SHORT)
+    notes = [f"{counted(early, 'duplicate')} came before the visibility timeout ended, around an outage"] * (early > 0)
+    lost = missing + totals.of(Kind.CORRUPTED)
+    if wrong:
+        return Verdict(State.VIOLATED, lost if lost or not doubts else None, (*wrong, *doubts, *notes))
+    if doubts:
+        return Verdict(State.UNPROVEN, None, (*doubts, *notes))
+    return Verdict(State.PROVEN, 0, ("every acknowledged message was received unchanged, and deleted", *notes))
 
 
-def with_clients(verdict: Verdict, seen: Mapping[str, int], *, is_drained: bool) -> Verdict:
-    """Adds what the clients saw (`spark_jobs.replay.client_checks.check_total_queue`), which needs no journal and is
-    certain. Messages that no client received count if `is_drained`."""
-    wrong = [
-        counted(seen[name], *text)
-        for name, text in _SEEN_BY_CLIENTS.items()
-        if seen[name] and (is_drained or name != "lost")
-    ]
-    if not wrong:
-        return verdict
-    lost = None if verdict.lost is None else max(verdict.lost, seen["lost"] if is_drained else 0)
-    others = () if verdict.state is State.PROVEN else verdict.reasons
-    return replace(verdict, state=State.VIOLATED, lost=lost, reasons=(*wrong, *others))
+def format_figures(totals: Totals, verdict: Verdict) -> str:
+    """The figures and the state of one view."""
+    return (
+        f"acknowledged {totals.acknowledged} lost {verdict.lost_text} duplicates {totals.duplicates} "
+        f"(λ {totals.duplicate_rate:.2g}) out-of-order {totals.out_of_order:.3%} "
+        f"displacement {totals.displacement:.3g} {verdict.state.value}"
+    )
 
 
 def format_verdict_line(totals: Totals, verdict: Verdict, report: str) -> str:
     """The last line of a run's output."""
-    return (
-        f"verdict: acknowledged {totals.acknowledged} lost {verdict.lost_text} duplicates {totals.duplicates} "
-        f"(λ {totals.duplicate_rate:.2g}) out-of-order {totals.out_of_order:.3%} "
-        f"displacement {totals.displacement:.3g} {verdict.state.value} report {report}"
-    )
+    return f"verdict: {format_figures(totals, verdict)} report {report}"

@@ -1,0 +1,77 @@
+"""Compares what the clients saw with what the journal says. A difference means that the journal is wrong, or that
+something between the server and its clients changes their calls.
+
+A call without a response is no difference: its send may have been stored, and its receive may have taken messages.
+"""
+
+from __future__ import annotations
+
+from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
+
+from cqs.util.plural import counted
+from spark_jobs.audit import Audit
+from spark_jobs.checks.findings import Kind, select_examples, to_findings
+from spark_jobs.clients.tables import IS_UNANSWERED
+from spark_jobs.common.staging import write_parquet
+from spark_jobs.views import Differences
+
+_MESSAGE = ["queue", "sender", "index"]
+_CONDITIONS = {
+    "acknowledged to a client, and not in the journal": "acknowledged > 0 AND stored = 0",
+    "stored more often than sent": "stored > tries",
+    "received by clients more often than the journal says": "received > delivered",
+    "delivered according to the journal, to no client": "delivered > received AND NOT has_unanswered",
+}
+_ON_THE_WAY = (Kind.CORRUPTED, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
+"""What changes no count of sends or deliveries."""
+
+
+def can_compare(journal: Audit) -> bool:
+    """Whether the journal has every event."""
+    return journal.integrity.is_whole and not any((journal.totals.signs or {}).values())
+
+
+def compare_views(
+    journal: Audit, clients: Audit, logged: DataFrame, seen: DataFrame, observations: DataFrame, output: str
+) -> Differences:
+    """`logged` and `seen` are the lifecycles of the two views. Writes a finding for each message to `output`."""
+    unanswered = observations.groupBy("queue").agg(F.expr(f"max({IS_UNANSWERED}) AS has_unanswered"))
+    found = write_parquet(_find_differences(logged, seen, unanswered), output)
+    counts = found.groupBy(F.substring_index("detail", ":", 1)).count().collect()
+    reasons = [f"{counted(count, 'message was', 'messages were')} {text}" for text, count in sorted(counts)]
+    reasons += [
+        f"{kind.value}: {clients.totals.of(kind)} for the clients, {journal.totals.of(kind)} in the journal"
+        for kind in _ON_THE_WAY
+        if clients.totals.of(kind) > journal.totals.of(kind)
+    ]
+    if reordered := _list_reordered(journal, clients, logged, unanswered):
+        reasons.append(f"{counted(len(reordered), 'queue')} out of order only for the clients (first: {reordered[0]})")
+    return Differences(tuple(reasons), select_examples(found) if counts else ())
+
+
+def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame) -> DataFrame:
+    journal = logged.groupBy(*_MESSAGE).agg(
+        F.count_if("is_known").alias("stored"), F.sum("deliveries").alias("delivered")
+    )
+    clients = seen.groupBy(*_MESSAGE, "account", "uid", "tenant", "run").agg(
+        F.count_if("is_known").alias("acknowledged"),
+        F.sum("deliveries").alias("received"),
+        *(F.max(name).alias(name) for name in ("tries", "sent_ms")),
+        F.min("address").alias("address"),
+    )
+    both = clients.where("tries > 0").join(journal, _MESSAGE, "left").join(unanswered, "queue")
+    cases = " ".join(f"WHEN {condition} THEN '{text}'" for text, condition in _CONDITIONS.items())
+    differing = both.fillna(0, ["stored", "delivered"]).withColumn("how", F.expr(f"CASE {cases} END"))
+    detail = F.format_string("%s: deliveries %d for the clients, %d in the journal", "how", "received", "delivered")
+    return to_findings(differing.where("how IS NOT NULL"), Kind.VIEWS_DIFFER, at_ms=F.col("sent_ms"), detail=detail)
+
+
+def _list_reordered(journal: Audit, clients: Audit, logged: DataFrame, unanswered: DataFrame) -> list[str]:
+    """The queues that only the journal has in order. It measures within shards, and counts a delivery that was lost."""
+    in_order = {row["queue"] for row in journal.tables["queues"] if row["placed"] and not row["out_of_order"]}
+    differing = in_order & {row["queue"] for row in clients.tables["queues"] if row["out_of_order"]}
+    if not differing:
+        return []
+    explained = unanswered.where("has_unanswered").select("queue").union(logged.where("shard > 0").select("queue"))
+    return sorted(differing - {row["queue"] for row in explained.distinct().collect()})
