@@ -9,19 +9,17 @@ import shlex
 import sys
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
 
 from pyspark.sql import SparkSession
 
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
-from spark_jobs.common.arguments import check_journal_dirs, duration_ms, heap, location, lock_output, master, span_ms
+from spark_jobs.common.arguments import check_journal_dirs, duration_ms, heap, location, master, span_ms
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.files import needs_spark
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
-from spark_jobs.report.comparison import read_figures
-from spark_jobs.report.page import remove_report, write_report
+from spark_jobs.report.page import prepare_output, write_report
 from spark_jobs.stores.live import WindowOptions, add_window_arguments, check_clock_not_ahead, now_ms, snapshot_store
 from spark_jobs.stores.options import add_store_arguments, check_store, dropped_ms, read_store, store_settings
 
@@ -46,7 +44,7 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     """The audit, and the path of its report."""
     check_journal_dirs(options.folders)
     is_remote = needs_spark(options.output, options.compare)
-    before = None if is_remote else _prepare_output(options)
+    before = None if is_remote else prepare_output(options.output, options.compare)
     asked = WindowOptions.of(options)
     check_store(options, is_running=asked is not None)
     read_from_s = asked.window(now_ms(), None).reach.files_from_ms / 1_000 if asked else 0.0
@@ -54,19 +52,11 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
         with interruptible(spark):
-            before = _prepare_output(options) if is_remote else before
+            before = prepare_output(options.output, options.compare) if is_remote else before
             found = run_audit(spark, options)
             return found, write_report(found, options.output, title=options.title, command=command, before=before)
     finally:
         stop_session(spark)
-
-
-def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
-    """Returns the figures to compare with, which may be those of the report that it removes."""
-    before = read_figures(options.compare) if options.compare else None
-    lock_output(options.output)
-    remove_report(options.output)
-    return before
 
 
 def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:

@@ -1,6 +1,6 @@
 """Audits the observations of one run with the checks of the journal's audit, and gives a result of the same form.
 
-    observations ─► sends, steps ─► lifecycles, transitions, places ─► findings, figures
+observations ─► sends, steps ─► lifecycles, transitions, places ─► findings, figures
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import replace
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.audit import Audit, Rules, add_groups, collect_rows, sum_totals, ROWS_SHOWN
+from spark_jobs.audit import ROWS_SHOWN, Audit, Rules, add_groups, collect_rows, sum_totals
 from spark_jobs.checks.deliveries import (
     TOO_SHORT,
     count_redeliveries,

@@ -6,7 +6,7 @@ neither is held to have been first, and disorder that remains is certain.
 Each message is a box. An order of all sends and receives is a rising path, and the messages that are in order are the
 boxes that it meets:
 
-    time of the    │            ┌───┐   ╱
+    time of the    │            ┌───┐  │
     receive        │ ┌───┐      │ c ┼──╯      a was sent before b and received after it: no rising path meets both
                    │ │ a │    ╭─┼───┘
                    │ └───┘ ┌──┼┐

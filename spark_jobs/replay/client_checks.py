@@ -1,5 +1,5 @@
-"""Checks a run from its clients' observations, without a journal: the injected faults, and the categories of Jepsen's
-total-queue checker.
+"""Counts in the observations of a run, for its report: the rates, the injected faults, and the categories of Jepsen's
+total-queue checker. The verdict is that of `spark_jobs.clients`.
 
     attempts       distinct messages that a client tried to send
     acknowledged   of these, those whose send was acknowledged
@@ -10,7 +10,7 @@ total-queue checker.
     unexpected     received, though nobody tried to send it
 
 A message is identified by (sender, index). A send that was retried after an unknown outcome may exist twice; its second
-receive counts as duplicated here, because a client can't tell the difference; the journal can.
+receive counts as duplicated here.
 """
 
 from __future__ import annotations
@@ -70,3 +70,11 @@ def count_faults_by_span(seen: DataFrame, span_ms: int) -> dict[int, int]:
     made = seen.where("outcome IN ('quit', 'dropped')")
     counted = made.groupBy((F.floor(F.col("at_ms") / span_ms) * span_ms).alias("from_ms")).count()
     return {row["from_ms"]: row["count"] for row in counted.collect()}
+
+
+def measure_load(seen: DataFrame) -> tuple[int, float, int, float]:
+    """How many messages were sent, and in how many seconds; the same of deliveries."""
+    done = seen.where("outcome = 'ok'").groupBy("event")
+    rows = done.agg(F.count("*"), (F.max("ended_us") - F.min("ended_us")) / 1_000_000).collect()
+    spans = {event: (count, seconds) for event, count, seconds in rows}
+    return (*spans.get("send", (0, 0.0)), *spans.get("receive", (0, 0.0)))

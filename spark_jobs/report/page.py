@@ -13,8 +13,9 @@ from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
 from spark_jobs.common import files
+from spark_jobs.common.arguments import lock_output
 from spark_jobs.journal.integrity import Gap
-from spark_jobs.report.comparison import FIGURES, render_comparison
+from spark_jobs.report.comparison import FIGURES, read_figures, render_comparison
 from spark_jobs.report.figures import name_views, to_figures
 from spark_jobs.report.findings import render_findings
 from spark_jobs.report.groups import render_groups, render_pools, render_topics
@@ -31,6 +32,14 @@ def remove_report(output: str) -> None:
     """Removes an earlier report, so that nobody mistakes it for that of an audit that fails."""
     for name in (PAGE, FIGURES):
         files.remove(files.join(output, name))
+
+
+def prepare_output(output: str, compare: str | None) -> dict[str, Any] | None:
+    """Locks `output` and removes its report. Returns the figures of `compare`, which may be those of that report."""
+    before = read_figures(compare) if compare else None
+    lock_output(output)
+    remove_report(output)
+    return before
 
 
 def write_report(
