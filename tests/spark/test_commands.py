@@ -15,6 +15,7 @@ import pytest
 from pyspark.sql import SparkSession
 
 from benchmarks import cluster_audit
+from benchmarks.running import free_port
 from spark_jobs import __main__ as audit_command
 from spark_jobs import proof, streaming
 from spark_jobs.__main__ import _arguments
@@ -146,7 +147,7 @@ def test_run_of_another_version_is_not_compared_with(tmp_path: Path, capsys: Tol
 
     line = told_by(proof.main, ["--compare", str(tmp_path)], capsys)
 
-    assert "lacks duplicates, out_of_order, displacement" in line
+    assert "lacks displacement, duplicates, out_of_order" in line
 
 
 @pytest.mark.parametrize("main", [audit_command.main, streaming.main, proof.main])
@@ -204,19 +205,19 @@ def test_file_that_is_not_a_store_is_reported(kind: str, spark: SparkSession, tm
         read_sqlite(spark, str(tmp_path))
 
 
-def test_endpoint_that_does_not_answer_is_told(shared_session: None, tmp_path: Path, capsys: Told) -> None:
-    given = ["--endpoint", "http://127.0.0.1:1", "--journal", str(tmp_path), "--output", str(tmp_path / "out")]
+def test_endpoint_that_is_down_is_told_before_spark_starts(tmp_path: Path, capsys: Told) -> None:
+    url = f"http://127.0.0.1:{free_port()}"
 
-    assert proof.main(given) == 2
+    line = told_by(proof.main, ["--endpoint", url, "--output", str(tmp_path / "out")], capsys)
 
-    assert capsys.readouterr().err.splitlines()[-1].startswith("audit: http://127.0.0.1:1 failed: [Errno")
+    assert line.startswith(f"audit: {url} is down or unreachable")
 
 
 def test_journal_without_a_send_is_told(shared_session: None, tmp_path: Path, capsys: Told) -> None:
     Golden(tmp_path / "journal", seed=1).close()
     given = ["--recorded", str(tmp_path / "journal"), "--output", str(tmp_path / "out")]
 
-    assert proof.main([*given, "--endpoint", "http://127.0.0.1:1", "--journal", str(tmp_path / "journal")]) == 2
+    assert proof.main(given) == 2
 
     assert capsys.readouterr().err == (
         f"audit: No message was sent according to {tmp_path / 'journal'}: there is nothing to replay.\n"
@@ -255,12 +256,12 @@ def test_impossible_probability_is_refused(capsys: pytest.CaptureFixture[str]) -
     assert "a probability is from 0 to below 1" in capsys.readouterr().err
 
 
-def test_endpoint_needs_its_journal(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_journal_needs_its_endpoint(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
-        proof.main(["--endpoint", "http://127.0.0.1:1"])
+        proof.main(["--journal", "."])
 
     assert ended.value.code == 2
-    assert "go together" in capsys.readouterr().err
+    assert "goes with --endpoint" in capsys.readouterr().err
 
 
 def test_audit_needs_a_folder(capsys: pytest.CaptureFixture[str]) -> None:
