@@ -58,14 +58,14 @@ def free_port() -> int:
 
 
 @contextlib.contextmanager
-def running(peer: Peer, *, folder: Path | None = None) -> Iterator[Running]:
+def running(peer: Peer, *, folder: Path | None = None, port: int = 0) -> Iterator[Running]:
     """Starts the server, and always stops it at the end. A given folder is kept; otherwise a temporary one is used.
     Raises NotAvailable if the server can't be installed or does not become ready."""
     own = folder is None
     place = folder or _FOLDERS / f"{peer.name}-{time.time_ns()}"
     place.mkdir(parents=True, exist_ok=True)
     _LOGS.mkdir(parents=True, exist_ok=True)
-    port = free_port()
+    port = port or free_port()
     command = peer.command(port, place)
     log = Path("/dev/null") if peer.is_chatty else _LOGS / f"{peer.name}.log"
     try:
