@@ -2,9 +2,9 @@
 
     python -m spark_jobs.kept_classes
 
-runs a small audit, at whose end the JVM writes its loaded classes beside Spark's jars: one file of 150 MB. A JVM that
-maps it need not read and verify 20,000 classes, so that each later command starts with less CPU. A file of another Java
-or of other jars is ignored; the same command replaces it.
+runs a small audit, at whose end the JVM writes its loaded classes to `$XDG_CACHE_HOME/cqs` (by default `~/.cache/cqs`):
+one file of 150 MB. A JVM that maps it need not read and verify 20,000 classes, so that each later command starts with
+less CPU. A file of another Java or of other jars is ignored; the same command replaces it.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ def main() -> int:
 
 def keep() -> None:
     """Writes the archive, in place of an earlier one. Atomic. Raises JobError, OSError, and what Spark raises."""
+    ARCHIVE.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="cqs-classes-", dir=ARCHIVE.parent) as folder:
         output = Path(folder)
         spark = start_session("classes", settings=SMALL, classes=write_archive_option(output / "archive"))

@@ -3,6 +3,7 @@ with few resources."""
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import os
 import signal
@@ -25,8 +26,11 @@ DRIVER_MEMORY = "1g"
 _TASKS_SHARE = "0.4"
 """Of the heap above 300 MB, for sorts, joins and sums; what does not fit goes to disk. With 1 GB, a task that has all
 of it stays below 512 MB together with its Python worker; with Spark's 0.6 it does not."""
-ARCHIVE = Path(pyspark.__file__).parent / "cqs-classes"
-"""The classes of Spark's JVM, if `spark_jobs.kept_classes` has kept them."""
+_CACHE = os.environ.get("XDG_CACHE_HOME", "")
+_INSTALLATION = hashlib.sha256(os.fsencode(os.path.realpath(pyspark.__file__))).hexdigest()[:12]
+ARCHIVE = Path(_CACHE if os.path.isabs(_CACHE) else os.path.expanduser("~/.cache"), "cqs", f"spark-{_INSTALLATION}.jsa")
+"""The classes of Spark's JVM, if `spark_jobs.kept_classes` has kept them. An archive fits the jars of one
+installation."""
 _SILENCE_S_MAX = 2.0
 _JAVA = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
@@ -141,7 +145,7 @@ def write_archive_option(path: Path) -> str:
 
 
 def _mapped() -> str:
-    return f'"-XX:SharedArchiveFile={ARCHIVE}" {_SILENT}' if ARCHIVE.exists() else ""
+    return f'"-XX:SharedArchiveFile={ARCHIVE}" {_SILENT}' if os.path.exists(ARCHIVE) else ""
 
 
 def driver_address(spark: SparkSession) -> tuple[str, str]:
