@@ -8,13 +8,14 @@ function that touches a file raises OSError for a local path, and JobError for a
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import re
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 from py4j.protocol import Py4JJavaError
 from pyspark import SparkContext
@@ -25,6 +26,10 @@ from spark_jobs.common.errors import JobError
 
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:/")
 _FILE_URL = re.compile(r"file:(?://)?(/(?!/).*)")
+
+
+class NoFile(JobError, FileNotFoundError):
+    """There is no file at a URL."""
 
 
 def is_url(path: str) -> bool:
@@ -77,16 +82,23 @@ def is_dir(path: str) -> bool:
         return bool(files.isDirectory(place))
 
 
+def find(folder: str, pattern: str) -> list[str]:
+    """The sorted paths of the files in a journal directory whose names match the pattern, hidden ones too."""
+    if local := local_journal(folder):
+        return sorted(map(str, local.glob(pattern)))
+    with _hadoop(join(folder, pattern)) as (files, place):
+        return sorted(status.getPath().toString() for status in files.globStatus(place) or ())
+
+
+def open_file(path: str) -> BinaryIO:
+    """The file, for reading and seeking."""
+    return local.open("rb") if (local := local_path(path)) else io.BufferedReader(_HadoopFile(path))
+
+
 def read(path: str) -> bytes:
     """The whole file."""
-    if local := local_path(path):
-        return local.read_bytes()
-    with _hadoop(path) as (files, place):
-        source = files.open(place)
-        try:
-            return bytes(source.readAllBytes())
-        finally:
-            source.close()
+    with open_file(path) as file:
+        return file.read()
 
 
 def write(path: str, content: bytes) -> None:
@@ -123,15 +135,54 @@ def remove(path: str) -> None:
         local.unlink(missing_ok=True)
 
 
+class _HadoopFile(io.RawIOBase):
+    def __init__(self, url: str) -> None:
+        self._url = url
+        self._source: Any = None
+        with _hadoop(url) as (files, place):
+            self._size = int(files.getFileStatus(place).getLen())
+            self._source = files.open(place)
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        with _translated(self._url):
+            content = self._source.readNBytes(len(buffer))
+        buffer[: len(content)] = content
+        return len(content)
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        with _translated(self._url):
+            position: int = offset + (0, self._source.getPos(), self._size)[whence]
+            self._source.seek(position)
+        return position
+
+    def close(self) -> None:
+        if self._source is not None and not self.closed:
+            self._source.close()
+        super().close()
+
+
 @contextmanager
 def _hadoop(url: str) -> Iterator[tuple[Any, Any]]:
     """Hadoop's FileSystem and Path."""
     context: Any = SparkContext._active_spark_context
     if context is None:
         raise JobError(f"{url} can't be used before Spark has started.")
-    try:
+    with _translated(url):
         place = context._jvm.org.apache.hadoop.fs.Path(url)
         yield place.getFileSystem(context._jsc.hadoopConfiguration()), place
+
+
+@contextmanager
+def _translated(url: str) -> Iterator[None]:
+    try:
+        yield
     except (Py4JJavaError, PySparkException) as error:
         cause = str(error.java_exception.toString() if isinstance(error, Py4JJavaError) else error)
-        raise JobError(f"{url} can't be used: {cause.strip().splitlines()[0]}") from error
+        kind = NoFile if cause.startswith("java.io.FileNotFoundException") else JobError
+        raise kind(f"{url} can't be used: {cause.strip().splitlines()[0]}") from error

@@ -10,18 +10,20 @@ from __future__ import annotations
 import fcntl
 import gzip
 import json
+import os
 import zlib
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from posixpath import basename
 from typing import Any
 
 from py4j.protocol import Py4JJavaError
 from pyspark.sql import SparkSession
 
 from cqs.events import EventName
-from spark_jobs.common.files import local_journal, write
+from spark_jobs.common.files import exists, find, is_url, local_journal, local_path, open_file, read, write
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind
 
 
@@ -47,53 +49,63 @@ def copy_open_files(folders: Sequence[str], place: str) -> list[str]:
     complete one counts. Raises OSError, JobError."""
     found: set[str] = set()
     for number, folder in enumerate(folders):
-        for path in _open_in([folder]):
+        for path in _find(_local([folder]), OPEN):
             with suppress(FileNotFoundError):
-                text = path.read_bytes()
-                write(f"{place}/{number}/{path.name}", text[: text.rfind(b"\n") + 1])
+                text = read(path)
+                write(f"{place}/{number}/{basename(path)}", text[: text.rfind(b"\n") + 1])
                 found.add(f"{place}/{number}")
     return sorted(found)
 
 
 def find_lagging_files(folders: Sequence[str], at_ms: int) -> list[str]:
     """Names of files that local processes are writing to, and that contain no event of that time or later yet."""
-    return [path.name for path in _open_in(folders) if is_locked(path) and _last_logged_ms(path) < at_ms]
+    paths = _find(_local(folders), OPEN)
+    return [basename(path) for path in paths if _is_written(path) and _last_logged_ms(path) < at_ms]
 
 
 def find_abandoned_files(folders: Sequence[str], before_ms: int) -> list[Gap]:
-    """The gaps of servers that were killed and not started again: their last files in these local directories have no
+    """The gaps of servers that were killed and not started again: their last files in these directories have no
     end, no process is writing to them or to others of the same incarnation, and what they contain is older than that
     time. A copy of a running server's file is no gap as long as it is renewed: an idle server, too, writes that it is
     alive."""
-    unended = [(path, *_writer_of(path), _last_logged_ms(path)) for path in _open_in(folders)]
-    alive = {(node, name) for path, node, name, told_ms in unended if told_ms >= before_ms or is_locked(path)}
+    unended = [(path, *_writer_of(path), _last_logged_ms(path)) for path in _find(folders, OPEN)]
+    alive = {(node, name) for path, node, name, told_ms in unended if told_ms >= before_ms or _is_written(path)}
     return [
-        Gap(GapKind.NO_END, node, incarnation, f"file:{path}", None, told_ms or None, None)
+        Gap(GapKind.NO_END, node, incarnation, _to_url(path), None, told_ms or None, None)
         for path, node, incarnation, told_ms in unended
-        if (node, incarnation) not in alive and path.exists()
+        if (node, incarnation) not in alive and exists(path)
     ]
 
 
-def _local(folders: Iterable[str]) -> list[Path]:
-    return [path for folder in folders if (path := local_journal(folder))]
+def _local(folders: Iterable[str]) -> list[str]:
+    return [folder for folder in folders if local_journal(folder)]
 
 
-def _open_in(folders: Iterable[str]) -> list[Path]:
-    return [path for folder in _local(folders) for path in sorted(folder.glob(OPEN))]
+def _find(folders: Iterable[str], pattern: str) -> list[str]:
+    return [path for folder in folders for path in find(folder, pattern)]
 
 
-def _writer_of(path: Path) -> tuple[str, str]:
+def _to_url(path: str) -> str:
+    return path if is_url(path) else f"file:{path}"
+
+
+def _is_written(path: str) -> bool:
+    """Only a local file shows it."""
+    return (local := local_path(path)) is not None and is_locked(local)
+
+
+def _writer_of(path: str) -> tuple[str, str]:
     """The node and incarnation that its first line names; "" if it has none."""
-    with suppress(FileNotFoundError, ValueError, LookupError, TypeError), path.open("rb") as file:
+    with suppress(FileNotFoundError, ValueError, LookupError, TypeError), open_file(path) as file:
         line = json.loads(file.readline())
         return str(line["node"]), str(line["incarnation"])
     return "", ""
 
 
-def _last_logged_ms(path: Path) -> int:
+def _last_logged_ms(path: str) -> int:
     """Time of the latest event that the server itself logged; 0 if there is none, or if the file is gone."""
-    with suppress(FileNotFoundError), path.open("rb") as file:
-        file.seek(max(0, path.stat().st_size - _TAIL_BYTES))
+    with suppress(FileNotFoundError), open_file(path) as file:
+        file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
         for text in reversed(file.read().split(b"\n")[:-1]):
             with suppress(ValueError, LookupError, TypeError):
                 line = json.loads(text)
@@ -129,33 +141,33 @@ _HIDDEN = ("_", ".")
 
 
 def find_hidden_files(folders: Sequence[str]) -> set[str]:
-    """Paths of the files in these local directories, finished or not, that Spark takes for hidden."""
-    hidden = [path for folder in _local(folders) for path in folder.iterdir() if path.name.startswith(_HIDDEN)]
-    return {f"file:{path}" for path in hidden if path.name.endswith((".jsonl.gz", ".jsonl.open", ".jsonl"))}
+    """Paths of the files in these directories, finished or not, that Spark takes for hidden."""
+    hidden = [path for path in _find(folders, "*.jsonl*") if basename(path).startswith(_HIDDEN)]
+    return {_to_url(path) for path in hidden if path.endswith((".jsonl.gz", ".jsonl.open", ".jsonl"))}
 
 
 class UnreadableFiles:
-    """The finished files in these local directories that contain not even one line that can be read, such as empty
+    """The finished files in these directories that contain not even one line that can be read, such as empty
     ones. A file is opened until it has been found readable once."""
 
     def __init__(self, folders: Sequence[str]) -> None:
-        self._folders = _local(folders)
-        self._readable: set[Path] = set()
+        self._folders = folders
+        self._readable: set[str] = set()
 
     def gaps(self) -> list[Gap]:
         """One for each such file that is there now."""
-        paths = [path for folder in self._folders for path in sorted(folder.glob(FINISHED))]
+        paths = _find(self._folders, FINISHED)
         self._readable = {path for path in paths if path in self._readable or _is_read(path)}
         unread = [path for path in paths if path not in self._readable]
-        return [Gap(GapKind.UNREADABLE, "", "", f"file:{path}", None, None, None) for path in unread]
+        return [Gap(GapKind.UNREADABLE, "", "", _to_url(path), None, None, None) for path in unread]
 
 
-def _is_read(path: Path) -> bool:
+def _is_read(path: str) -> bool:
     """Whether Spark gets a line of it. Also true for a file that is gone."""
-    if path.name.startswith(_HIDDEN):
+    if basename(path).startswith(_HIDDEN):
         return False
     try:
-        with gzip.open(path) as file:
+        with open_file(path) as packed, gzip.open(packed) as file:
             return file.readline() != b""
     except FileNotFoundError:
         return True

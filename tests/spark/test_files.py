@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gzip
+import json
 from pathlib import Path
 
 import pytest
@@ -9,12 +11,15 @@ import pytest
 from spark_jobs.common import files
 from spark_jobs.common.arguments import check_journal_dirs, lock_output
 from spark_jobs.common.errors import JobError, NoJournal
+from spark_jobs.journal.files import UnreadableFiles, find_abandoned_files, find_hidden_files
 
 
 def use_files(folder, behind):
     path = files.join(folder, "a b%20[c]/report.json")
     files.remove(path)
     assert not files.exists(path)
+    with pytest.raises(FileNotFoundError):
+        files.read(path)
 
     for content in (b"first", b"", bytes(range(256))):
         files.write(path, content)
@@ -34,6 +39,23 @@ def test_local_files_are_written_replaced_read_and_removed_without_spark(scheme,
 
 def test_files_at_a_url_are_written_replaced_read_and_removed(mounted, tmp_path):
     use_files(mounted, tmp_path)
+
+
+def test_files_that_spark_skips_are_found_at_a_url_too(mounted, tmp_path):
+    assert files.find(mounted, "*") == files.find(f"{mounted}/none", "*") == []
+    line = json.dumps({"node": "a", "incarnation": "1", "event": "alive", "at_ms": [5]}).encode() + b"\n"
+    (tmp_path / "killed.jsonl.open").write_bytes(line)
+    (tmp_path / "good.jsonl.gz").write_bytes(gzip.compress(line))
+    (tmp_path / "_hidden.jsonl.gz").write_bytes(gzip.compress(line))
+    (tmp_path / "empty.jsonl.gz").touch()
+
+    assert find_hidden_files([mounted]) == {f"{mounted}/_hidden.jsonl.gz"}
+    unread = [gap.path for gap in UnreadableFiles([mounted]).gaps()]
+    assert unread == [f"{mounted}/_hidden.jsonl.gz", f"{mounted}/empty.jsonl.gz"]
+    assert [(gap.node, gap.path) for gap in find_abandoned_files([mounted], 6)] == [
+        ("a", f"{mounted}/killed.jsonl.open")
+    ]
+    assert find_abandoned_files([mounted], 5) == []
 
 
 def test_url_that_hadoop_refuses_is_told_in_one_line(spark):

@@ -27,7 +27,7 @@ def test_file_that_nobody_writes_to_is_a_gap_once_others_have_gone_on(tmp_path: 
     golden.send(golden.queue("orders"), 20)
     golden.flush()
     now_ms = golden.clock.now_ms()
-    assert find_abandoned_files([str(tmp_path), "s3://bucket/journal"], now_ms + 1) == []
+    assert find_abandoned_files([str(tmp_path)], now_ms + 1) == []
 
     killed(golden)
 
@@ -58,7 +58,7 @@ def test_file_that_was_given_up_is_none_while_its_server_writes_another(tmp_path
 def test_finished_file_without_a_line_that_can_be_read_is_a_gap(tmp_path: Path, junk: bytes) -> None:
     (tmp_path / "sound.jsonl.gz").write_bytes(gzip.compress(b"{}\n"))
     (tmp_path / "junk.jsonl.gz").write_bytes(junk)
-    unread = UnreadableFiles([str(tmp_path), "s3://bucket/journal"])
+    unread = UnreadableFiles([str(tmp_path)])
 
     for _ in range(2):
         [gap] = unread.gaps()
