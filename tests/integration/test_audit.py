@@ -10,11 +10,13 @@ import shutil
 import signal
 import subprocess
 import sys
+from dataclasses import asdict
 from pathlib import Path
 
 import pyspark
 import pytest
 
+from spark_jobs.checks.findings import Totals
 from spark_jobs.common.session import SMALL
 from tests.cassandra_server import brief_java
 from tests.integration.process import until
@@ -23,6 +25,14 @@ from tests.spark.golden import Golden
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(600)]
 ROOT = Path(__file__).parents[2]
+_BRIEF = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
+CLUSTER = {
+    "spark.master": "local-cluster[2,1,1024]",
+    "spark.sql.shuffle.partitions": "2",
+    "spark.driver.extraJavaOptions": _BRIEF,
+    "spark.executor.extraJavaOptions": _BRIEF,
+}
+"""Two executors, each a process, with Spark's defaults for queries."""
 NOTHING_STORED = {"stored": 0, "lost": 0, "orphans": 0, "still_stored": 0, "corrupted": 0}
 LAST_LINE = re.compile(
     r"verdict: acknowledged (\d+) lost 0 duplicates \d+ \(λ \S+\) out-of-order \S+% displacement \S+ proven "
@@ -87,25 +97,64 @@ def test_example_that_kills_redis_with_messages_in_flight_ends_with_a_proof() ->
     shutil.rmtree(Path(told[2]).parents[1])
 
 
-@pytest.mark.parametrize(("entry", "options"), [("__main__.py", ["--drained"]), ("streaming.py", ["--once"])])
-def test_entry_file_runs_under_spark_submit(tmp_path: Path, entry: str, options: list[str]) -> None:
-    """As docs/audit.md shows it. The FIFO queue makes the executors import the checks."""
-    golden = Golden(tmp_path / "journal", seed=4)
-    queue = golden.queue("payments.fifo")
-    golden.consume(queue, *golden.send(queue, 3, group="g"))
-    golden.close()
-    archive, home = str(tmp_path / "spark_jobs.zip"), Path(pyspark.__file__).parent
+def submit(folder: Path, entry: str, *arguments: str, settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
+    """Runs the file as docs/audit.md shows it, in `folder`. The default file system is one that only Hadoop can serve:
+    its /shared is `folder`/shared."""
+    archive, home = str(folder / "spark_jobs.zip"), folder / "spark"
     subprocess.run([sys.executable, "-m", "zipfile", "-c", archive, "spark_jobs", "cqs"], cwd=ROOT, check=True)
-    settings = SMALL | {"spark.ui.enabled": "false"}
+    home.mkdir()  # Workers write below SPARK_HOME.
+    for name in ("bin", "jars", "python"):
+        (home / name).symlink_to(Path(pyspark.__file__).with_name(name))
+    settings = settings | {
+        "spark.ui.enabled": "false",
+        "spark.hadoop.fs.defaultFS": "viewfs://cluster/",
+        "spark.hadoop.fs.viewfs.mounttable.cluster.link./shared": (folder / "shared").as_uri(),
+    }
     command = [f"{home}/bin/spark-submit", *(f"--conf={name}={value}" for name, value in settings.items())]
-    command += ["--py-files", archive, f"{ROOT}/spark_jobs/{entry}", "journal", "--output", "audit", *options]
-    environment = os.environ | {
+    command += ["--py-files", archive, f"{ROOT}/spark_jobs/{entry}", *arguments]
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | {
         "SPARK_HOME": str(home),
         "PYSPARK_PYTHON": sys.executable,
         "SPARK_LOCAL_IP": "127.0.0.1",
     }
+    return subprocess.run(command, capture_output=True, text=True, check=False, cwd=folder, env=environment)
 
-    done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path, env=environment)
+
+def write_journal(folder: Path) -> None:
+    """The FIFO queue makes the executors import the checks."""
+    golden = Golden(folder, seed=4)
+    queue = golden.queue("payments.fifo")
+    golden.consume(queue, *golden.send(queue, 3, group="g"))
+    golden.close()
+
+
+def test_audit_runs_on_a_cluster_with_journal_and_output_on_its_file_system(tmp_path: Path) -> None:
+    """The output has no scheme, and is on the default file system for Python as for Spark."""
+    write_journal(tmp_path / "shared/journal")
+    output = tmp_path / "shared/audit"
+    (output / "pools").mkdir(parents=True)
+    earlier = {"title": "yesterday", "totals": asdict(Totals()), "verdict": {"lost": 0}}
+    (output / "report.json").write_text(json.dumps(earlier))
+    arguments = ["viewfs://cluster/shared/journal", "--output", "/shared/audit", "--compare", "/shared/audit"]
+
+    done = submit(tmp_path, "__main__.py", *arguments, "--drained", settings=CLUSTER)
 
     assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
-    assert re.search(r"^verdict: (.* )?proven ", done.stdout, re.MULTILINE)
+    assert re.search(
+        r"^verdict: .* proven report viewfs://cluster/shared/audit/report.html$", done.stdout, re.MULTILINE
+    )
+    assert json.loads((output / "report.json").read_text())["totals"]["acknowledged"] == 3
+    assert "yesterday" in (output / "report.html").read_text()
+    assert {"lives", "stage", "pools"} & {path.name for path in output.iterdir()} == {"lives"}
+    assert len(list(tmp_path.glob("spark/work/app-*/*/stderr"))) == 2, "executors"
+
+
+def test_streaming_audit_runs_under_spark_submit_with_journal_and_output_at_urls(tmp_path: Path) -> None:
+    write_journal(tmp_path / "shared/journal")
+    arguments = ["viewfs:///shared/journal", "--output", "viewfs://cluster/shared/audit", "--once"]
+
+    done = submit(tmp_path, "streaming.py", *arguments, settings=SMALL)
+
+    assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
+    assert "verdict: proven figures viewfs://cluster/shared/audit/figures.json\n" in done.stdout
+    assert json.loads((tmp_path / "shared/audit/figures.json").read_text())["totals"]["acknowledged"] == 3

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from spark_jobs.checks.verdict import State
 from tests.spark.everything import FAULTS, play_everything
 from tests.spark.golden import Golden
 from tests.spark.oracle import order
+from tests.spark.production import production_settings
 
 pytestmark = pytest.mark.usefixtures("in_parts")
 SEED = 20260801
@@ -34,9 +36,10 @@ class Played:
         self.audit: Audit = audit(spark, [str(folder / "journal")], str(self.output), rules)
 
 
-@pytest.fixture(scope="module")
-def played(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory) -> Played:
-    return Played(spark, tmp_path_factory.mktemp("golden"))
+@pytest.fixture(scope="module", params=["small", pytest.param("production", marks=pytest.mark.extended)])
+def played(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Played:
+    with production_settings(spark) if request.param == "production" else nullcontext():
+        return Played(spark, tmp_path_factory.mktemp("golden"))
 
 
 def test_each_kind_is_found_as_often_as_it_was_planted(played: Played) -> None:
