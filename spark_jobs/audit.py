@@ -13,10 +13,10 @@ from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from pyspark import StorageLevel
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
+from spark_jobs.checks.contents import Contents, find_contents
 from spark_jobs.checks.deliveries import (
     count_redeliveries,
     find_duplicates,
@@ -60,13 +60,13 @@ from spark_jobs.checks.order import (
     measure_order_by,
     rank_messages,
 )
-from spark_jobs.checks.pops import HAS_POPS, find_lost_to_pops, find_popped_twice, with_lost_to_pops
+from spark_jobs.checks.pops import find_lost_to_pops, find_popped_twice, with_lost_to_pops
 from spark_jobs.checks.publishes import TABLES, Publishes, count_publishes, find_not_sent
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled, reconcile
 from spark_jobs.checks.verdict import Verdict, decide_verdict
 from spark_jobs.checks.window import Window, count_too_old, filter_by_time, filter_findings, filter_messages
 from spark_jobs.common import files
-from spark_jobs.common.staging import materialize, union_all, write_parquet
+from spark_jobs.common.staging import aggregate, hold_if_small, materialize, union_all, write_and_hold, write_parquet
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import QUEUE, build_simple_transitions, build_transitions, select_message_events
@@ -138,34 +138,31 @@ def audit(
 
 
 def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFrame | None) -> Audit:
-    stage, message_events, window = f"{output}/stage", select_message_events(journal.events), rules.window
+    stage, window = f"{output}/stage", rules.window
+    message_events = hold_if_small(select_message_events(journal.events))
     sums = materialize(summarize_messages(message_events), f"{stage}/sums")
-    transitions = build_transitions(select_eventful(message_events, sums), rules.skew_ms).persist(
-        StorageLevel.DISK_ONLY
-    )
-    try:
-        every = union_all(build_lifecycles(transitions), build_simple_lifecycles(sums, message_events, stage))
-        dropped_ms = journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms
-        fates = with_fate(every, find_purges(journal.events))
-        lifecycles = write_parquet(with_doubt(fates, journal.events, dropped_ms), f"{output}/lives")
-        fifo = union_all(
-            build_simple_transitions(select_eventful(message_events.where("is_fifo"), sums, "left_anti")), transitions
-        )
-        there = materialize(stored, f"{output}/stage/stored") if stored is not None else None
-        parts = _findings(journal, transitions, fifo, lifecycles, there, rules, stage)
-        found = write_parquet(
-            filter_findings(parts, message_events, lifecycles, window, has_store=there is not None),
-            f"{output}/findings",
-        )
-        lifecycles, events = filter_messages(lifecycles, window), filter_by_time(journal.events, window)
-        told = filter_by_time(transitions, window, "time_ms")
-        places = rank_messages(lifecycles.where(IS_PLACED), SHARD, ORDER_SENT, ORDER_RECEIVED, f"{stage}/order")
-        lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
-        groups = _groups(events, lifecycles, found, places, stage, lost_kinds)
-        tables = _tables(told, lifecycles, found, places, output, rules) | _pool_tables(lifecycles, output)
-        skew_ms = measure_skew(journal.events, transitions)
-    finally:
-        transitions.unpersist()
+    contents = find_contents(journal.events, sums)
+    eventful = select_eventful(message_events, sums) if contents.has_eventful else message_events.limit(0)
+    transitions = materialize(build_transitions(eventful, rules.skew_ms), f"{stage}/transitions")
+    every = union_all(build_lifecycles(transitions), build_simple_lifecycles(sums, message_events, stage))
+    dropped_ms = journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms
+    fates = with_fate(every, find_purges(contents.rare))
+    lifecycles = write_and_hold(with_doubt(fates, contents.rare, dropped_ms), f"{output}/lives")
+    there = materialize(stored, f"{stage}/stored") if stored is not None else None
+    parts = _find_all(journal, contents, transitions, lifecycles, there, rules)
+    if contents.has_fifo:
+        simple = build_simple_transitions(select_eventful(message_events.where("is_fifo"), sums, "left_anti"))
+        parts.append(find_fifo_violations(union_all(simple, transitions), lifecycles, rules.skew_ms))
+    found = _explain(union_all(*parts), journal, contents, lifecycles, there, rules, stage)
+    found = filter_findings(found, message_events, lifecycles, window, has_store=there is not None)
+    found = write_and_hold(found, f"{output}/findings")
+    lifecycles, events = filter_messages(lifecycles, window), filter_by_time(journal.events, window)
+    told = filter_by_time(transitions, window, "time_ms")
+    places = rank_messages(lifecycles.where(IS_PLACED), SHARD, ORDER_SENT, ORDER_RECEIVED, f"{stage}/order")
+    lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
+    groups = _groups(events, lifecycles, found, places, stage, lost_kinds)
+    tables = _tables(told, lifecycles, found, places, output, rules) | _pool_tables(lifecycles, contents, output)
+    skew_ms = measure_skew(journal.events, transitions)
     write_parquet(journal.bad, f"{output}/bad_lines")
     totals = sum_totals(found, lost_kinds, groups["queues"])
     if totals.found and not rules.has_all_nodes:
@@ -179,7 +176,7 @@ def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFram
         totals = replace(totals, lost_older=found.where(is_older).count())
     if window is not None and journal.unread:
         totals = replace(totals, too_old=count_too_old(window, journal.events, there))
-    store = count_reconciled(found, there) if there is not None else None
+    store = count_reconciled(totals, there) if there is not None else None
     publishes = _publish_tables(journal, found, window, output)
     return add_groups(_conclude(journal, totals, rules, tables, store, publishes), groups, output)
 
@@ -202,15 +199,14 @@ def _conclude(
     return Audit(totals, verdict, integrity, tables, store, journal.nodes, *period, window, journal.unread, publishes)
 
 
-def _findings(
+def _find_all(
     journal: Journal,
+    contents: Contents,
     transitions: DataFrame,
-    fifo: DataFrame,
     lifecycles: DataFrame,
     stored: DataFrame | None,
     rules: Rules,
-    stage: str,
-) -> DataFrame:
+) -> list[DataFrame]:
     events = journal.events
     parts = [
         find_duplicates(lifecycles),
@@ -219,21 +215,31 @@ def _findings(
         find_perhaps_ended(lifecycles, stored),
         find_corrupted(lifecycles),
         find_unexpected(lifecycles),
-        find_resurrected(transitions, rules.skew_ms),
-        find_hidden_too_short(transitions, rules.skew_ms),
-        find_fifo_violations(fifo, lifecycles, rules.skew_ms),
+        find_never_stored(contents.rare, lifecycles, stored),
     ]
+    if contents.has_eventful:
+        parts += [find_resurrected(transitions, rules.skew_ms), find_hidden_too_short(transitions, rules.skew_ms)]
     if stored is not None:
         parts.append(reconcile(lifecycles, stored))
-    parts.append(find_never_stored(events, lifecycles, stored))
     if journal.publishes is not None:
         parts.append(find_not_sent(journal.publishes, events, journal.began_ms))
-    found = union_all(*parts)
-    if not events.where(HAS_POPS).isEmpty():
+    return parts
+
+
+def _explain(
+    found: DataFrame,
+    journal: Journal,
+    contents: Contents,
+    lifecycles: DataFrame,
+    stored: DataFrame | None,
+    rules: Rules,
+    stage: str,
+) -> DataFrame:
+    if contents.has_pops:
         found = _with_pops(materialize(found, f"{stage}/before_pops"), journal, lifecycles, stored, rules)
     return drop_explained(
         found,
-        events,
+        contents.rare,
         journal.began_ms,
         skew_ms=rules.skew_ms,
         is_drained=rules.is_drained,
@@ -273,7 +279,7 @@ def _groups(
         called = count_receives(events, ["uid"]) if by == QUEUE else None
         placed = ranked.withColumnRenamed("messages", "placed")
         figures = group_figures(lifecycles, found, by, order=placed, called=called, lost_kinds=lost_kinds)
-        groups[name] = materialize(figures, f"{stage}/{name}")
+        groups[name] = materialize(figures, f"{stage}/{name}") if by == QUEUE else figures
     return groups
 
 
@@ -302,10 +308,10 @@ def _tables(
     }
 
 
-def _pool_tables(lifecycles: DataFrame, output: str) -> dict[str, list[dict[str, Any]]]:
+def _pool_tables(lifecycles: DataFrame, contents: Contents, output: str) -> dict[str, list[dict[str, Any]]]:
     """The pools, and those of their tenants that fared worst. Without pools, no earlier run's tables remain."""
     pooled = lifecycles.where("is_pool")
-    if pooled.isEmpty():
+    if not contents.has_pools or pooled.isEmpty():
         for name in ("pools", "pool_tenants"):
             files.remove(f"{output}/{name}")
         return {"pools": [], "pool_tenants": []}
@@ -329,16 +335,16 @@ def _publish_tables(journal: Journal, found: DataFrame, window: Window | None, o
 
 def sum_totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> Totals:
     """Order is the mean over all queues but pools, weighted by their messages."""
-    counts = [F.coalesce(F.sum(name), F.lit(0)).alias(name) for name in COUNTS]
-    summed = queues.agg(*counts).collect()[0].asDict()
-    kinds = {row["kind"]: row["amount"] for row in found.groupBy("kind").agg(F.sum("amount").alias("amount")).collect()}
-    kinds.pop(Kind.DUPLICATE.value, None)
+    counts = [f"coalesce(sum({name}), 0) AS {name}" for name in COUNTS]
     means = [
-        F.coalesce(F.sum(F.col(name) * F.col("placed")) / F.sum("placed"), F.lit(0.0)).alias(name)
+        f"coalesce(sum({name} * placed) / nullif(sum(placed), 0), 0) AS {name}"
         for name in ("out_of_order", "displacement")
     ]
-    order = queues.where("placed > 0").agg(*means).collect()[0].asDict()
-    return Totals(**summed, **order, found=kinds, lost_twice=twice_in(found, lost_kinds))
+    [summed] = collect_rows(queues.selectExpr(*counts, *means))
+    kinds = {row["kind"]: row["amount"] for row in aggregate(found, ["kind"], "sum(amount) AS amount").collect()}
+    kinds.pop(Kind.DUPLICATE.value, None)
+    lost = sum(kinds.get(kind, 0) for kind in (*lost_kinds, Kind.CORRUPTED))
+    return Totals(**summed, found=kinds, lost_twice=twice_in(found, lost_kinds) if lost > 1 else 0)
 
 
 def twice_in(found: DataFrame, lost_kinds: Sequence[Kind]) -> int:

@@ -35,8 +35,8 @@ def find_resends(lifecycles: DataFrame) -> DataFrame:
     """Findings: messages that repeat an index of their run's sender, because the sender got no answer and retried. They
     are not the queue's duplicates."""
     numbered = lifecycles.where("is_known AND NOT is_arrival AND sender != '' AND index >= 0")
-    first = numbered.groupBy("run", "sender", "index").agg(F.min("address").alias("first"), F.count("*").alias("sends"))
-    again = numbered.join(first.where("sends > 1"), ["run", "sender", "index"]).where("address != first")
+    first = "min(address) OVER (PARTITION BY run, sender, index) AS first"
+    again = numbered.selectExpr("*", first).where("address != first")
     return to_findings(again, Kind.SENT_AGAIN, at_ms=F.col("sent_ms"), detail=F.concat(F.lit("repeats "), "first"))
 
 

@@ -19,8 +19,8 @@ from __future__ import annotations
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.latency import is_received, latency_columns, named_cuts, waited_ms
-from spark_jobs.common.staging import materialize, union_all
+from spark_jobs.checks.latency import IS_RECEIVED, WAITED_MS, latency_columns
+from spark_jobs.common.staging import aggregate, materialize, union_all
 from spark_jobs.journal.tables import QUEUE
 
 BUCKET_MS = 60_000
@@ -30,8 +30,8 @@ _TENANT = ["uid", "tenant"]
 def measure_tenants(lifecycles: DataFrame, stage: str) -> DataFrame:
     """For each queue and `tenant`: `acknowledged`, `received`, the latencies, and `share`. `stage` is a directory for
     intermediate files."""
-    counts = F.count_if("is_known").alias("acknowledged"), F.count_if(is_received()).alias("received")
-    waits = named_cuts(lifecycles.groupBy(*QUEUE, "tenant").agg(*counts, *latency_columns()))
+    counts = "count_if(is_known) AS acknowledged", f"count_if({IS_RECEIVED}) AS received"
+    waits = aggregate(lifecycles, [*QUEUE, "tenant"], *counts, *latency_columns())
     turns = materialize(_find_turns(lifecycles), f"{stage}/turns")
     timeline = materialize(_build_timeline(turns), f"{stage}/timeline")
     at_start = timeline.selectExpr("uid", "ms AS began_ms", "began - ended AS waiting", "ended AS earlier")
@@ -59,9 +59,9 @@ def _find_turns(lifecycles: DataFrame) -> DataFrame:
     """One row per first delivery: `began_ms`, `ended_ms`. The turns of one tenant do not overlap."""
     ended_ms = F.col("first_received_ms")
     backwards = Window.partitionBy(*_TENANT).orderBy(ended_ms.desc(), F.desc("address"))
-    vested_ms = F.min(ended_ms - waited_ms()).over(backwards)
+    vested_ms = F.min(ended_ms - F.expr(WAITED_MS)).over(backwards)
     began_ms = F.greatest(vested_ms, F.lead(ended_ms).over(backwards))
-    return lifecycles.where(is_received()).select(*_TENANT, began_ms.alias("began_ms"), ended_ms.alias("ended_ms"))
+    return lifecycles.where(IS_RECEIVED).select(*_TENANT, began_ms.alias("began_ms"), ended_ms.alias("ended_ms"))
 
 
 def _build_timeline(turns: DataFrame) -> DataFrame:

@@ -57,15 +57,15 @@ _YEAR_10000_MS = 253_402_300_800_000
 
 def is_kind(*kinds: Kind) -> Column:
     """Whether a finding is of one of these kinds."""
-    return F.col("kind").isin([kind.value for kind in kinds])
+    return F.expr(f"kind IN ({', '.join(repr(kind.value) for kind in kinds)})") if kinds else F.lit(False)
 
 
 def to_findings(
-    rows: DataFrame, kind: Kind, *, at_ms: Column, amount: Column | None = None, detail: Column
+    rows: DataFrame, kind: Kind | Column, *, at_ms: Column, amount: Column | None = None, detail: Column
 ) -> DataFrame:
     """The rows, which have queue, tenant, run and address, as findings. `amount`: how often; default 1."""
     return rows.select(
-        F.lit(kind.value).alias("kind"),
+        F.lit(kind).alias("kind"),
         *("account", "queue", "uid", "tenant", "run", "address"),
         at_ms.cast("long").alias("at_ms"),
         (F.lit(1) if amount is None else amount).cast("long").alias("amount"),

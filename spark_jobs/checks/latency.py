@@ -8,55 +8,48 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
 from spark_jobs.checks.window import Window
-from spark_jobs.journal.tables import is_event
+from spark_jobs.common.staging import aggregate
+from spark_jobs.journal.tables import IS_RECEIVE, event_in
 
 HOUR_MS = 3_600_000
 PERCENTILES = {"p50": 0.5, "p90": 0.9, "p95": 0.95, "p99": 0.99, "p999": 0.999}
 ACCURACY = 10_000
 """Percentile ranks are accurate to 1 in 10,000."""
+IS_RECEIVED = "is_known AND deliveries > 0"
+"""Whether a lifecycle has a latency."""
+WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"
+"""The latency of lifecycles that have one."""
 
 
-def latency_columns() -> list[Column]:
-    """Aggregates over lifecycles: `mean`, `cut` (percentiles), `max`; null without any."""
-    latency = F.when(is_received(), waited_ms())
-    cut = F.percentile_approx(latency, list(PERCENTILES.values()), ACCURACY)
-    return [F.avg(latency).alias("mean"), cut.alias("cut"), F.max(latency).alias("max")]
-
-
-def waited_ms() -> Column:
-    """The latency of lifecycles that have one."""
-    return F.greatest(F.lit(0), F.col("first_received_ms") - F.greatest("sent_ms", "visible_ms"))
-
-
-def is_received() -> Column:
-    """Whether a lifecycle has a latency."""
-    return F.col("is_known") & (F.col("deliveries") > 0)
-
-
-def named_cuts(summed: DataFrame) -> DataFrame:
-    """With one column per percentile instead of `cut`."""
-    return summed.withColumns({name: F.col("cut")[place] for place, name in enumerate(PERCENTILES)}).drop("cut")
+def latency_columns() -> list[str]:
+    """Aggregates over lifecycles, as SQL: `mean`, `max` and the percentiles, which Spark computes at once; null without
+    any."""
+    latency = f"if({IS_RECEIVED}, {WAITED_MS}, NULL)"
+    shares = ", ".join(f"{share}D" for share in PERCENTILES.values())
+    cuts = f"percentile_approx({latency}, array({shares}), {ACCURACY})"
+    named = [f"{cuts}[{place}] AS {name}" for place, name in enumerate(PERCENTILES)]
+    return [f"avg({latency}) AS mean", f"max({latency}) AS max", *named]
 
 
 def latencies_over_time(lifecycles: DataFrame, span_ms: int, by: Sequence[str] = ()) -> DataFrame:
-    """For each group and span of first deliveries (`from_ms`): `messages`, `mean`, the percentiles, `max`."""
-    from_ms = (F.floor(F.col("first_received_ms") / span_ms) * span_ms).alias("from_ms")
-    summed = (
-        lifecycles.where(is_received()).groupBy(*by, from_ms).agg(F.count("*").alias("messages"), *latency_columns())
-    )
-    return named_cuts(summed)
+    """For each group and span of first deliveries (`from_ms`): `messages`, `mean`, `max`, the percentiles."""
+    received = _with_span(lifecycles.where(IS_RECEIVED), "first_received_ms", span_ms)
+    return aggregate(received, [*by, "from_ms"], "count(*) AS messages", *latency_columns())
+
+
+def _with_span(rows: DataFrame, time_ms: str, span_ms: int) -> DataFrame:
+    return rows.withColumn("from_ms", F.expr(f"floor({time_ms} / {span_ms}) * {span_ms}"))
 
 
 def distribution(lifecycles: DataFrame) -> DataFrame:
     """`messages` by `below_ms`, the smallest power of two above their latency."""
-    bits = F.when(waited_ms() > 0, F.length(F.bin(waited_ms()))).otherwise(0)
-    below_ms = F.pow(F.lit(2), bits).cast("long").alias("below_ms")
-    return lifecycles.where(is_received()).groupBy(below_ms).agg(F.count("*").alias("messages"))
+    below_ms = F.expr(f"bigint(pow(2, if({WAITED_MS} > 0, length(bin({WAITED_MS})), 0))) AS below_ms")
+    return lifecycles.where(IS_RECEIVED).groupBy(below_ms).agg(F.expr("count(*) AS messages"))
 
 
 _SPANS_MAX = 300
@@ -72,18 +65,10 @@ def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
 def figures_over_time(lifecycles: DataFrame, transitions: DataFrame, places: DataFrame, span_ms: int) -> DataFrame:
     """For each span (`from_ms`): the results of `latencies_over_time` for first deliveries, `again` (later deliveries),
     and the mean `displacement` of messages first delivered in it. Spans without any delivery are omitted."""
-
-    def span(time_ms: str) -> Column:
-        return (F.floor(F.col(time_ms) / span_ms) * span_ms).alias("from_ms")
-
-    again = (
-        transitions.where("is_delivery AND previous_event IS NOT NULL")
-        .groupBy(span("received_ms"))
-        .agg(F.count("*").alias("again"))
-    )
-    displaced = places.groupBy(span("first_received_ms")).agg(
-        F.avg(F.abs(F.col("received") - F.col("sent"))).alias("displacement")
-    )
+    later = _with_span(transitions.where("is_delivery AND previous_event IS NOT NULL"), "received_ms", span_ms)
+    again = aggregate(later, ["from_ms"], "count(*) AS again")
+    first = _with_span(places, "first_received_ms", span_ms)
+    displaced = aggregate(first, ["from_ms"], "avg(abs(received - sent)) AS displacement")
     told = (
         latencies_over_time(lifecycles, span_ms)
         .join(again, "from_ms", "full_outer")
@@ -94,11 +79,11 @@ def figures_over_time(lifecycles: DataFrame, transitions: DataFrame, places: Dat
 
 def count_receives(events: DataFrame, by: Sequence[str]) -> DataFrame:
     """For each group: `receives` (calls answered), `empty` ones, and `given_back` messages."""
-    found = is_event(EventName.RECEIVED, EventName.FROM_STORE) & (F.col("number") == F.col("call"))
-    nothing = F.when(is_event(EventName.RECEIVED_NOTHING), F.col("count")).otherwise(0)
-    summed = events.groupBy(*by).agg(
-        F.count_if(found).alias("found"),
-        F.sum(nothing).alias("empty"),
-        F.count_if(is_event(EventName.GIVEN_BACK)).alias("given_back"),
+    empty = f"sum(if({event_in(EventName.RECEIVED_NOTHING)}, count, 0))"
+    return aggregate(
+        events,
+        by,
+        f"count_if({IS_RECEIVE} AND number = call) + {empty} AS receives",
+        f"{empty} AS empty",
+        f"count_if({event_in(EventName.GIVEN_BACK)}) AS given_back",
     )
-    return summed.select(*by, (F.col("found") + F.col("empty")).alias("receives"), "empty", "given_back")

@@ -11,22 +11,23 @@ of hash, which a small table resolves. The checksum's text is kept only for even
 
 from __future__ import annotations
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
-from spark_jobs.common.staging import broadcast_if_small, materialize
-from spark_jobs.journal.tables import ARRIVED, QUEUE, hide_ms, is_event, with_pool_tenant
+from spark_jobs.common.staging import aggregate, broadcast_if_small, materialize
+from spark_jobs.journal.tables import ARRIVED, HIDE_MS, IS_RECEIVE, QUEUE, event_in, is_event, with_pool_tenant
 
 _LABELS = ["tenant", "run", "sender"]
+_HAS_LABEL = "concat(tenant, run, sender) != ''"
 _LABEL = ["label_1", "label_2"]
 BODY = ["body_1", "body_2"]
 """A 128-bit hash of the checksum that a message was sent with."""
 _CAME = ["came_1", "came_2"]
 _WENT = ["went_1", "went_2"]
 """The same for what was received, and for what was moved."""
-_BEGINS = (EventName.SENT, ARRIVED)
-_RECEIVES = (EventName.RECEIVED, EventName.FROM_STORE)
+_BEGINS = event_in(EventName.SENT, ARRIVED)
+_MOVES = event_in(EventName.MOVED)
 _LIFECYCLE = [
     *("address", *QUEUE, "generation", "is_fifo", "tenant", "sequence", "run", "sender", "index", "is_known"),
     *("is_arrival", *BODY, "md5", "sent_ms", "visible_ms", "deliveries", "first_place", "first_received_ms"),
@@ -42,43 +43,28 @@ _IS_EVENTFUL = (
 )
 
 
-def hashes(names: list[str], *of: Column) -> list[Column]:
-    """Two columns of 64 bits each, with different seeds."""
-    return [F.xxhash64(F.lit(seed), *of).alias(name) for seed, name in enumerate(names)]
+def hashes(names: list[str], of: str, where: str = "true") -> list[str]:
+    """As SQL: two columns of 64 bits each, with different seeds; null unless the condition holds."""
+    return [f"if({where}, xxhash64({seed}, {of}), NULL) AS {name}" for seed, name in enumerate(names)]
 
 
 def summarize_messages(message_events: DataFrame) -> DataFrame:
     """One row of numbers per message; `is_eventful`: the sums do not fully describe it."""
-    begins, receives = is_event(*_BEGINS), is_event(*_RECEIVES)
-    has_label = F.concat(*_LABELS) != ""
-    label = [F.when(has_label, one).alias(name) for one, name in zip(_label_hashes(), _LABEL, strict=True)]
-    numbered = message_events.select("*", *hashes(BODY, F.col("md5")), *label)
-
-    def at_start(name: str) -> Column:
-        return F.coalesce(F.max(F.when(begins, F.col(name))), F.max(name)).alias(name)
-
-    def once(condition: Column, name: str, called: str) -> Column:
-        return F.max(F.when(condition, F.col(name))).alias(called)
-
-    summed = (
-        numbered.where(~is_event(EventName.DOUBTFUL))
-        .groupBy("address")
-        .agg(
-            *[F.max(name).alias(name) for name in ("uid", "is_fifo", "sequence", "index")],
-            *[at_start(name) for name in ("generation", *_LABEL)],
-            *_begin_columns(begins),
-            *_kind_columns(),
-            F.count_if(receives).alias("receives"),
-            F.count_if(is_event(EventName.GIVEN_BACK)).alias("given_back"),
-            F.min(hide_ms()).alias("hide_ms"),
-            once(receives, "receive_number", "receive_number"),
-            once(receives, "received_ms", "received_ms"),
-            *[once(receives, name, came) for name, came in zip(BODY, _CAME, strict=True)],
-            *[once(is_event(EventName.MOVED), name, went) for name, went in zip(BODY, _WENT, strict=True)],
-            *_end_columns(),
-        )
+    numbered = message_events.selectExpr("*", *hashes(BODY, "md5"), *_label_hashes())
+    summed = aggregate(
+        numbered.where(~is_event(EventName.DOUBTFUL)),
+        ["address"],
+        *[f"max({name}) AS {name}" for name in ("uid", "is_fifo", "sequence", "index")],
+        *map(_at_start, ("generation", *_LABEL)),
+        *_common_columns(),
+        f"count_if({IS_RECEIVE}) AS receives",
+        f"count_if({event_in(EventName.GIVEN_BACK)}) AS given_back",
+        f"min({HIDE_MS}) AS hide_ms",
+        *[f"max(if({IS_RECEIVE}, {name}, NULL)) AS {name}" for name in ("receive_number", "received_ms")],
+        *[f"max(if({IS_RECEIVE}, {name}, NULL)) AS {came}" for name, came in zip(BODY, _CAME, strict=True)],
+        *[f"max(if({_MOVES}, {name}, NULL)) AS {went}" for name, went in zip(BODY, _WENT, strict=True)],
     )
-    return summed.withColumn("is_eventful", F.coalesce(F.expr(_IS_EVENTFUL), F.lit(False)))
+    return summed.selectExpr("*", f"coalesce({_IS_EVENTFUL}, false) AS is_eventful")
 
 
 def select_eventful(message_events: DataFrame, sums: DataFrame, how: str = "left_semi") -> DataFrame:
@@ -89,118 +75,89 @@ def select_eventful(message_events: DataFrame, sums: DataFrame, how: str = "left
 def build_lifecycles(transitions: DataFrame) -> DataFrame:
     """Lifecycles of eventful messages. `is_known`: the send or arrival is in the journal. Times in ms; null if it did
     not happen."""
-    begins, delivers = is_event(*_BEGINS), F.col("is_delivery")
-    passes_on = delivers | is_event(EventName.MOVED)
-
-    def at_start(name: str) -> Column:
-        return F.coalesce(F.max(F.when(begins, F.col(name))), F.max(name)).alias(name)
-
-    names = [*QUEUE, "generation", "is_fifo", *_LABELS, "sequence", "index"]
-    return (
-        transitions.where(~is_event(EventName.DOUBTFUL))
-        .select("*", *hashes(BODY, F.col("md5")))
-        .groupBy("address")
-        .agg(
-            *[at_start(name) for name in names],
-            *_begin_columns(begins),
-            *_kind_columns(),
-            F.max(F.when(begins, F.col("md5"))).alias("md5"),
-            F.count_if(delivers).alias("deliveries"),
-            F.min(F.when(delivers, F.col("receive_number"))).alias("first_place"),
-            F.min(F.when(delivers, F.col("received_ms"))).alias("first_received_ms"),
-            F.min(F.when(passes_on, F.col("md5"))).alias("received_md5_min"),
-            F.max(F.when(passes_on, F.col("md5"))).alias("received_md5_max"),
-            *_end_columns(),
-        )
-        .select(*_LIFECYCLE)
-        .transform(with_pool_tenant)
+    summed = aggregate(
+        transitions.where(~is_event(EventName.DOUBTFUL)).selectExpr("*", *hashes(BODY, "md5")),
+        ["address"],
+        *map(_at_start, (*QUEUE, "generation", "is_fifo", *_LABELS, "sequence", "index")),
+        *_common_columns(),
+        f"max(if({_BEGINS}, md5, NULL)) AS md5",
+        "count_if(is_delivery) AS deliveries",
+        "min(if(is_delivery, receive_number, NULL)) AS first_place",
+        "min(if(is_delivery, received_ms, NULL)) AS first_received_ms",
+        f"min(if(is_delivery OR {_MOVES}, md5, NULL)) AS received_md5_min",
+        f"max(if(is_delivery OR {_MOVES}, md5, NULL)) AS received_md5_max",
     )
+    return with_pool_tenant(summed.selectExpr(*_LIFECYCLE))
 
 
 def build_simple_lifecycles(sums: DataFrame, message_events: DataFrame, stage: str) -> DataFrame:
     """Lifecycles of messages that are not eventful. `stage` is a directory for intermediate files."""
-    queues = materialize(message_events.groupBy(*QUEUE).agg(F.lit(1).alias("_")).drop("_"), f"{stage}/names")
-    texts = message_events.select(
-        *[one.alias(name) for one, name in zip(_label_hashes(), _LABEL, strict=True)], *_LABELS
-    )
-    labels = materialize(texts.where(F.concat(*_LABELS) != "").distinct(), f"{stage}/labels")
+    queues = materialize(message_events.select(*QUEUE).distinct(), f"{stage}/names")
+    texts = message_events.where(_HAS_LABEL).select(*_LABELS).distinct()
+    labels = materialize(texts.selectExpr(*_label_hashes(), "*"), f"{stage}/labels")
     told = {
-        "deliveries": F.col("receives"),
-        "first_place": F.col("receive_number"),
-        "first_received_ms": F.col("received_ms"),
-        **{name: F.lit(None).cast("string") for name in ("md5", "received_md5_min", "received_md5_max")},
-        **{name: F.coalesce(name, F.lit("")) for name in _LABELS},
+        "deliveries": "receives",
+        "first_place": "receive_number",
+        "first_received_ms": "received_ms",
+        **dict.fromkeys(("md5", "received_md5_min", "received_md5_max"), "string(NULL)"),
+        **{name: f"coalesce({name}, '')" for name in _LABELS},
     }
     named = sums.where("NOT is_eventful").join(queues, "uid").join(labels, _LABEL, "left")
-    return with_pool_tenant(named.select([told.get(name, F.col(name)).alias(name) for name in _LIFECYCLE]))
+    return with_pool_tenant(named.selectExpr(*[f"{told.get(name, name)} AS {name}" for name in _LIFECYCLE]))
 
 
 def find_purges(events: DataFrame) -> DataFrame:
     """For each queue (`uid`) that was purged or deleted: `purged_below`, the remaining generation; `purged_ms`, when it
     was last purged; and `queue_deleted_ms`; null if it was not."""
-    is_purged, is_deleted = is_event(EventName.PURGED), is_event(EventName.QUEUE_DELETED)
-    return (
-        events.where(is_purged | is_deleted)
-        .groupBy("uid")
-        .agg(
-            F.max(F.when(is_purged, F.col("generation"))).alias("purged_below"),
-            F.max(F.when(is_purged, F.col("at_ms"))).alias("purged_ms"),
-            F.min(F.when(is_deleted, F.col("at_ms"))).alias("queue_deleted_ms"),
-        )
+    is_purged = event_in(EventName.PURGED)
+    return aggregate(
+        events.where(is_event(EventName.PURGED, EventName.QUEUE_DELETED)),
+        ["uid"],
+        f"max(if({is_purged}, generation, NULL)) AS purged_below",
+        f"max(if({is_purged}, at_ms, NULL)) AS purged_ms",
+        f"min(if({is_purged}, NULL, at_ms)) AS queue_deleted_ms",
     )
 
 
 def with_fate(lifecycles: DataFrame, gone: DataFrame) -> DataFrame:
     """Adds `fate`: what ended them, "" = nothing yet, and `ended_ms`: when. `gone` is the result of `find_purges`. A
     message sent more than GONE_MS after its queue was purged or deleted is not ended by that."""
-
-    def went(gone_ms: str) -> Column:
-        return F.coalesce(F.col("sent_ms") <= F.col(gone_ms) + GONE_MS, F.lit(True))
-
-    is_purged = (F.col("generation") < F.col("purged_below")) & went("purged_ms")
-    fate = (
-        F.when(F.col("deleted_ms").isNotNull(), "deleted")
-        .when(F.col("moved_ms").isNotNull(), "moved")
-        .when(F.col("expired_ms").isNotNull(), "expired")
-        .when(is_purged, "purged")
-        .when(F.col("queue_deleted_ms").isNotNull() & went("queue_deleted_ms"), "queue deleted")
-        .otherwise("")
-    )
-    gone_ms = F.when(is_purged, F.col("purged_ms")).otherwise(F.col("queue_deleted_ms"))
-    ended_ms = F.when(fate != "", F.coalesce("deleted_ms", "moved_ms", "expired_ms", gone_ms))
-    joined = lifecycles.join(F.broadcast(gone), "uid", "left").withColumns({"fate": fate, "ended_ms": ended_ms})
-    return joined.drop("purged_below", "purged_ms", "queue_deleted_ms")
+    is_purged = f"generation < purged_below AND coalesce(sent_ms <= purged_ms + {GONE_MS}, true)"
+    is_dropped = f"queue_deleted_ms IS NOT NULL AND coalesce(sent_ms <= queue_deleted_ms + {GONE_MS}, true)"
+    fate = f"""CASE
+        WHEN deleted_ms IS NOT NULL THEN 'deleted'
+        WHEN moved_ms IS NOT NULL THEN 'moved'
+        WHEN expired_ms IS NOT NULL THEN 'expired'
+        WHEN {is_purged} THEN 'purged'
+        WHEN {is_dropped} THEN 'queue deleted'
+        ELSE '' END"""
+    ended_ms = f"coalesce(deleted_ms, moved_ms, expired_ms, if({is_purged}, purged_ms, queue_deleted_ms))"
+    joined = lifecycles.join(F.broadcast(gone), "uid", "left")
+    told = joined.withColumns({"fate": F.expr(fate), "ended_ms": F.expr(f"if({fate} != '', {ended_ms}, NULL)")})
+    return told.drop("purged_below", "purged_ms", "queue_deleted_ms")
 
 
-def _label_hashes() -> list[Column]:
-    return hashes(_LABEL, *map(F.col, _LABELS))
+def _label_hashes() -> list[str]:
+    return hashes(_LABEL, ", ".join(_LABELS), _HAS_LABEL)
 
 
-def _begin_columns(begins: Column) -> list[Column]:
+def _at_start(name: str) -> str:
+    return f"coalesce(max(if({_BEGINS}, {name}, NULL)), max({name})) AS {name}"
+
+
+def _common_columns() -> list[str]:
+    """Aggregates over the events of any message. `is_pool` is by any event, since a queue may become a pool while the
+    message waits; it and `shard` are null in the events of a stream's older state. A pop has deleted its message, even
+    if its node was killed before it recorded that."""
     return [
-        F.max(begins).alias("is_known"),
-        F.max(is_event(ARRIVED)).alias("is_arrival"),
-        *[F.max(F.when(begins, F.col(name))).alias(name) for name in BODY],
-        F.min(F.when(begins, F.col("at_ms"))).alias("sent_ms"),
-        F.max(F.when(begins, F.col("visible_ms"))).alias("visible_ms"),
+        f"max({_BEGINS}) AS is_known",
+        f"max({event_in(ARRIVED)}) AS is_arrival",
+        *[f"max(if({_BEGINS}, {name}, NULL)) AS {name}" for name in (*BODY, "visible_ms")],
+        f"min(if({_BEGINS}, at_ms, NULL)) AS sent_ms",
+        "coalesce(max(is_pool), false) AS is_pool",
+        "coalesce(max(shard), 0) AS shard",
+        f"count_if({IS_RECEIVE} AND is_pop) AS pops",
+        f"min(if({event_in(EventName.DELETED)} OR is_pop, at_ms, NULL)) AS deleted_ms",
+        f"min(if({event_in(EventName.EXPIRED)}, at_ms, NULL)) AS expired_ms",
+        f"min(if({_MOVES}, at_ms, NULL)) AS moved_ms",
     ]
-
-
-def _kind_columns() -> list[Column]:
-    """`is_pool` is by any event, since a queue may become a pool while the message waits. The events of a stream's
-    older state have nulls here."""
-    return [
-        F.coalesce(F.max("is_pool"), F.lit(False)).alias("is_pool"),
-        F.coalesce(F.max("shard"), F.lit(0)).alias("shard"),
-        F.count_if(is_event(*_RECEIVES) & F.col("is_pop")).alias("pops"),
-    ]
-
-
-def _end_columns() -> list[Column]:
-    """A pop has deleted its message, even if its node was killed before it recorded that."""
-    ends = {
-        "deleted_ms": is_event(EventName.DELETED) | F.col("is_pop"),
-        "expired_ms": is_event(EventName.EXPIRED),
-        "moved_ms": is_event(EventName.MOVED),
-    }
-    return [F.min(F.when(is_end, F.col("at_ms"))).alias(name) for name, is_end in ends.items()]

@@ -35,11 +35,9 @@ def find_not_received(lifecycles: DataFrame, asked: DataFrame, skew_ms: int = 0)
     """Findings: acknowledged, never delivered, and not ended otherwise. `asked`: see `find_last_receives`; by a clock
     that may be `skew_ms` ahead of the sender's."""
     waiting = lifecycles.where("is_known AND deliveries = 0 AND fate = ''").join(F.broadcast(asked), "uid", "left")
-    is_due = F.coalesce(F.greatest("sent_ms", "visible_ms") + skew_ms <= F.col("asked_ms"), F.lit(True))
-    return union_all(
-        to_findings(waiting.where(is_due), Kind.NOT_RECEIVED, at_ms=F.col("sent_ms"), detail=F.lit("")),
-        to_findings(waiting.where(~is_due), Kind.NOT_DUE, at_ms=F.col("sent_ms"), detail=F.lit("")),
-    )
+    is_early = f"greatest(sent_ms, visible_ms) + {skew_ms} > asked_ms"
+    kind = F.expr(f"if({is_early}, '{Kind.NOT_DUE}', '{Kind.NOT_RECEIVED}')")
+    return to_findings(waiting, kind, at_ms=F.col("sent_ms"), detail=F.lit(""))
 
 
 def find_last_receives(events: DataFrame) -> DataFrame:

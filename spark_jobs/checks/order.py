@@ -10,7 +10,7 @@ everything after, and the longest subsequences of the parts add up:
     correct place    1 0│2│5 3 4│6         equals the place
     L =              1  +1+  2  +1  = 5
 
-Parts of one message, which are nearly all when order is good, are only counted. Each other part is streamed through
+Parts of one message, which are nearly all when order is good, are in order. Each other part is streamed through
 patience sorting by one task: 4 bytes per pile, so 40 MB for ten million messages in the worst case (the message sent
 first is received last), and a few kB for a random order.
 
@@ -22,7 +22,7 @@ Places are exact, too, and no task sees the whole order:
     - first place of the group                 each group counts from 0
 
 The sorted rows are staged as Parquet together with their places, because repeating a range sort may partition
-differently.
+differently. In a session for small data one task has all rows anyway: places are row numbers, and an order is one part.
 
 The sent place is the order of addresses (in a FIFO queue, of sequence numbers); the received place is the order of
 receive numbers, which come from a counter of the cache and not from a clock. Each shard has an order of its own.
@@ -33,13 +33,14 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from pyspark.sql import Column, DataFrame, Window
 from pyspark.sql import functions as F
 
-from spark_jobs.common.staging import materialize, partition_by, sort_globally
+from spark_jobs.common.staging import aggregate, is_small, materialize, partition_by, sort_globally
 
 _ROW_BITS = 33
 """monotonically_increasing_id: the partition in the high bits, the row within it in the low bits."""
@@ -49,6 +50,13 @@ BUCKET_ROWS = 100_000
 def rank_rows(rows: DataFrame, by: Sequence[str], keys: Sequence[str], name: str, stage: str) -> DataFrame:
     """The rows with column `name`: their place, counted from 0, in the order of `keys` within their group `by`; and
     `{name}_base`: a number unique to the group. `stage` is a directory for intermediate files."""
+    if is_small(rows):
+        group = ", ".join(by)
+        return rows.coalesce(1).selectExpr(
+            "*",
+            f"rank() OVER (ORDER BY {group}) - 1L AS {name}_base",
+            f"row_number() OVER (PARTITION BY {group} ORDER BY {', '.join(keys)}) - 1L AS {name}",
+        )
     order = [*by, *keys]
     numbered = materialize(sort_globally(rows, *order).withColumn("_at", F.monotonically_increasing_id()), stage)
     cut = numbered.withColumn("_part", F.shiftright("_at", _ROW_BITS))
@@ -108,15 +116,17 @@ def rank_messages(
 def measure_order(places: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
     """For each group: `messages`, `longest` (L), `out_of_order` (a rate), `displacement` (in places). `places` is the
     result of `rank_messages`; `stage` is a directory for intermediate files."""
-    totals = places.groupBy(*by, _GROUP).agg(
-        F.count("*").alias("messages"), F.avg(F.abs(F.col("received") - F.col("sent"))).alias("displacement")
-    )
-    longest = _longest(places.select(_GROUP, "sent", "received"), stage)
-    return totals.join(longest, _GROUP).select(
+    totals = aggregate(places, [*by, _GROUP], "count(*) AS messages", "avg(abs(received - sent)) AS displacement")
+    parts = places.selectExpr("*", "0L AS part") if is_small(places) else _split(places, stage)
+    named = parts.selectExpr(f"{_GROUP} AS group", "part", "received", "sent")
+    ordered = partition_by(named, "group", "part").sortWithinPartitions("group", "part", "received")
+    lengths = ordered.mapInArrow(_count_misplaced, "group long, misplaced long").withColumnRenamed("group", _GROUP)
+    summed = totals.join(aggregate(lengths, [_GROUP], "sum(misplaced) AS misplaced"), _GROUP, "left")
+    return summed.selectExpr(
         *by,
         "messages",
-        "longest",
-        ((F.col("messages") - F.col("longest")) / F.col("messages")).alias("out_of_order"),
+        "messages - coalesce(misplaced, 0) AS longest",
+        "coalesce(misplaced, 0) / messages AS out_of_order",
         "displacement",
     )
 
@@ -127,7 +137,7 @@ def measure_order_by(order: DataFrame, messages: DataFrame, by: Sequence[str], s
     `order` is that of whole shards, by SHARD, or of queues, by `uid`; it is reused if each has only one group.
     `messages` have these columns and those named in ORDER_SENT and ORDER_RECEIVED. Counts (runs Spark jobs)."""
     unit = [name for name in SHARD if name in order.columns]
-    parts = messages.groupBy(*unit, *by).agg(F.lit(1).alias("_")).drop("_")
+    parts = messages.select(*dict.fromkeys([*unit, *by])).distinct()
     if parts.count() == order.count():
         ranked = order.join(parts, unit)
     else:
@@ -138,27 +148,19 @@ def measure_order_by(order: DataFrame, messages: DataFrame, by: Sequence[str], s
 
 def average_order(order: DataFrame, by: Sequence[str], *more: Column) -> DataFrame:
     """For each group of rows of `measure_order`: `messages`, `more` aggregates, and the weighted means."""
-    count = F.sum("messages")
-    means = [(F.sum(F.col(name) * F.col("messages")) / count).alias(name) for name in ("out_of_order", "displacement")]
-    return order.groupBy(*by).agg(count.alias("messages"), *more, *means)
+    means = [F.expr(f"sum({name} * messages) / sum(messages) AS {name}") for name in ("out_of_order", "displacement")]
+    return order.groupBy(*by).agg(F.expr("sum(messages) AS messages"), *more, *means)
 
 
-def _longest(places: DataFrame, stage: str) -> DataFrame:
-    """`longest` by group."""
-    before = running_max(places, [_GROUP], "received", F.col("sent"), is_own_included=False)
-    is_start = F.col("running") == F.col("received") - 1
-    is_alone = is_start & (F.col("sent") == F.col("received"))
-    marked = before.select(_GROUP, "sent", "received", is_start.alias("is_start"), is_alone.alias("is_alone"))
-    marked = materialize(marked, f"{stage}/parts")
-    alone = marked.groupBy(_GROUP).agg(F.count_if("is_alone").alias("alone"))
-    start = F.when(F.col("is_start"), F.col("received"))
-    parts = running_max(marked.where("NOT is_alone"), [_GROUP], "received", start, is_own_included=True)
-    named = parts.select(F.col(_GROUP).alias("group"), F.col("running").alias("part"), "received", "sent")
-    ordered = partition_by(named, "group", "part").sortWithinPartitions("group", "part", "received")
-    lengths = ordered.mapInArrow(_lengths, "group long, length long")
-    tangled = lengths.groupBy(F.col("group").alias(_GROUP)).agg(F.sum("length").alias("tangled"))
-    longest = F.col("alone") + F.coalesce("tangled", F.lit(0))
-    return alone.join(tangled, _GROUP, "left").select(_GROUP, longest.alias("longest"))
+def _split(places: DataFrame, stage: str) -> DataFrame:
+    """The places in parts of several messages, with `part`: the received place at which theirs begins."""
+    before = running_max(
+        places.select(_GROUP, "sent", "received"), [_GROUP], "received", F.col("sent"), is_own_included=False
+    )
+    marked = before.selectExpr(_GROUP, "sent", "received", "running = received - 1 AS is_start")
+    tangled = materialize(marked.where("NOT (is_start AND sent = received)"), f"{stage}/parts")
+    start = F.expr("if(is_start, received, NULL)")
+    return running_max(tangled, [_GROUP], "received", start, is_own_included=True).withColumnRenamed("running", "part")
 
 
 class PatienceSort:
@@ -180,25 +182,23 @@ class PatienceSort:
         return len(self._tops)
 
 
-def _lengths(batches: Iterable[pa.RecordBatch]) -> Iterable[pa.RecordBatch]:
-    """One row per part that ends in this task: its group and the length of its longest subsequence."""
+def _count_misplaced(batches: Iterable[pa.RecordBatch]) -> Iterable[pa.RecordBatch]:
+    """One row per group in this task: how many messages are outside the longest subsequences of their parts."""
     import pyarrow as pa
 
-    def told(group: int, length: int) -> pa.RecordBatch:
-        return pa.RecordBatch.from_pydict({"group": [group], "length": [length]})
-
+    misplaced: Counter[int] = Counter()
     piles, present = PatienceSort(), None
     for batch in batches:
         columns = batch.to_pydict()
         keys = list(zip(columns["group"], columns["part"], strict=True))
         for first, end in _runs(keys):
             if keys[first] != present:
-                if present is not None:
-                    yield told(present[0], len(piles))
                 piles, present = PatienceSort(), keys[first]
+            before = len(piles)
             piles.add(columns["sent"][first:end])
-    if present is not None:
-        yield told(present[0], len(piles))
+            misplaced[keys[first][0]] += end - first - (len(piles) - before)
+    if misplaced:
+        yield pa.RecordBatch.from_pydict({"group": list(misplaced), "misplaced": list(misplaced.values())})
 
 
 def _runs(keys: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:

@@ -16,9 +16,8 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.findings import Kind, to_findings
+from spark_jobs.checks.findings import Kind, Totals, to_findings
 from spark_jobs.checks.lifecycles import BODY, hashes
-from spark_jobs.common.staging import union_all
 
 _STORED = ["stored_1", "stored_2"]
 
@@ -36,37 +35,28 @@ class Reconciled:
 
 def reconcile(lifecycles: DataFrame, stored: DataFrame) -> DataFrame:
     """Findings LOST, ORPHAN, STILL_STORED, STORED_CORRUPTED. `stored`: see `spark_jobs.stores.sqlite`."""
-    bodies = hashes(_STORED, F.col("md5"))
-    there = stored.select("address", *bodies, F.col("uid").alias("stored_uid"))
+    there = stored.selectExpr("address", *hashes(_STORED, "md5"), "uid AS stored_uid", "true AS is_stored")
     both = lifecycles.join(there, "address", "full_outer")
-    is_stored, ended = F.col("stored_uid").isNotNull(), F.coalesce(F.col("fate") != "", F.lit(False))
-    is_known, is_received = F.coalesce("is_known", F.lit(False)), F.coalesce(F.col("deliveries") > 0, F.lit(False))
-    differs = (F.col(_STORED[0]) != F.col(BODY[0])) | (F.col(_STORED[1]) != F.col(BODY[1]))
-    is_sure = F.col("may_have_ended") == ""
-    rows = [
-        (Kind.LOST, (is_known | is_received) & ~ended & ~is_stored & is_sure),
-        (Kind.ORPHAN, is_stored & F.col("is_known").isNull()),
-        (Kind.STILL_STORED, is_stored & ended),
-        (Kind.STORED_CORRUPTED, is_stored & differs),
-    ]
-    named = both.withColumn("uid", F.coalesce("uid", "stored_uid"))
-    fate = F.coalesce("fate", F.lit(""))
-    details = {Kind.LOST: F.when(is_known, "").otherwise("received, but its send is not recorded")}
-    times = {Kind.STILL_STORED: F.col("ended_ms"), Kind.LOST: F.coalesce("sent_ms", "first_received_ms")}
-    parts = [
-        to_findings(named.where(wrong), kind, at_ms=times.get(kind, F.col("sent_ms")), detail=details.get(kind, fate))
-        for kind, wrong in rows
-    ]
-    return union_all(*parts)
+    wrong = {
+        Kind.LOST: "is_stored IS NULL AND (is_known OR deliveries > 0) AND fate = '' AND may_have_ended = ''",
+        Kind.ORPHAN: "is_stored AND is_known IS NULL",
+        Kind.STILL_STORED: "is_stored AND fate != ''",
+        Kind.STORED_CORRUPTED: f"{_STORED[0]} != {BODY[0]} OR {_STORED[1]} != {BODY[1]}",
+    }
+    kinds = ", ".join(f"if({condition}, '{kind}', NULL)" for kind, condition in wrong.items())
+    named = both.withColumns({"uid": F.coalesce("uid", "stored_uid"), "kind": F.expr(f"explode(array({kinds}))")})
+    at_ms = f"""CASE kind WHEN '{Kind.LOST}' THEN coalesce(sent_ms, first_received_ms)
+        WHEN '{Kind.STILL_STORED}' THEN ended_ms ELSE sent_ms END"""
+    detail = f"if(kind = '{Kind.LOST}' AND NOT is_known, 'received, but its send is not recorded', coalesce(fate, ''))"
+    return to_findings(named.where("kind IS NOT NULL"), F.col("kind"), at_ms=F.expr(at_ms), detail=F.expr(detail))
 
 
-def count_reconciled(found: DataFrame, stored: DataFrame) -> Reconciled:
-    """The counts, from findings."""
-    kinds = {row["kind"]: row["count"] for row in found.groupBy("kind").count().collect()}
+def count_reconciled(totals: Totals, stored: DataFrame) -> Reconciled:
+    """Counts the stored messages; the other counts are those of the findings."""
     return Reconciled(
         stored=stored.count(),
-        lost=kinds.get(Kind.LOST.value, 0),
-        orphans=kinds.get(Kind.ORPHAN.value, 0),
-        still_stored=kinds.get(Kind.STILL_STORED.value, 0),
-        corrupted=kinds.get(Kind.STORED_CORRUPTED.value, 0),
+        lost=totals.of(Kind.LOST),
+        orphans=totals.of(Kind.ORPHAN),
+        still_stored=totals.of(Kind.STILL_STORED),
+        corrupted=totals.of(Kind.STORED_CORRUPTED),
     )

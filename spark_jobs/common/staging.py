@@ -5,7 +5,7 @@ Columns with few repeated values are written without a dictionary: Parquet would
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import reduce
 from typing import Any
 
@@ -31,23 +31,40 @@ def write_parquet(rows: DataFrame, path: str) -> DataFrame:
 def materialize(rows: DataFrame, path: str) -> DataFrame:
     """The same rows, computed once for further use: read from `path`, or, if a shuffle has one partition, held by Spark
     until nothing refers to them."""
-    return coalesce_if_small(rows.localCheckpoint()) if _is_small(rows) else write_parquet(rows, path)
+    return hold_if_small(rows) if is_small(rows) else write_parquet(rows, path)
+
+
+def write_and_hold(rows: DataFrame, path: str) -> DataFrame:
+    """As `write_parquet`, for rows that many queries read: few rows are held, since opening a file costs more."""
+    held = hold_if_small(rows)
+    written = write_parquet(held, path)
+    return held if is_small(rows) else written
+
+
+def hold_if_small(rows: DataFrame) -> DataFrame:
+    """The same rows; if they are few, computed now, so that their plan is not part of each query that reads them."""
+    return rows.localCheckpoint().coalesce(1) if is_small(rows) else rows
+
+
+def aggregate(rows: DataFrame, by: Sequence[str], *columns: str) -> DataFrame:
+    """One row per group with these aggregates. They are SQL, since each node of a Column costs calls to the JVM."""
+    return rows.groupBy(*by).agg(*map(F.expr, columns))
 
 
 def coalesce_if_small(rows: DataFrame) -> DataFrame:
     """The same rows; in one partition if a shuffle has one too (`spark_jobs.common.session.SMALL`): then joins and
     aggregations need no shuffle, which costs more than the work on few rows."""
-    return rows.coalesce(1) if _is_small(rows) else rows
+    return rows.coalesce(1) if is_small(rows) else rows
 
 
 def partition_by(rows: DataFrame, *names: str) -> DataFrame:
     """The same rows; those with equal values in these columns are in the same partition."""
-    return rows.coalesce(1) if _is_small(rows) else rows.repartition(*names)
+    return rows.coalesce(1) if is_small(rows) else rows.repartition(*names)
 
 
 def sort_globally(rows: DataFrame, *names: str) -> DataFrame:
     """The same rows, sorted by these columns across all partitions."""
-    parts = rows.coalesce(1) if _is_small(rows) else rows.repartitionByRange(*names)
+    parts = rows.coalesce(1) if is_small(rows) else rows.repartitionByRange(*names)
     return parts.sortWithinPartitions(*names)
 
 
@@ -72,8 +89,9 @@ def local_frame(spark: SparkSession, rows: Iterable[tuple[Any, ...]], schema: st
 def broadcast_if_small(rows: DataFrame) -> DataFrame:
     """The same rows; marked for a broadcast join if they are few, which spares a shuffle. Counts them, unless nothing
     is shuffled anyway."""
-    return F.broadcast(rows) if not _is_small(rows) and rows.count() <= _SMALL_MAX else rows
+    return F.broadcast(rows) if not is_small(rows) and rows.count() <= _SMALL_MAX else rows
 
 
-def _is_small(rows: DataFrame) -> bool:
+def is_small(rows: DataFrame) -> bool:
+    """Whether their session is one for small data, in which planning a query costs more than running it."""
     return rows.sparkSession.conf.get("spark.sql.shuffle.partitions") == "1"

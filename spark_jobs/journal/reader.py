@@ -23,7 +23,7 @@ from spark_jobs.common.staging import materialize, union_all
 from spark_jobs.journal.files import RECORDER_EVENTS, copy_open_files, find_hidden_files, mark_torn
 from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity
 from spark_jobs.journal.pruning import SkippedFiles, TimeRange, modified_ms, prune_files
-from spark_jobs.journal.tables import CORRUPT, DEFAULTS, EVENT_NAMES, FIELDS, REQUIRED, is_event, text_schema
+from spark_jobs.journal.tables import CORRUPT, DEFAULTS, EVENT_NAMES, FIELDS, REQUIRED, event_in, is_event, text_schema
 
 _FILES = "*.{jsonl.gz,jsonl.open,jsonl}"
 """The last pattern matches files that somebody has decompressed."""
@@ -151,47 +151,41 @@ def parse_lines(raw: DataFrame) -> DataFrame:
     on its first event), is_bad."""
     raw = raw.select("value", _path_of_rows().alias("path"))
     parse = F.from_json("value", text_schema(), {"columnNameOfCorruptRecord": CORRUPT, "mode": "PERMISSIVE"})
-    lines = raw.withColumn("line", parse).withColumn("is_bad", _is_bad())
-    is_ours = ~F.col("is_bad") & (F.col("line.v") == VERSION)
-    rows = lines.select(
+    lines = raw.withColumn("line", parse).withColumn("is_bad", F.expr(_is_bad()))
+    rows = lines.selectExpr(
         "line",
         "path",
-        F.when(F.col("is_bad"), F.col("value")).alias("text"),
-        F.crc32(F.col("value").cast("binary")).alias("crc"),
+        "if(is_bad, value, NULL) AS text",
+        "crc32(binary(value)) AS crc",
         "is_bad",
-        F.posexplode_outer(F.when(is_ours, F.col("line.number"))).alias("place", "number"),
+        f"posexplode_outer(if(NOT is_bad AND line.v = {VERSION}, line.number, NULL)) AS (place, number)",
     )
-    return rows.select(
-        *[_value_of(name) for name in FIELDS if name != "counts"],
+    return rows.selectExpr(
+        *[f"{_value_of(name)} AS {name}" for name in FIELDS if name != "counts"],
         "path",
         "text",
-        F.when(F.coalesce(F.col("place"), F.lit(0)) == 0, F.col("crc")).alias("crc"),
+        "if(coalesce(place, 0) = 0, crc, NULL) AS crc",
         "is_bad",
     )
 
 
-def _is_bad() -> Column:
+def _is_bad() -> str:
     """Whether `line` is invalid: it lacks even the head, or, in this version, has fields outside the schema, an unknown
     kind, or columns that are missing or of unequal length."""
-    size = F.size("line.number")
-    has_head = F.lit(True)
-    is_whole = F.col(f"line.{CORRUPT}").isNull() & F.col("line.event").isin(EVENT_NAMES) & (size > 0)
-    for name in REQUIRED:
-        if name in COLUMNS:
-            is_whole &= F.array_contains(f"line.{name}", -1).isNotNull()
-        else:
-            has_head &= F.col(f"line.{name}").isNotNull()
-    for name in COLUMNS:
-        is_whole &= F.col(f"line.{name}").isNull() | F.size(f"line.{name}").isin(F.lit(1), size)
-    return ~(has_head & ((F.col("line.v") != VERSION) | F.coalesce(is_whole, F.lit(False))))
+    head = [f"line.{name} IS NOT NULL" for name in REQUIRED if name not in COLUMNS]
+    whole = [
+        f"line.{CORRUPT} IS NULL AND line.{event_in(*EVENT_NAMES)} AND size(line.number) > 0",
+        *[f"array_contains(line.{name}, -1) IS NOT NULL" for name in REQUIRED if name in COLUMNS],
+        *[f"(line.{name} IS NULL OR size(line.{name}) IN (1, size(line.number)))" for name in COLUMNS],
+    ]
+    return f"NOT ({' AND '.join(head)} AND (line.v != {VERSION} OR coalesce({' AND '.join(whole)}, false)))"
 
 
-def _value_of(name: str) -> Column:
+def _value_of(name: str) -> str:
     """The value of the event at `place`; a column with one value applies to every event."""
     if name == "number":
-        return F.col(name)
-    value = F.col(f"line.{name}")
-    return (F.get(value, F.least(F.col("place"), F.size(value) - 1)) if name in COLUMNS else value).alias(name)
+        return name
+    return f"get(line.{name}, least(place, size(line.{name}) - 1))" if name in COLUMNS else f"line.{name}"
 
 
 def check_versions(lines: DataFrame) -> None:

@@ -18,7 +18,7 @@ can't diverge.
 from __future__ import annotations
 
 import msgspec
-from pyspark.sql import Column, DataFrame, Window
+from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 from pyspark.sql.types import (
     ArrayType,
@@ -84,8 +84,6 @@ _KINDS = [
     EventName.EXPIRED,
     EventName.MOVED,
 ]
-_BY = ("node", "incarnation")
-_RECEIVES = [EventName.RECEIVED.value, EventName.FROM_STORE.value]
 _EVENT_COLUMNS = [
     *("address", "event", "node", "incarnation", "number", "at_ms", *QUEUE, "generation", "is_fifo", "tenant"),
     *("sequence", "md5", "bytes", "message_id", "sent_ms", "visible_ms", "begun_ms", "run", "sender", "index"),
@@ -100,34 +98,43 @@ def message_event_schema() -> StructType:
     return StructType([fields[name] for name in _EVENT_COLUMNS])
 
 
+def event_in(*names: EventName | str) -> str:
+    """Whether a row is one of these events, as SQL."""
+    return f"event IN ({', '.join(repr(str(name)) for name in names)})"
+
+
 def is_event(*names: EventName | str) -> Column:
-    """Whether a row is one of these events."""
-    return F.col("event").isin([str(name) for name in names])
+    """The same as a column."""
+    return F.expr(event_in(*names))
+
+
+IS_RECEIVE = event_in(EventName.RECEIVED, EventName.FROM_STORE)
+_IS_HIDE = event_in(EventName.HIDDEN)
+HIDE_MS = f"if({_IS_HIDE}, greatest(least(at_ms, hidden_until_ms), received_ms), NULL)"
+"""When a visibility change takes effect, but never before its receive, whatever the clocks; null on other rows."""
 
 
 def select_message_events(events: DataFrame) -> DataFrame:
     """Events of messages, plus the arrival of moved messages in the other queue. A doubtful outcome says only that the
     message may no longer hold up its FIFO group."""
     is_doubt = is_event(EventName.DOUBTFUL) & F.col("is_fifo")
-    own = events.where(is_event(*_KINDS, EventName.GIVEN_BACK) | is_doubt).select(*_EVENT_COLUMNS)
+    own = events.where(is_event(*_KINDS, EventName.GIVEN_BACK) | is_doubt).selectExpr(*_EVENT_COLUMNS)
     return union_all(with_pool_tenant(own), select_arrivals(events))
 
 
 def with_pool_tenant(rows: DataFrame) -> DataFrame:
     """In rows of pools, replaces the zone in `tenant` by the zone's tenant (`cqs.pool.tenant_of`)."""
-    tenant = F.when(F.col("is_pool"), F.substring_index("tenant", "/", 1)).otherwise(F.col("tenant"))
-    return rows.withColumn("tenant", tenant)
+    return rows.withColumn("tenant", F.expr("if(is_pool, substring_index(tenant, '/', 1), tenant)"))
 
 
 def build_simple_transitions(message_events: DataFrame) -> DataFrame:
     """Transitions of messages that were received at most once, without the state from previous transitions."""
-    nothing = {"previous_until_ms": "long", "previous_event": "string"}
-    nothing |= {"deleted_before_ms": "long", "stepped_ms": "long"}
-    return (
-        with_time(message_events.where(~is_event(EventName.GIVEN_BACK)))
-        .withColumn("is_delivery", F.col("event").isin(_RECEIVES))
-        .withColumn("is_replay", F.lit(False))
-        .withColumns({name: F.lit(None).cast(kind) for name, kind in nothing.items()})
+    return with_time(message_events.where(~is_event(EventName.GIVEN_BACK))).selectExpr(
+        "*",
+        f"{IS_RECEIVE} AS is_delivery",
+        "false AS is_replay",
+        "string(NULL) AS previous_event",
+        *[f"bigint(NULL) AS {name}" for name in ("previous_until_ms", "deleted_before_ms", "stepped_ms")],
     )
 
 
@@ -139,56 +146,50 @@ def build_transitions(message_events: DataFrame, skew_ms: int = 0) -> DataFrame:
     given_back = message_events.where(is_event(EventName.GIVEN_BACK)).select("address", "receive_number").distinct()
     own = message_events.where(~is_event(EventName.GIVEN_BACK))
     timed = with_time(own.join(given_back, ["address", "receive_number"], "left_anti"))
-    is_gone = is_event(EventName.DELETED, EventName.MOVED)
-    hides, receives = is_event(EventName.HIDDEN), F.col("event").isin(_RECEIVES)
-    by_message = Window.partitionBy("address")
-    in_time = by_message.orderBy("time_ms", "receive_number", "at_ms", "number")
-    before = in_time.rowsBetween(Window.unboundedPreceding, -1)
-    about_now = by_message.orderBy("time_ms").rangeBetween(-skew_ms, skew_ms)
-    shows = hides & (F.col("hidden_until_ms") <= F.col("at_ms"))
-    is_shown_now = receives & F.max(shows).over(about_now)
-    until_ms = F.last(F.when(hides | receives, F.col("hidden_until_ms")), ignorenulls=True).over(before)
-    number = F.last(F.when(receives, F.col("receive_number")), ignorenulls=True).over(before)
-    gone = F.min(F.when(is_gone, F.struct("at_ms", *_BY, "number"))).over(before)
-    is_told_first = F.col("number") < gone["number"]
-    for name in _BY:
-        is_told_first &= F.col(name) == gone[name]
-    is_replay = F.coalesce(receives & (number == F.col("receive_number")), F.lit(False))
-    return timed.select(
-        *[F.max(name).over(by_message).alias(name) if name == "run" else name for name in _EVENT_COLUMNS],
-        "time_ms",
-        (receives & ~is_replay).alias("is_delivery"),
-        is_replay.alias("is_replay"),
-        F.when(is_shown_now, F.col("time_ms")).otherwise(until_ms).alias("previous_until_ms"),
-        F.last(F.when(hides | receives, F.col("event")), ignorenulls=True).over(before).alias("previous_event"),
-        gone["at_ms"].alias("deleted_before_ms"),
-        F.when(receives & is_told_first, F.col("received_ms") - gone["at_ms"]).alias("stepped_ms"),
+    in_time = "PARTITION BY address ORDER BY time_ms, receive_number, at_ms, number"
+    before = f"OVER ({in_time} ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)"
+    about_now = (
+        f"OVER (PARTITION BY address ORDER BY time_ms RANGE BETWEEN {skew_ms} PRECEDING AND {skew_ms} FOLLOWING)"
     )
-
-
-def hide_ms() -> Column:
-    """When a visibility change takes effect, but never before its receive, whatever the clocks; null on other rows."""
-    return F.when(is_event(EventName.HIDDEN), F.greatest(F.least("at_ms", "hidden_until_ms"), "received_ms"))
+    hides, is_gone = f"{_IS_HIDE} OR {IS_RECEIVE}", event_in(EventName.DELETED, EventName.MOVED)
+    stated = timed.selectExpr(
+        "*",
+        "max(run) OVER (PARTITION BY address) AS sent_run",
+        f"max({_IS_HIDE} AND hidden_until_ms <= at_ms) {about_now} AS is_shown_now",
+        f"last(if({hides}, hidden_until_ms, NULL), true) {before} AS until_ms",
+        f"last(if({hides}, event, NULL), true) {before} AS previous_event",
+        f"last(if({IS_RECEIVE}, receive_number, NULL), true) {before} AS previous_number",
+        f"min(if({is_gone}, struct(at_ms, node, incarnation, number), NULL)) {before} AS gone",
+    )
+    is_replay = f"coalesce({IS_RECEIVE} AND previous_number = receive_number, false)"
+    is_told_first = "node = gone.node AND incarnation = gone.incarnation AND number < gone.number"
+    return stated.selectExpr(
+        *["sent_run AS run" if name == "run" else name for name in _EVENT_COLUMNS],
+        "time_ms",
+        f"{IS_RECEIVE} AND NOT {is_replay} AS is_delivery",
+        f"{is_replay} AS is_replay",
+        f"if({IS_RECEIVE} AND is_shown_now, time_ms, until_ms) AS previous_until_ms",
+        "previous_event",
+        "gone.at_ms AS deleted_before_ms",
+        f"if({IS_RECEIVE} AND {is_told_first}, received_ms - gone.at_ms, NULL) AS stepped_ms",
+    )
 
 
 def with_time(message_events: DataFrame) -> DataFrame:
     """Adds `time_ms`: when each event happened."""
-    asked_ms = F.coalesce(hide_ms(), F.when(F.col("event").isin(_RECEIVES), F.col("received_ms")))
-    return message_events.withColumn("time_ms", F.coalesce(asked_ms, F.col("at_ms")))
+    return message_events.withColumn(
+        "time_ms", F.expr(f"coalesce({HIDE_MS}, if({IS_RECEIVE}, received_ms, NULL), at_ms)")
+    )
 
 
 def select_arrivals(events: DataFrame) -> DataFrame:
     """The arrivals of moved messages in the other queue. Only their later events tell whether that is a pool."""
     moved = events.where(is_event(EventName.MOVED))
     renamed = {
-        "event": F.lit(ARRIVED),
-        "address": F.col("to_address"),
-        "queue": F.col("to_queue"),
-        "uid": F.col("to_uid"),
-        "generation": F.col("to_generation"),
-        "shard": F.col("to_shard"),
-        "is_fifo": F.col("sequence") > 0,
-        "is_pool": F.lit(False),
-        "receive_number": F.lit(0).cast("long"),
+        "event": f"'{ARRIVED}'",
+        **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},
+        "is_fifo": "sequence > 0",
+        "is_pool": "false",
+        "receive_number": "0L",
     }
-    return moved.select([renamed.get(name, F.col(name)).alias(name) for name in _EVENT_COLUMNS])
+    return moved.selectExpr(*[f"{renamed.get(name, name)} AS {name}" for name in _EVENT_COLUMNS])

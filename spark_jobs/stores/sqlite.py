@@ -10,7 +10,6 @@ import hashlib
 import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import closing
-from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,6 +17,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 from cqs.events import address_text
 from spark_jobs.common.errors import JobError
+from spark_jobs.common.staging import coalesce_if_small, local_frame
 from spark_jobs.journal.files import is_locked
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
 
@@ -53,18 +53,18 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
             living = [(uid, generation, str(text).startswith(WRAPPED)) for uid, generation, text in defined]
     except sqlite3.Error as error:
         raise NoStore(f"{path} can't be read: {error}.") from error
-    queues = spark.createDataFrame(living, "uid long, generation long, is_wrapped boolean")
+    queues = local_frame(spark, living, "uid long, generation long, is_wrapped boolean")
     low, high = low or 0, (high or 0) + 1
     edges = [low + (high - low) * part // tasks for part in range(tasks + 1)]
-    ranges = spark.createDataFrame(list(pairwise(edges)), "first long, end long").repartition(tasks)
+    parts = coalesce_if_small(spark.range(tasks, numPartitions=tasks))
     name = str(path.absolute())
 
     def run(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:
-            for row in batch.to_pylist():
-                yield from _read(name, row["first"], row["end"])
+            for part in batch["id"].to_pylist():
+                yield from _read(name, edges[part], edges[part + 1])
 
-    return assign_to_queues(ranges.mapInArrow(run, _SCHEMA), queues)
+    return assign_to_queues(parts.mapInArrow(run, _SCHEMA), queues)
 
 
 def find_database(data_dir: str, *, is_running: bool = False) -> Path:

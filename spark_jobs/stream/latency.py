@@ -8,7 +8,7 @@ from __future__ import annotations
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.latency import HOUR_MS, PERCENTILES, is_received, waited_ms
+from spark_jobs.checks.latency import HOUR_MS, IS_RECEIVED, PERCENTILES, WAITED_MS
 from spark_jobs.common.staging import union_all
 from spark_jobs.journal.tables import QUEUE
 from spark_jobs.stream.state import is_share
@@ -20,13 +20,11 @@ LATENCIES = "account string, queue string, uid long, from_ms long, latency_ms lo
 
 def count_latencies(lifecycles: DataFrame) -> DataFrame:
     """As LATENCIES, plus `is_closed`, which the lifecycles have."""
-    latency = waited_ms()
+    latency = F.expr(WAITED_MS)
     step = F.pow(F.lit(2), F.greatest(F.lit(0), F.length(F.bin(latency)) - _EXACT_BITS)).cast("long")
     from_ms = (F.floor(F.col("first_received_ms") / HOUR_MS) * HOUR_MS).alias("from_ms")
     cut = (F.floor(latency / step) * step).alias("latency_ms")
-    return (
-        lifecycles.where(is_received()).groupBy(*QUEUE, "is_closed", from_ms, cut).agg(F.count("*").alias("messages"))
-    )
+    return lifecycles.where(IS_RECEIVED).groupBy(*QUEUE, "is_closed", from_ms, cut).agg(F.count("*").alias("messages"))
 
 
 def add_latencies(before: DataFrame, new: DataFrame, latest_ms: int) -> DataFrame:

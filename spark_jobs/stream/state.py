@@ -41,8 +41,8 @@ from spark_jobs.checks.deliveries import (
     redelivery_reason,
 )
 from spark_jobs.checks.findings import Kind
-from spark_jobs.checks.groups import column_name, fate_columns
-from spark_jobs.checks.latency import is_received, waited_ms
+from spark_jobs.checks.groups import FATES, column_name
+from spark_jobs.checks.latency import IS_RECEIVED, WAITED_MS
 from spark_jobs.checks.loss import is_corrupted, sent_at_ms
 from spark_jobs.checks.pops import IS_POPPED_TWICE
 from spark_jobs.common.staging import local_frame, union_all
@@ -94,13 +94,13 @@ def count_totals(lifecycles: DataFrame, transitions: DataFrame, skew_ms: int) ->
     before, or is not in the journal."""
     by, known = [*QUEUE, "is_closed"], F.col("is_known")
     of_lifecycles = lifecycles.groupBy(*by).agg(
-        *fate_columns(),
+        *map(F.expr, FATES),
         F.count_if(known & (F.col("deliveries") == 0) & (F.col("fate") == "")).alias("waiting"),
         F.count_if(is_corrupted()).alias("corrupted"),
         F.count_if(F.expr(IS_POPPED_TWICE)).alias("popped_twice"),
         F.count_if(~known & F.col("is_closed")).alias("late"),
-        _sum(F.when(is_received(), waited_ms())).alias("latency_sum"),
-        F.max(F.when(is_received(), waited_ms())).alias(MOST),
+        _sum(F.expr(f"if({IS_RECEIVED}, {WAITED_MS}, NULL)")).alias("latency_sum"),
+        F.max(F.expr(f"if({IS_RECEIVED}, {WAITED_MS}, NULL)")).alias(MOST),
     )
     of_transitions = transitions.groupBy(*by).agg(
         F.count_if(is_resurrected(skew_ms)).alias("resurrected"),
