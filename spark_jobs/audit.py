@@ -73,6 +73,10 @@ from spark_jobs.journal.tables import QUEUE, build_simple_transitions, build_tra
 
 ROWS_SHOWN = 1_000
 """Maximum number of groups in the JSON; the Parquet beside it has all of them."""
+OUTPUT_TABLES = (
+    *(*GROUPS, *TABLES, "spans", "latencies", "redeliveries"),
+    *("pools", "pool_tenants", "lives", "findings", "bad_lines"),
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,7 @@ from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 
-from spark_jobs.audit import Audit, Rules, audit
+from spark_jobs.audit import OUTPUT_TABLES, Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_figures, format_verdict_line
 from spark_jobs.clients.audit import audit_clients
 from spark_jobs.clients.differences import can_compare, compare_views
@@ -122,10 +122,11 @@ def _plan(options: argparse.Namespace, command: str) -> Run:
 
 
 def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
-    """Returns the figures to compare with, and removes what an earlier run has left that this one may not replace."""
+    """Returns the figures to compare with, and removes the tables of an earlier run, which had perhaps other views."""
     before = prepare_output(options.output, options.compare)
-    for name in ("differences", "clients"):
-        files.remove(f"{options.output}/{name}")
+    for table in (f"{options.output}/{name}" for name in (*OUTPUT_TABLES, "differences")):
+        if files.exists(f"{table}/_SUCCESS"):
+            files.remove(table)
     return before
 
 
@@ -236,6 +237,13 @@ def _start_servers(options: argparse.Namespace) -> AbstractContextManager[Target
 
 
 def _run_load(spark: SparkSession, run: Run, target: Target) -> None:
+    """A server that fails is told in one line, without the stack trace that Spark logs for its task."""
+    spark.sparkContext.setLogLevel("OFF")
+    _replay(spark, run, target)
+    spark.sparkContext.setLogLevel("ERROR")
+
+
+def _replay(spark: SparkSession, run: Run, target: Target) -> None:
     where = " and ".join(target.endpoints)
     if run.workload is not None:
         cut = f" (cut from {run.uncut}; --messages 0 plays all)" if run.uncut else ""

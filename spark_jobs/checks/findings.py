@@ -80,10 +80,10 @@ def time_text(ms: str) -> Column:
     return F.expr(f"if({ms} >= 0 AND {ms} < {_YEAR_10000_MS}, {date}, concat(cast({ms} AS string), ' ms'))")
 
 
-def select_examples(found: DataFrame) -> list[dict[str, Any]]:
-    """The earliest EXAMPLES_MAX findings of each kind, by kind and time. Spark applies the limit in each partition
-    before it shuffles, so that no task gets all findings of a kind."""
-    place = F.row_number().over(Window.partitionBy("kind").orderBy("at_ms", "address"))
+def select_examples(found: DataFrame, by: Column | str = "kind") -> list[dict[str, Any]]:
+    """The earliest EXAMPLES_MAX findings for each value of `by`, by kind and time. Spark applies the limit in each
+    partition before it shuffles, so that no task gets all findings of a kind."""
+    place = F.row_number().over(Window.partitionBy(by).orderBy("at_ms", "address"))
     rows = found.withColumn("place", place).where(f"place <= {EXAMPLES_MAX}").collect()
     ordered = sorted(rows, key=lambda row: (row["kind"], row["place"]))
     return [{name: value for name, value in row.asDict().items() if name != "place"} for row in ordered]

@@ -38,7 +38,8 @@ def compare_views(
     """`logged` and `seen` are the lifecycles of the two views. Writes a finding for each message to `output`."""
     unanswered = observations.groupBy("queue").agg(F.expr(f"max({IS_UNANSWERED}) AS has_unanswered"))
     found = write_parquet(_find_differences(logged, seen, unanswered), output)
-    counts = found.groupBy(F.substring_index("detail", ":", 1)).count().collect()
+    how = F.substring_index("detail", ":", 1)
+    counts = found.groupBy(how).count().collect()
     reasons = [f"{counted(count, 'message was', 'messages were')} {text}" for text, count in sorted(counts)]
     reasons += [
         f"{kind.value}: {clients.totals.of(kind)} for the clients, {journal.totals.of(kind)} in the journal"
@@ -47,7 +48,7 @@ def compare_views(
     ]
     if reordered := _list_reordered(journal, clients, logged, unanswered):
         reasons.append(f"{counted(len(reordered), 'queue')} out of order only for the clients (first: {reordered[0]})")
-    return Differences(tuple(reasons), select_examples(found) if counts else ())
+    return Differences(tuple(reasons), select_examples(found, how) if counts else ())
 
 
 def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame) -> DataFrame:

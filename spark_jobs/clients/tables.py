@@ -16,12 +16,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyspark.sql import Column, DataFrame, Window
+from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
 from spark_jobs.clients.linearization import Calls, linearize
-from spark_jobs.common.staging import coalesce_if_small, union_all
+from spark_jobs.common.staging import aggregate, coalesce_if_small, union_all
 from spark_jobs.journal.tables import QUEUE
 
 if TYPE_CHECKING:
@@ -50,20 +50,16 @@ def select_calls(observations: DataFrame, skew_ms: int) -> DataFrame:
 
 def summarize_sends(calls: DataFrame) -> DataFrame:
     """One row for each message whose send may have had an effect; `acknowledged_us` is null without a response."""
-    return (
-        calls.where("event = 'send' AND outcome != 'failed'")
-        .groupBy(*_LABELS, "sender", "index")
-        .agg(
-            *_parse(
-                "count(*) AS tries",
-                "min(began_us) AS sent_us",
-                "max(IF(outcome = 'ok', ended_us, NULL)) AS acknowledged_us",
-                "max(IF(outcome = 'ok', message_id, NULL)) AS message_id",
-                "max(md5) AS sent_md5",
-                "max(group) AS tenant",
-                "max(hidden_ms) AS delay_ms",
-            )
-        )
+    return aggregate(
+        calls.where("event = 'send' AND outcome != 'failed'"),
+        [*_LABELS, "sender", "index"],
+        "count(*) AS tries",
+        "min(began_us) AS sent_us",
+        "max(IF(outcome = 'ok', ended_us, NULL)) AS acknowledged_us",
+        "max(IF(outcome = 'ok', message_id, NULL)) AS message_id",
+        "max(md5) AS sent_md5",
+        "max(group) AS tenant",
+        "max(hidden_ms) AS delay_ms",
     )
 
 
@@ -93,14 +89,14 @@ def select_steps(calls: DataFrame, sends: DataFrame) -> DataFrame:
 def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
     """As `spark_jobs.checks.lifecycles`, with a `fate`. `is_known`: acknowledged; `tries`: null if nobody sent it;
     `first`: its first delivery."""
-    seen = steps.groupBy(*_LABELS, "address", "sender", "index", "copy").agg(
-        *_parse(
-            "count_if(event = 'receive') AS deliveries",
-            "min(IF(event = 'receive', struct(ended_us, began_us, client, position), NULL)) AS first",
-            "min(IF(event = 'receive', md5, NULL)) AS received_md5_min",
-            "max(IF(event = 'receive', md5, NULL)) AS received_md5_max",
-            "max(event = 'delete' AND outcome != 'failed') AS is_deleted",
-        )
+    seen = aggregate(
+        steps,
+        [*_LABELS, "address", "sender", "index", "copy"],
+        "count_if(event = 'receive') AS deliveries",
+        "min(IF(event = 'receive', struct(ended_us, began_us, client, position), NULL)) AS first",
+        "min(IF(event = 'receive', md5, NULL)) AS received_md5_min",
+        "max(IF(event = 'receive', md5, NULL)) AS received_md5_max",
+        "max(event = 'delete' AND outcome != 'failed') AS is_deleted",
     )
     return seen.join(sends, [*_LABELS, "sender", "index"], "full_outer").selectExpr(
         *(*_LABELS, "sender", "index", "tries", "sent_us", "acknowledged_us", "first"),
@@ -157,7 +153,7 @@ def find_places(lifecycles: DataFrame) -> DataFrame:
         "IF(is_fifo, first.ended_us + first.position, first.ended_us) AS ended_us",
         "xxhash64(first.client, first.began_us) AS response",
     )
-    schema = rows.select(*kept, *_parse("0L AS sent", "0L AS received")).schema
+    schema = rows.selectExpr(*kept, "0L AS sent", "0L AS received").schema
 
     def place(table: pa.Table) -> pa.Table:
         return _add_places(table, kept)
@@ -195,7 +191,3 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
     constant = {name: F.lit(0) for name in ("generation", "at_ms", "number")}
     line = union_all(sent, deleted, delivered).join(messages, "address")
     return line.withColumns(constant | {"is_send": F.col("event") == EventName.SENT.value})
-
-
-def _parse(*expressions: str) -> list[Column]:
-    return [F.expr(expression) for expression in expressions]
