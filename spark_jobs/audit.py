@@ -283,7 +283,7 @@ def _groups(
         called = count_receives(events, ["uid"]) if by == QUEUE else None
         placed = ranked.withColumnRenamed("messages", "placed")
         figures = group_figures(lifecycles, found, by, order=placed, called=called, lost_kinds=lost_kinds)
-        groups[name] = materialize(figures, f"{stage}/{name}") if by == QUEUE else figures
+        groups[name] = materialize(figures, f"{stage}/{name}")
     return groups
 
 

@@ -36,11 +36,15 @@ def permutations(rng: random.Random) -> Iterator[list[int]]:
 
 
 @pytest.mark.usefixtures("in_parts")
-@pytest.mark.parametrize("bucket_rows", [7, pytest.param(100_000, marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    ("bucket_rows", "is_small"),
+    [(7, False), *(pytest.param(100_000, is_small, marks=pytest.mark.extended) for is_small in (False, True))],
+)
 def test_order_is_that_of_the_paper_and_of_the_oracle(
-    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bucket_rows: int
+    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bucket_rows: int, is_small: bool
 ) -> None:
     monkeypatch.setattr("spark_jobs.checks.order.BUCKET_ROWS", bucket_rows)
+    monkeypatch.setattr("spark_jobs.checks.order.is_small", lambda rows: is_small)
     rng = random.Random(7)
     orders = {name: [int(word) for word in name.split(",")] for name in PAPER}
     orders |= {f"order {number}": values for number, values in enumerate(permutations(rng))}
