@@ -1,5 +1,6 @@
 """Observations written by hand, one queue for each case, in one audit. Times are in ms."""
 
+from contextlib import nullcontext
 from dataclasses import astuple
 
 import pytest
@@ -9,6 +10,7 @@ from spark_jobs.audit import Rules
 from spark_jobs.clients.audit import audit_clients
 from spark_jobs.common.staging import local_frame
 from spark_jobs.replay.observations import OBSERVATION, Observation
+from tests.spark.production import production_settings
 
 LEASE_MS, END_MS = 1_000, 9_000
 CASES = {}
@@ -154,11 +156,12 @@ def _(calls):
     calls.receive([0], 5_200, client="other")
 
 
-@pytest.fixture(scope="module")
-def audited(spark, tmp_path_factory):
+@pytest.fixture(scope="module", params=["small", pytest.param("production", marks=pytest.mark.extended)])
+def audited(spark, tmp_path_factory, request):
     output = tmp_path_factory.mktemp("clients")
     rows = [astuple(row) for rows, _, _ in CASES.values() for row in rows]
-    result = audit_clients(local_frame(spark, rows, OBSERVATION), str(output), Rules(is_drained=True))
+    with production_settings(spark) if request.param == "production" else nullcontext():
+        result = audit_clients(local_frame(spark, rows, OBSERVATION), str(output), Rules(is_drained=True))
     return result, parquet.read_table(output / "findings").to_pylist()
 
 
