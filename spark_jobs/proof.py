@@ -148,7 +148,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--speed", type=speed, default=1.0, help="speed factor of --recorded; 0 = as fast as possible")
     parser.add_argument("--endpoint", type=endpoint, action="append", metavar="URL", help="use this SQS server")
     parser.add_argument("--journal", type=location, action="append", metavar="FOLDER", help="its journal, if it is CQS")
-    add_store_arguments(parser)
+    add_store_arguments(parser, has_data_dir=False)
     parser.set_defaults(keyspace="")
     parser.add_argument("--redis", default="spawn", metavar="URL", help="Redis of the nodes (default: private)")
     parser.add_argument("--nodes", type=positive_count, default=1, help="API nodes to start (default: 1)")

@@ -15,6 +15,9 @@ _VIEWS = {
     CLIENTS: "The clients recorded each call that they made, and its answer. Calls that overlap in time count in the "
     "order most favourable to the server.",
 }
+_UNANSWERED = (
+    "The figures may differ where an answer was lost: the journal counts that send or delivery, and the clients can't."
+)
 _DEFINITIONS = {
     "verdict": "Of this view alone.",
     "acknowledged": "Messages that a queue accepted.",
@@ -51,7 +54,8 @@ def render_summary(views: Mapping[str, Audit]) -> str:
     ]
     head = "".join(f'<th scope="col">{name}</th>' for name in views)
     table = f'<table class="summary"><thead><tr><td></td>{head}</tr></thead><tbody>{"".join(rows)}</tbody></table>'
-    return section("Figures", f"<p>{escape(' '.join(_VIEWS[name] for name in views))}</p>{table}")
+    told = " ".join([*(_VIEWS[name] for name in views), *[_UNANSWERED] * (len(views) > 1)])
+    return section("Figures", f"<p>{escape(told)}</p>{table}")
 
 
 def _figures(name: str, view: Audit) -> dict[str, str]:

@@ -12,10 +12,14 @@ from spark_jobs.stores.cassandra import Keyspace, connector_settings, read_cassa
 from spark_jobs.stores.sqlite import find_database, read_sqlite
 
 
-def add_store_arguments(parser: argparse.ArgumentParser) -> None:
-    """Adds them, and the one that says whether all journals were given."""
+def add_store_arguments(parser: argparse.ArgumentParser, *, has_data_dir: bool = True) -> None:
+    """Adds them, and the one that says whether all journals were given. `has_data_dir` False: the command will reject
+    that option."""
     stores = parser.add_mutually_exclusive_group()
-    stores.add_argument("--data-dir", default="", help="reconcile with the SQLite store in this data directory")
+    about = (
+        "reconcile with the SQLite store in this data directory" if has_data_dir else "only for python -m spark_jobs"
+    )
+    stores.add_argument("--data-dir", default="", help=about)
     stores.add_argument("--cassandra", metavar="HOST[:PORT]", help="reconcile with the Cassandra of a cluster")
     parser.add_argument(
         "--all-nodes",
