@@ -36,6 +36,9 @@ from spark_jobs.replay.observations import Observation, Observe, compute_md5, no
 from spark_jobs.workload import Workload, tenant_rates
 
 TRIES_MAX = 50
+GONE_TRIES = 10
+"""After so many refusals a missing queue is created again. Not at once: the clients of an interrupted run live on for a
+moment while it removes its queues."""
 MESSAGE_BYTES_MAX = 1_048_576
 RETRY_S = 0.2
 PATIENCE_S = 60.0
@@ -266,7 +269,7 @@ class LoadClient:
             self._refusals += 1
             if self._refusals >= TRIES_MAX:
                 raise EndpointFailed(f"{self._part.endpoint} refused a {event} {TRIES_MAX} times: {error}")
-            if isinstance(error, QueueGone):
+            if isinstance(error, QueueGone) and self._refusals % GONE_TRIES == 0:
                 self._create_again()
         time.sleep(RETRY_S)
         return True

@@ -13,7 +13,7 @@ import pytest
 
 from spark_jobs.common.errors import EndpointFailed
 from spark_jobs.replay import load_clients
-from spark_jobs.replay.load_clients import PATIENCE_S, ClientSpec, LoadClient, Observation
+from spark_jobs.replay.load_clients import GONE_TRIES, PATIENCE_S, ClientSpec, LoadClient, Observation
 from spark_jobs.replay.lossy_client import (
     CallRejected,
     Content,
@@ -135,7 +135,7 @@ def test_receiver_outlasts_an_outage_and_then_the_visibility_timeout(monkeypatch
 
 def test_throttled_calls_are_repeated_and_a_queue_that_is_gone_is_created_again(monkeypatch):
     bench, urls = Bench(message_s=0), []
-    errors = {"receive": [QueueGone(), *[Unavailable()] * 99], "delete": [Unavailable()]}
+    errors = {"receive": [*[QueueGone()] * GONE_TRIES, *[Unavailable()] * 99], "delete": [Unavailable()]}
 
     def fail_first(name):
         def call(url, *rest):
@@ -150,8 +150,8 @@ def test_throttled_calls_are_repeated_and_a_queue_that_is_gone_is_created_again(
     bench.run(monkeypatch, LOAD, lambda: False)
 
     calls = [f"{one.event} {one.outcome}" for one in bench.seen]
-    assert calls[99:104] == ["receive failed", "create ok", "receive ok", "delete failed", "delete ok"]
-    assert set(urls[100:]) == {"new"}
+    assert calls[98 + GONE_TRIES :][:5] == ["receive failed", "create ok", "receive ok", "delete failed", "delete ok"]
+    assert set(urls[99 + GONE_TRIES :]) == {"new"}
 
 
 def test_message_that_no_delete_removes_does_not_keep_a_receiver_for_ever(monkeypatch):
