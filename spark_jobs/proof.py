@@ -43,6 +43,7 @@ from spark_jobs.common.arguments import (
     lock_output,
     master,
     positive_count,
+    remove_passwords,
     speed,
 )
 from spark_jobs.common.errors import JobError
@@ -93,7 +94,7 @@ def main(given: Sequence[str] | None = None) -> int:
     options = _arguments(given)
     command = shlex.join(["python", "-m", "spark_jobs.proof", *(sys.argv[1:] if given is None else given)])
     try:
-        return _prove(_plan(options, command))
+        return _prove(_plan(options, remove_passwords(command)))
     except JobError as error:
         return report_failure(str(error))
     except (CallRejected, OutcomeUnknown) as error:

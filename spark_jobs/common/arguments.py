@@ -71,7 +71,7 @@ def speed(text: str) -> float:
 
 
 def endpoint(text: str) -> str:
-    """A server's URL."""
+    """A server's URL, without a password in it, which no client would use."""
     try:
         parts = urlsplit(text)
         is_url = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
@@ -79,7 +79,12 @@ def endpoint(text: str) -> str:
         is_url = False
     if not is_url:
         raise argparse.ArgumentTypeError(f"{text!r} is not a server URL: give one such as http://127.0.0.1:9324")
-    return text
+    return remove_passwords(text)
+
+
+def remove_passwords(text: str) -> str:
+    """Without the `user:password@` of each URL in it."""
+    return re.sub(r"://[^/\s@]*:[^/\s]*@", "://", text)
 
 
 def heap(text: str) -> str:

@@ -28,7 +28,7 @@ def read_figures(path: str) -> dict[str, Any]:
     try:
         figures: dict[str, Any] = json.loads(files.read(file))
         missing = sorted({name for view in (figures, *_views_of(figures).values()) for name in _list_missing(view)})
-    except (OSError, JobError, ValueError, LookupError, TypeError, AttributeError) as error:
+    except (OSError, JobError, ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
         raise NoFigures(f"There are no figures in {file}: name the output directory of a run.") from error
     if missing:
         raise NoFigures(f"{file} lacks {', '.join(missing)}: another version wrote it; audit that run again.")

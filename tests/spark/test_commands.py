@@ -208,7 +208,7 @@ def test_file_that_is_not_a_store_is_reported(kind: str, spark: SparkSession, tm
 def test_endpoint_that_is_down_is_told_before_spark_starts(tmp_path: Path, capsys: Told) -> None:
     url = f"http://127.0.0.1:{free_port()}"
 
-    line = told_by(proof.main, ["--endpoint", url, "--output", str(tmp_path / "out")], capsys)
+    line = told_by(proof.main, ["--endpoint", url.replace("//", "//me:secret@"), "--output", str(tmp_path)], capsys)
 
     assert line.startswith(f"audit: {url} is down or unreachable")
 
