@@ -105,6 +105,8 @@ def master(text: str) -> str:
 
 def location(text: str) -> str:
     """A path or a URL that Spark reads or writes, as `qualify` returns it."""
+    if not text:
+        raise argparse.ArgumentTypeError("it is empty: name a directory")
     try:
         return qualify(text)
     except SPARK_FAILURES as error:

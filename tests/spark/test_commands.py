@@ -54,6 +54,7 @@ def told_by(main: Main, given: list[str], capsys: Told) -> str:
         (audit_command.main, ["--span-ms", "0"]),
         (audit_command.main, ["--memory", "much"]),
         (audit_command.main, ["--memory", "0g"]),
+        (proof.main, ["--output", ""]),
         (proof.main, ["--speed", "-1"]),
         (proof.main, ["--speed", "nan"]),
         (proof.main, ["--speed", "1e-300"]),
