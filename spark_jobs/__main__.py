@@ -14,7 +14,15 @@ from pyspark.sql import SparkSession
 
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
-from spark_jobs.common.arguments import check_journal_dirs, duration_ms, heap, location, master, span_ms
+from spark_jobs.common.arguments import (
+    check_journal_dirs,
+    duration_ms,
+    heap,
+    location,
+    master,
+    optional_location,
+    span_ms,
+)
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.files import needs_spark
@@ -105,7 +113,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
         "--span-ms", type=span_ms, default=0, help="interval of the plots (default: an hour; less for a short journal)"
     )
     parser.add_argument(
-        "--compare", type=location, metavar="FOLDER", help="output directory of an earlier run to compare with"
+        "--compare", type=optional_location, metavar="FOLDER", help="output directory of an earlier run to compare with"
     )
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")
     parser.add_argument(

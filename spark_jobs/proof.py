@@ -42,6 +42,7 @@ from spark_jobs.common.arguments import (
     location,
     lock_output,
     master,
+    optional_location,
     positive_count,
     remove_passwords,
     speed,
@@ -156,7 +157,7 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument(
         "--output", type=location, default="build/audit", help="output directory or URL (default: build/audit)"
     )
-    parser.add_argument("--compare", type=location, metavar="FOLDER", help="output of an earlier run")
+    parser.add_argument("--compare", type=optional_location, metavar="FOLDER", help="output of an earlier run")
     parser.add_argument("--master", type=master, default="local[4]", help="Spark master (default: local[4])")
     parser.add_argument(
         "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"

@@ -115,6 +115,11 @@ def location(text: str) -> str:
         ) from error
 
 
+def optional_location(text: str) -> str:
+    """The same, or "" for none."""
+    return text and location(text)
+
+
 def check_journal_dirs(folders: Iterable[str]) -> None:
     """Raises NoJournal for a local directory that does not exist, or is not a journal but has one in it, as a data
     directory and the output of `make audit` have."""
