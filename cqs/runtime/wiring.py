@@ -210,6 +210,7 @@ def _build_tuning(config: Config) -> Tuning:
         is_auto_create_on=behaviour.is_auto_create,
         is_leases_on=config.storage.is_leases,
         is_strict=behaviour.is_strict,
+        is_coalescing_on=config.monitoring.traces == "off",
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
     )
 

@@ -43,7 +43,14 @@ async def delete(engine: Engine, queue: Queue, handle: str) -> None:
 
 
 async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
-    """As `delete`, in one commit for each shard. Returns the error for each handle, or None if it was deleted."""
+    """As `delete`, in one commit for each shard. Returns the error for each handle, or None if it was deleted.
+    Concurrent deletes of a queue are done as one batch."""
+    key = ("delete", queue.uid, queue.version)
+    errors, start = await engine.coalescer.call(key, handles, partial(_route, engine, queue))
+    return errors[start : start + len(handles)]
+
+
+async def _route(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
     read, uid = engine.receipts.read, queue.uid
     receipts = [read(handle, uid) for handle in handles]
     for receipt in receipts:

@@ -14,6 +14,7 @@ from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.build import Coherence
 from cqs.coherence.registry import Registry
+from cqs.errors import OutcomeUnknown
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
@@ -24,6 +25,7 @@ from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter
 from cqs.sharding.policy import Periods
 from cqs.store.interface import Store
+from cqs.util.coalescer import ITEMS_MAX, Coalescer
 from cqs.util.tasks import Background
 
 
@@ -46,6 +48,8 @@ class Tuning:
     """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""
     is_strict: bool = False
     """Tags and message attributes whose names begin with `cqs` mean nothing, as on AWS."""
+    is_coalescing_on: bool = True
+    """Concurrent sends, and deletes, of a shard are done as one. Off with tracing: a span belongs to one call."""
     scaling: Periods = field(default_factory=Periods)
 
 
@@ -71,6 +75,7 @@ class Engine:
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
     """Its listener receives events only if it is, or is part of, `listener`."""
+    coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     topics: TopicRegistry = field(init=False)
     signing_keys: SigningKeys = field(init=False)
@@ -96,6 +101,8 @@ class Engine:
             is_hint_on=not self.tuning.is_strict,
         )
         object.__setattr__(self, "coherence", coherence)
+        coalescer = Coalescer(OutcomeUnknown, ITEMS_MAX if self.tuning.is_coalescing_on else 0)
+        object.__setattr__(self, "coalescer", coalescer)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
         topics = TopicRegistry(self.store, self.rng, is_standalone=self.cluster.is_standalone)
         object.__setattr__(self, "topics", topics)

@@ -131,27 +131,36 @@ def _route(
 async def _send_checked(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
 ) -> Sequence[Sent | SqsError]:
-    started_ns = perf_counter_ns()
+    """Concurrent sends of one sender are stored as one batch, unless one may have to wait for an id or a key."""
+    started_ns, store = perf_counter_ns(), partial(_store, engine, queue, sender_id)
+    if queue.settings.is_fifo or queue.pool is not None:
+        sent = await store(inputs)
+    else:
+        sent, start = await engine.coalescer.call(("send", queue.storage_id, queue.version, sender_id), inputs, store)
+        sent = sent[start : start + len(inputs)]
+    engine.metrics.queues.meet(queue).send_times.observe(perf_counter_ns() - started_ns)
+    return sent
+
+
+async def _store(
+    engine: Engine, queue: Queue, sender_id: str, inputs: Sequence[MessageInput]
+) -> Sequence[Sent | SqsError]:
     write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
     addresses = write_path.allocate_addresses(queue, len(inputs))
     messages = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
-    sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
         by_group = queue.settings.dedup_scope is DedupScope.GROUP
         requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
         claims = await write_path.append_deduplicated(queue, messages, requests, limits.DEDUP_WINDOW_MS)
-        sent = _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
-    elif queue.pool is not None and not engine.tuning.is_strict:
+        return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
+    if queue.pool is not None and not engine.tuning.is_strict:
         stored = await pool_send.append(engine, queue, messages)
-        sent = [
+        return [
             one if isinstance(one, SqsError) else msgspec.structs.replace(own, message_id=one)
             for one, own in zip(stored, _build_results(messages, addresses, [0] * len(messages)), strict=True)
         ]
-    else:
-        await write_path.append(queue, messages)
-        sent = _build_results(messages, addresses, [0] * len(messages))
-    engine.metrics.queues.meet(queue).send_times.observe(perf_counter_ns() - started_ns)
-    return sent
+    await write_path.append(queue, messages)
+    return _build_results(messages, addresses, [0] * len(messages))
 
 
 def _build_messages(

@@ -28,7 +28,9 @@ class LeaseBuffer:
         if len(pending) >= PENDING_MAX:
             self.flush()
         elif self._timer is None and pending:
-            self._timer = asyncio.get_running_loop().call_later(LEASE_SOON_MS / 1000, self.flush)
+            loop = asyncio.get_running_loop()
+            # Behind the callbacks that are ready by then: in a busy loop the delete is often among them.
+            self._timer = loop.call_later(LEASE_SOON_MS / 1000, loop.call_soon, self.flush)
 
     def discard(self, addresses: Sequence[int]) -> None:
         """These messages are being deleted."""

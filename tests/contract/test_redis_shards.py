@@ -82,6 +82,19 @@ async def wait_until(condition):
             await asyncio.sleep(0.001)
 
 
+async def test_concurrent_receives_share_a_script_and_no_message(servers):
+    async with nodes_on(servers[0]) as (a, b):
+        queue = await create([a, b], 1)
+        await send_batch(a.engine, queue, [MessageInput(body) for body in "abcde"], "sender")
+
+        with counting() as (_, scripts):
+            request = ReceiveRequest(2, wait_ms=0)
+            answers = await asyncio.gather(*(receive(a.engine, queue, request, lambda: True) for _ in range(4)))
+
+        assert ["".join(one.message.body for one in answer) for answer in answers] == ["ab", "cd", "e", ""]
+        assert [name for _, name in scripts] == ["take"]
+
+
 @pytest.mark.parametrize("server_count", [1, 4])
 @pytest.mark.parametrize("shards", [1, 4, 64])
 async def test_a_send_makes_two_calls_at_worst_and_a_look_three(servers, shards, server_count):

@@ -111,7 +111,7 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
     of_engine = {node.attr for node in attributes if _word(node.value) == "engine"}
     of_coherence = {node.attr for node in attributes if _word(node.value) == "coherence"}
 
-    assert of_engine - {"meter"} <= {
+    assert of_engine - {"coalescer", "meter"} <= {
         "clock",
         "coherence",
         "listener",

@@ -10,9 +10,12 @@ that dies leaves it absent.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from itertools import count
 from typing import TypeVar, cast
+
+from msgspec.structs import replace
 
 from cqs.cache import paths
 from cqs.cache.interface import (
@@ -42,8 +45,10 @@ from cqs.cache.redis.replies import ConnectionLost, Reply
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
+from cqs.errors import CacheUnavailable
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
+from cqs.util.coalescer import Coalescer
 
 KEEP_MS = 3_600_000
 FILL_LEASE_MS = 10_000
@@ -80,6 +85,7 @@ class RedisCache:
         self.scripts = ShardScripts(server, keep_ms, now_ms, self._life)
         self._run, self._free = self.scripts.run, self.scripts.run_freeing
         self._takes = count()
+        self._coalescer = Coalescer(CacheUnavailable)
 
     async def state(self, shard: Shard) -> ShardState:
         residency, epoch = cast("list[bytes]", await self._run(_STATE, shard))
@@ -111,6 +117,20 @@ class RedisCache:
         return codec.RESIDENCY[cast(bytes, residency)]
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
+        """Concurrent equal takes share a script, and the first is told of dead and expired messages. Not where one take
+        of many differs from several of few: by groups or zones, wake-ups, replays, or messages that stay ready."""
+        is_grouped = shard.is_fifo or request.pool_version
+        if is_grouped or request.is_waiting or request.request_id or not request.visibility_ms:
+            return await self._take(shard, request)
+        wanted = range(request.count_max)
+        taken, start = await self._coalescer.call((shard, request), wanted, partial(self._take_all, shard, request))
+        own = taken.received[start : start + request.count_max]
+        return replace(taken, received=own, dead=[], expired=[]) if start else replace(taken, received=own)
+
+    def _take_all(self, shard: Shard, request: TakeRequest, wanted: Sequence[int]) -> Awaitable[Taken]:
+        return self._take(shard, replace(request, count_max=len(wanted)))
+
+    async def _take(self, shard: Shard, request: TakeRequest) -> Taken:
         request_id, replay_ms, slot = request.request_id.encode(), request.replay_ms, b""
         if not request_id:
             number = next(self._takes)

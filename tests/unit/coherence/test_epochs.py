@@ -44,8 +44,8 @@ async def test_message_received_and_deleted_before_its_put_stays_away() -> None:
         bench.cache.put = put  # type: ignore[method-assign]
         for one in await receive(bench.engine, queue, ReceiveRequest(10, wait_ms=0), lambda: True):
             received.append(one.message.body)
-            await bench.cache.drop(shard)
             await delete.delete(bench.engine, queue, one.handle)
+            await bench.cache.drop(shard)
         await fill_empty(bench, queue)
         return await put(shard, entries, epoch)
 
@@ -85,8 +85,8 @@ async def test_message_handed_out_from_the_store_and_deleted_by_an_older_handle_
 
     async def slow(queue: Queue, leases: Sequence[object]) -> None:
         await lease(queue, leases)  # type: ignore[arg-type]
-        await bench.cache.drop(shard_of(queue))
         await delete.delete(bench.engine, queue, older.handle)
+        await bench.cache.drop(shard_of(queue))
         await fill_empty(bench, queue)
 
     bench.store.lease = slow  # type: ignore[method-assign]

@@ -221,7 +221,7 @@ async def test_purged_messages_do_not_return_after_a_restart() -> None:
 
 async def test_send_beside_a_purge_is_kept_or_purged_and_later_ones_are_kept() -> None:
     bench = await make_bench()
-    queue = await bench.create("orders")
+    queue = await bench.activate(await bench.create("orders"))
     bench.slow()
 
     await asyncio.gather(

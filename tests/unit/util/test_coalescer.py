@@ -1,0 +1,82 @@
+"""Calls of one loop iteration share a run."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cqs.util.coalescer import Coalescer
+
+
+class Runs:
+    """Records the items of each run, which returns them in upper case once `gate` is set."""
+
+    def __init__(self):
+        self.seen, self.gate = [], asyncio.Event()
+        self.gate.set()
+
+    async def __call__(self, items):
+        self.seen.append("".join(items))
+        await self.gate.wait()
+        if "!" in items:
+            raise ValueError("refused")
+        return "".join(items).upper()
+
+
+async def test_calls_with_one_key_share_a_run_and_learn_where_their_items_are():
+    coalescer, run = Coalescer(OSError), Runs()
+
+    answers = await asyncio.gather(*(coalescer.call(*call, run) for call in [(1, "ab"), (2, "x"), (1, "c"), (1, "de")]))
+
+    assert answers == [("ABCDE", 0), ("X", 0), ("ABCDE", 2), ("ABCDE", 3)]
+    assert run.seen == ["abcde", "x"]
+
+
+@pytest.mark.parametrize(("items_max", "runs"), [(3, ["abc", "de", "fghi"]), (0, ["ab", "c", "d", "e", "fghi"])])
+async def test_a_call_that_does_not_fit_begins_another_run(items_max, runs):
+    coalescer, run = Coalescer(OSError, items_max), Runs()
+
+    await asyncio.gather(*(coalescer.call(1, items, run) for items in ["ab", "c", "d", "e", "fghi"]))
+
+    assert run.seen == runs
+
+
+async def test_a_later_call_neither_joins_a_run_nor_waits_for_it():
+    coalescer, stuck, run = Coalescer(OSError), Runs(), Runs()
+    stuck.gate.clear()
+    first = asyncio.create_task(coalescer.call(1, "a", stuck))
+    await coalescer.call(2, "x", run)
+    await asyncio.sleep(0)
+
+    assert await coalescer.call(1, "b", run) == ("B", 0)
+    stuck.gate.set()
+    assert await first == ("A", 0)
+
+
+async def test_all_calls_of_a_run_get_its_error():
+    coalescer, run = Coalescer(OSError), Runs()
+
+    errors = await asyncio.gather(*(coalescer.call(1, item, run) for item in "a!"), return_exceptions=True)
+
+    assert list(map(type, errors)) == [ValueError, ValueError]
+    assert await coalescer.call(1, "b", run) == ("B", 0)
+
+
+@pytest.mark.parametrize("iterations", [1, 3])
+@pytest.mark.parametrize(
+    ("cancelled", "kinds"),
+    [(0, [asyncio.CancelledError, OSError, OSError]), (1, [tuple, asyncio.CancelledError, tuple])],
+)
+async def test_a_cancelled_call_leaves_no_other_waiting(cancelled, kinds, iterations):
+    coalescer, run = Coalescer(OSError), Runs()
+    run.gate.clear()
+    calls = [asyncio.create_task(coalescer.call(1, item, run)) for item in "abc"]
+    for _ in range(iterations):
+        await asyncio.sleep(0)
+
+    calls[cancelled].cancel()
+    run.gate.set()
+
+    assert list(map(type, await asyncio.gather(*calls, return_exceptions=True))) == kinds
+    assert await coalescer.call(1, "d", run) == ("D", 0)
