@@ -55,6 +55,19 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
 
         assert sequences == sorted(set(sequences))
 
+    async def test_nodes_that_take_turns_need_one_conditional_write_a_claim(
+        self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
+    ) -> None:
+        sequences = [(await claim(node, queue, make.wanted(""))).sequence for node in (store, other)]
+
+        for number, node in enumerate([store, other] * 2):
+            clock.advance_ms(1)
+            with patch.object(node.session, "decide", wraps=node.session.decide) as decide:
+                sequences.append((await claim(node, queue, make.wanted(f"d{number}"))).sequence)
+            assert decide.call_count == 1
+
+        assert sequences == sorted(set(sequences))
+
     async def test_many_claims_at_once_by_two_nodes_never_share_a_sequence_or_an_id(
         self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker
     ) -> None:

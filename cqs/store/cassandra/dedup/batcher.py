@@ -12,7 +12,8 @@ While a call must wait it holds none of its ids, so no two calls can wait for ea
 reading. Conditional writes that are bound to be refused would compete with those of other nodes (Paxos), which then
 time out and leave more pending claims to wait for.
 
-Nodes that send to one queue cause each other's writes to be refused, by the sequence. The node whose write was applied
+A sequence number begins with its time, so a node's numbers are usually above those that others have taken meanwhile.
+They are refused if another node's write overtook theirs, or if its clock is ahead. The node whose write was applied
 knows the new sequence first and would win again and again. So after a refusal it backs off for as long as a write
 takes, and a batch is given up after a time limit rather than a number of refusals:
 
@@ -163,7 +164,7 @@ class _Round:
             if not call.answer.done():
                 plan.add(call)
         if plan.sequence != (last or 0):
-            plan.writes.insert(0, rows.set_sequence(self._queue, last, plan.sequence))
+            plan.writes.insert(0, rows.take_sequences(self._queue, last, plan.first_sequence, plan.sequence))
         return plan
 
     def _answer(self, plan: Plan) -> None:

@@ -1,6 +1,6 @@
 """Claims as rows: acquired, taken over and released by conditional batches in the queue's one partition.
 
-UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence = 1040      ┐ all
+UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence < 1041      ┐ all
 INSERT INTO claims … dedup 'a', sequence 1041 … IF NOT EXISTS                           │ or
 UPDATE claims SET … dedup 'b', sequence 1042 … IF at = … AND tail = …  (its window ended)┘ none
 """
@@ -45,8 +45,11 @@ class Take(NamedTuple):
     old: Found | None
 
 
-def set_sequence(queue: Queue, old: int | None, new: int) -> Write:
-    return Write(cql.SET_SEQUENCE, (new, queue.shard_uid, old))
+def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Write:
+    """Takes the numbers from `first` to `last`, if they are above all earlier ones. `known`: the last one seen."""
+    if known is None:
+        return Write(cql.SET_SEQUENCE, (last, queue.shard_uid, None))
+    return Write(cql.RAISE_SEQUENCE, (last, queue.shard_uid, first))
 
 
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
@@ -126,6 +129,7 @@ class Plan:
         self.writes: list[Write] = []
         self.takes: dict[Id, Take] = {}
         self.answers: dict[int, list[Claim]] = {}
+        self.first_sequence = max((last or 0) + 1, now_ms << SEQUENCE_MS_SHIFT)
         self.sequence = last or 0
         self._queue = queue
         self._taken = taken
@@ -157,5 +161,5 @@ class Plan:
         return Claim(wish.address, one.sequence, True)
 
     def _next(self) -> int:
-        self.sequence = max(self.sequence + 1, self._now_ms << SEQUENCE_MS_SHIFT)
+        self.sequence = max(self.sequence + 1, self.first_sequence)
         return self.sequence
