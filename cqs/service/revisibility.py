@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Container
+from itertools import cycle
 
 import structlog
 
@@ -27,6 +28,8 @@ from cqs.sharding.shard import Shard, shard_of
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
 """The bounds of a pause; a due message is late by at most the upper one."""
+ASK_EVERY = 10
+"""While nothing is due, the time of the next work is read once in so many steps: nearly all is known long before."""
 
 _log = structlog.get_logger("cqs.revisibility")
 
@@ -34,11 +37,12 @@ _log = structlog.get_logger("cqs.revisibility")
 async def run(engine: Engine) -> None:
     """Runs for ever, step by step, with pauses until the next work is due. Survives an unavailable cache; logs when
     that begins and ends."""
-    is_failing = False
-    while True:
+    is_failing, next_ms = False, None
+    for turn in cycle(range(ASK_EVERY)):
         try:
             is_more = await step(engine)
-            next_ms = await engine.cache.next_vesting_ms()
+            if not turn or (next_ms is not None and next_ms <= engine.clock.now_ms()):
+                next_ms = await engine.cache.next_vesting_ms()
             if is_failing:
                 _log.info("revisibility_resumed")
             is_failing = False
