@@ -9,6 +9,7 @@ synced before a write is answered (`commitlog_sync: batch`), so that a killed no
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
 import shutil
 import signal
@@ -16,7 +17,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from string import Template
@@ -34,6 +35,10 @@ from deploy.cluster.started import Started
 START_S = 180
 JOIN_S = 120
 STOP_S = 20
+TIMER_SLACK_NS = 1_000_000
+"""Cassandra's idle workers look for work between sleeps of microseconds. Where nodes share cores, that takes over half
+of their CPU, unless the kernel may extend those sleeps."""
+_PR_SET_TIMERSLACK = 29
 _OPTIONS_FRAME = bytes((4, 0, 0, 0, 5, 0, 0, 0, 0))
 _SUPPORTED = 6
 _SYNC = {"batch": "commitlog_sync: batch", "periodic": "commitlog_sync: periodic\ncommitlog_sync_period: 10s"}
@@ -59,6 +64,17 @@ class Tuning:
         """The JVM's options of `is_brief` and `is_started_once`."""
         options = ["-XX:TieredStopAtLevel=1"] if self.is_brief else []
         return options + (["-Dcassandra.test.flush_local_schema_changes=false"] if self.is_started_once else [])
+
+
+def _prepare_process() -> Callable[[], None]:
+    """For `preexec_fn`: the process ends with its parent, and has TIMER_SLACK_NS."""
+    end_with_parent, prctl = ends_with_parent(), ctypes.CDLL(None).prctl
+
+    def prepare() -> None:
+        end_with_parent()
+        prctl(_PR_SET_TIMERSLACK, ctypes.c_ulong(TIMER_SLACK_NS))
+
+    return prepare
 
 
 class Node:
@@ -105,7 +121,7 @@ class Node:
                 stderr=log,
                 stdin=subprocess.DEVNULL,
                 start_new_session=True,
-                preexec_fn=ends_with_parent(),
+                preexec_fn=_prepare_process(),
             )
 
     def wait(self, seconds: float = START_S) -> None:

@@ -9,13 +9,14 @@ name: cqs
 
 x-cassandra: &cassandra
   image: cassandra:5.0
-  # Sync the commit log before acknowledging a write; the image's default is every ten seconds.
+  # Sync the commit log before acknowledging a write; the image's default is every ten seconds. Paxos v2 needs
+  # fewer round trips for each send to a FIFO queue.
   command:
     - bash
     - -c
     - >-
-      sed -i -e 's/^commitlog_sync: .*/commitlog_sync: batch/'
-      -e '/^commitlog_sync_period: /d' /opt/cassandra/conf/cassandra.yaml
+      sed -i -e 's/^commitlog_sync: .*/commitlog_sync: batch\npaxos_variant: v2/'
+      -e '/^commitlog_sync_period: /d' -e '/^paxos_variant: /d' /opt/cassandra/conf/cassandra.yaml
       && exec docker-entrypoint.sh cassandra -f
   environment: &cassandra-environment
     CASSANDRA_CLUSTER_NAME: cqs
