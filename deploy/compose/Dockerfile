@@ -1,12 +1,12 @@
 # CQS with the clients of Redis and Cassandra. From the repository's root:
 #   docker build -f deploy/compose/Dockerfile -t cqs .
 #   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
-FROM python:3.13-slim AS build
+FROM python:3.14-slim AS build
 COPY . /source
 RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[redis,cassandra]"
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
-FROM python:3.13-slim
+FROM python:3.14-slim
 # The user that deploy/kubernetes runs it as.
 RUN useradd --system --uid 999 --create-home --home-dir /var/lib/cqs cqs
 COPY --from=build /opt/cqs /opt/cqs
