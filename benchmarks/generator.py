@@ -5,9 +5,10 @@ from __future__ import annotations
 import shlex
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
@@ -15,6 +16,8 @@ from benchmarks import proc
 from benchmarks.downloads import ROOT
 from benchmarks.results import Load, Sample
 from benchmarks.running import Running
+
+T = TypeVar("T")
 
 
 class LoadFailed(Exception):
@@ -67,10 +70,10 @@ def command_of(program: Path, server: Running, flags: Sequence[str]) -> list[str
     ]
 
 
-def drive(program: Path, server: Running, flags: Sequence[str]) -> Window:
-    """Raises LoadFailed if there is no result. A result may contain errors: check `load.errors`."""
-    command = command_of(program, server, flags)
-    edges: list[_Edge] = []
+def run_load(command: Sequence[str], read: Callable[[int], T]) -> tuple[Load, T, T]:
+    """The generator's result, and what `read`, given its process id, returned at both ends of the window. Raises
+    LoadFailed if there is no result. A result may contain errors: check `errors`."""
+    edges: list[T] = []
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stdout is not None and process.stderr is not None
         last = b""
@@ -78,19 +81,29 @@ def drive(program: Path, server: Running, flags: Sequence[str]) -> Window:
             for line in process.stdout:
                 last = line
                 if msgspec.json.decode(line, type=_Event).event != "result":
-                    edges.append(_edge(server, process.pid))
+                    edges.append(read(process.pid))
             complaint = process.stderr.read().decode().strip()
         except BaseException:
             process.kill()
             raise
     if process.returncode != 0 or len(edges) != 2:
-        fate = "" if server.is_alive() else f"{server.peer.name} died; "
-        raise LoadFailed(fate + (complaint or f"the load generator ended with {process.returncode}"))
-    start, end = edges
+        raise LoadFailed(complaint or f"the load generator ended with {process.returncode}")
+    return msgspec.json.decode(last, type=Load), edges[0], edges[1]
+
+
+def drive(program: Path, server: Running, flags: Sequence[str]) -> Window:
+    """As `run_load`, on one server."""
+    command = command_of(program, server, flags)
+    try:
+        load, start, end = run_load(command, lambda generator_pid: _edge(server, generator_pid))
+    except LoadFailed as failure:
+        if server.is_alive():
+            raise
+        raise LoadFailed(f"{server.peer.name} died; {failure}") from failure
     cpu_s = end.server.cpu_s - start.server.cpu_s
     own = end.generator_cpu_s - start.generator_cpu_s
     return Window(
-        load=msgspec.json.decode(last, type=Load),
+        load=load,
         command=shlex.join([_from_root(program), *command[1:]]),
         cpu_s=round(cpu_s, 3),
         resident_mb=round(end.server.resident_mb, 1),

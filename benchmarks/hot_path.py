@@ -6,7 +6,8 @@
 Uses the server's own components, built by `cqs.runtime.wiring`. Each client is a transport that reacts to a response
 with the next request: send, receive and delete of 1 KiB in turn. Prints the median and minimum over the runs, in
 microseconds of CPU per call, of the event loop's thread and of all threads. Other programs on the machine affect CPU
-time little; still, compare only figures of one run. They include the clients' share (about 3).
+time little; still, compare only figures of one run. They include the clients' share (about 3). With
+`--profile` it also prints how many Python functions a call calls.
 """
 
 from __future__ import annotations
@@ -173,6 +174,7 @@ async def measure(flags: dict[str, object], options: argparse.Namespace) -> None
     if profiler is not None:
         profiler.disable()
         profiler.dump_stats(options.profile)
+        print(f"{_count_python_calls(profiler) / (options.runs * rounds * options.clients * 3):.0f} function calls")
     of_loop, of_all, walls = zip(*costs, strict=True)
     print(
         f"loop {median(of_loop):6.1f} (least {min(of_loop):.1f})   all threads {median(of_all):6.1f}"
@@ -182,6 +184,12 @@ async def measure(flags: dict[str, object], options: argparse.Namespace) -> None
         await journal.close()
     await store.close()
     await cache.close()
+
+
+def _count_python_calls(profiler: cProfile.Profile) -> int:
+    """Without the clients' and built-in functions. A coroutine counts each time that it is resumed."""
+    entries = profiler.getstats()
+    return sum(one.callcount for one in entries if not isinstance(one.code, str) and one.code.co_filename != __file__)
 
 
 async def _run(clients: list[Client], rounds: int) -> tuple[float, float, float]:

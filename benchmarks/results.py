@@ -60,6 +60,11 @@ class Load(msgspec.Struct, frozen=True):
     age_ms: Latency | None = None
     error_texts: dict[str, int] = {}
 
+    def divide_by_calls(self, total: float) -> float:
+        """Empty receives count, too; 0 without calls."""
+        made = sum(calls.calls for calls in self.calls.values()) + self.empty_receives
+        return total / made if made else 0.0
+
 
 class Sample(msgspec.Struct, frozen=True, kw_only=True):
     """One window on one server."""
@@ -80,8 +85,7 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def cpu_ms_per_1000_calls(self) -> float:
-        made = sum(calls.calls for calls in self.load.calls.values()) + self.load.empty_receives
-        return self.cpu_s * 1e6 / made if made else 0.0
+        return self.load.divide_by_calls(self.cpu_s * 1e6)
 
 
 class Memory(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,7 +155,7 @@ def save(run: Run, path: Path) -> None:
 
 def of_servers() -> list[Path]:
     """Returns the files of `benchmarks.plan` in the order they were written, the newest last."""
-    others = ("hint", "pools-", "shards-", "topics", "spark-", "journal", "auth", "zero-hop")
+    others = ("calls", "hint", "pools-", "shards-", "topics", "spark-", "journal", "auth", "zero-hop")
     found = [path for path in FOLDER.glob("*.json") if not path.name.startswith(others)]
     return sorted(found, key=lambda path: msgspec.json.decode(path.read_bytes(), type=Run).started)
 

@@ -213,7 +213,11 @@ func (r *reactor) connect(c *client) error {
 		return err
 	}
 	syscall.SetsockoptInt(socket, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
-	if err = syscall.Connect(socket, &r.address); err != nil && err != syscall.EINPROGRESS {
+	address := r.address
+	if r.portOf != nil {
+		address.Port = r.portOf(c.index)
+	}
+	if err = syscall.Connect(socket, &address); err != nil && err != syscall.EINPROGRESS {
 		syscall.Close(socket)
 		return err
 	}

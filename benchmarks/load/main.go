@@ -30,6 +30,7 @@ type options struct {
 	clients, receivers, batch, size, queues int
 	fifoGroups, wait, pollers, pollWait     int
 	verify, visibility, setupClients        int
+	secondPort                              int
 	backlog                                 uint64
 	rate                                    float64
 	duration, warmUp, drain, timeout        time.Duration
@@ -44,6 +45,7 @@ func parseOptions(arguments []string) (*options, map[string]string, error) {
 	o := &options{}
 	f := flag.NewFlagSet("load", flag.ContinueOnError)
 	f.StringVar(&o.endpoint, "endpoint", "http://127.0.0.1:9324", "the server, on this machine")
+	f.IntVar(&o.secondPort, "second-port", 0, "of another node at that address, which gets half of each queue's clients")
 	f.StringVar(&o.protocol, "protocol", "json", "json or query")
 	f.StringVar(&o.mode, "mode", "mixed", "send, receive, mixed, rate, fill or idle")
 	f.StringVar(&o.prefix, "prefix", "bench", "queue names begin with this")

@@ -16,6 +16,7 @@ type reactor struct {
 	timer    int
 	armed    int64
 	address  syscall.SockaddrInet4
+	portOf   func(client int) int // nil = the port of address
 	clients  []*client
 	sleepers sleepers
 	living   int // clients that the run waits for
