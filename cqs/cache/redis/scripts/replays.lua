@@ -4,7 +4,7 @@
 --   replayed  hash  the previous one
 --
 -- Each lasts REPLAYS_TURN_MS, far longer than an answer is valid. So leftovers of an idle shard or of a node that has
--- ended disappear: a node keeps up to 256 answers of half a kilobyte in each shard.
+-- ended disappear: a node keeps up to 256 answers of at most two kilobytes in each shard.
 
 local REPLAYS_TURN_MS = 30000
 
