@@ -12,7 +12,7 @@ from tests.drills import node_faults, redis_faults, store_faults
 from tests.drills.faulting import Nemesis, Scale, fault, slow_readers
 from tests.drills.link import End
 from tests.drills.load import RESHARDED, SHARDED, Run
-from tests.drills.place import Place, count_rows
+from tests.drills.place import Place
 from tests.drills.refusals import THROTTLED, throttled
 from tests.drills.witnesses import PATIENCE_S, POLL_S
 
@@ -36,19 +36,17 @@ async def nothing(place: Place, run: Run, scale: Scale, rng: random.Random) -> N
 async def shards_watched(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """Injects no fault. Readers are slow, so that each change of the count meets messages in flight. Most shards must
     get messages, and all but the first must end retired."""
-    store, used, history = CassandraStore(place.options(), SystemClock()), set[int](), run.history
+    store, used, history = CassandraStore(place.options(), SystemClock()), run.shard_uids, run.history
 
     async def look() -> tuple[int, ...]:
         await asyncio.sleep(POLL_S)
         (queue,) = [queue for queue in await store.queues() if queue.name == SHARDED]
-        used.update(shard for shard, rows in enumerate(await count_rows(store, queue)) if rows)
         return (queue.layout.readable, queue.layout.extent) if queue.layout else ()
 
     await store.open()
     try:
         with slow_readers(run):
-            while run.sent < run.load.messages:
-                await look()
+            await run.reached(1.0)
         give_up_s, retired = time.monotonic() + PATIENCE_S, (1, max(run.load.shards))
         while (layout := await look()) != retired and time.monotonic() < give_up_s:
             pass

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+from base64 import b64decode
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
@@ -24,6 +25,7 @@ from tests.drills.history import BATCH, POPS, Delete, Empty, History, LetGo, Out
 IDLE_S = 0.02
 SHARDED = "sharded"
 DELAY_S, DELAYED_SHARE = 1, 0.2
+_HANDLE_UID = slice(16, 22)
 RESHARDED = "changes of the shard count"
 
 
@@ -79,6 +81,8 @@ class Run:
     history: History = field(default_factory=History)
     urls: dict[str, str] = field(default_factory=dict)
     """Queue URLs by name, in order of creation; filled by `create`."""
+    shard_uids: set[bytes] = field(default_factory=set)
+    """Of the sharded queue's messages that were received, from their receipt handles."""
 
     def __post_init__(self) -> None:
         self._rng = random.Random(self.seed)
@@ -89,11 +93,6 @@ class Run:
         self._seen_off: set[str] = set()
         self._is_enough = self._is_over = False
         self._started_s = 0.0
-
-    @property
-    def sent(self) -> int:
-        """How many messages the writers have finished, acknowledged or not."""
-        return self._sent
 
     @property
     def outstanding(self) -> int:
@@ -256,6 +255,8 @@ class Run:
             self.history.empties.append(Empty(name, answer.started_s, answer.ended_s))
         for place, message in enumerate(messages):
             self.history.receives.append(self._received(name, message, answer, place))
+            if name == SHARDED:
+                self.shard_uids.add(b64decode(message["ReceiptHandle"])[_HANDLE_UID])
             if name in POPS:
                 self._record(Delete(name, message["MessageId"], answer.ended_s, answer.ended_s, Outcome.DONE))
         if not messages:
