@@ -101,8 +101,11 @@ def seed(pytestconfig: pytest.Config) -> int:
 def cassandra_ring() -> Iterator[cassandra_server.Ring]:
     """One real Cassandra node for all tests. A test may pause it, but not stop it. Its tombstone failure threshold is
     low, so that tests reach it quickly. Its heap holds the tables of all keyspaces of `make test-all`: none is
-    dropped."""
-    tuning = cassandra_server.Tuning(tombstones_max=2_000, heap_max="3g", is_brief=True, is_started_once=True)
+    dropped. It has Cassandra's default Paxos, in which a test can keep an accepted write from being committed; other
+    rings have v2."""
+    tuning = cassandra_server.Tuning(
+        tombstones_max=2_000, heap_max="3g", paxos="v1", is_brief=True, is_started_once=True
+    )
     with cassandra_server.Ring(tuning=tuning) as ring:
         yield ring
 

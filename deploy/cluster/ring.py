@@ -56,6 +56,7 @@ class Tuning:
     heap_min: str = "512m"
     heap_max: str = "768m"
     sync: Literal["batch", "periodic"] = "batch"
+    paxos: Literal["v1", "v2"] = "v2"
     is_brief: bool = False
     is_started_once: bool = False
 
@@ -238,6 +239,7 @@ class Ring(Started):
             storage_port=storage_port,
             ssl_port=ssl_port,
             sync=_SYNC[self.tuning.sync],
+            paxos=self.tuning.paxos,
             tombstones_max=self.tuning.tombstones_max,
             tombstones_warn=max(1, self.tuning.tombstones_max // 4),
         )

@@ -41,4 +41,4 @@ counter_write_request_timeout: 5s
 cas_contention_timeout: 1s
 truncate_request_timeout: 60s
 phi_convict_threshold: 8
-paxos_variant: v2
+paxos_variant: $paxos
