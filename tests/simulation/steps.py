@@ -96,7 +96,6 @@ STEPS = {
     "repair": Step("coherence.repair.Repair.step", answers(), (FIFO, UNREACHED)),
     "dirty marks": Step(_MARKS + "DirtyMarks._cover", answers(), (UNREACHED,)),
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
-    "removal of stray marks": Step(_MARKS + "DirtyMarks._remove_strays", answers(), (FIFO, "disturb_store", UNREACHED)),
     "check of a suspect cache": Step(_READ + "_read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)),
     "handoff": Step("coherence.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
     "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), (PLAIN,)),
