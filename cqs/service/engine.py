@@ -14,7 +14,6 @@ from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.build import Coherence
 from cqs.coherence.registry import Registry
-from cqs.errors import OutcomeUnknown
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
@@ -101,7 +100,7 @@ class Engine:
             is_hint_on=not self.tuning.is_strict,
         )
         object.__setattr__(self, "coherence", coherence)
-        coalescer = Coalescer(OutcomeUnknown, ITEMS_MAX if self.tuning.is_coalescing_on else 0)
+        coalescer = Coalescer(ITEMS_MAX if self.tuning.is_coalescing_on else 0)
         object.__setattr__(self, "coalescer", coalescer)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
         topics = TopicRegistry(self.store, self.rng, is_standalone=self.cluster.is_standalone)

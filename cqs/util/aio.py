@@ -1,6 +1,6 @@
 """asyncio helpers: a timeout that needs no task, and bounded concurrency.
 
-`asyncio.timeout` needs a task, which a request is not on Python 3.11 (`cqs.api.http.eager`). There, `asyncio.wait_for`
+`asyncio.timeout` needs a task, which a request is not on Python 3.11 (`cqs.util.eager`). There, `asyncio.wait_for`
 loses a cancellation that comes together with the result, so that a cancelled loop goes on.
 """
 

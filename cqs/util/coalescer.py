@@ -13,6 +13,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Any, TypeVar
 
+from cqs.util.eager import Run, run_eagerly
+
 ITEMS_MAX = 64
 
 Item = TypeVar("Item")
@@ -20,44 +22,72 @@ Result = TypeVar("Result")
 
 
 class Coalescer:
-    """Belongs to one event loop. Needs no task (`cqs.api.http.eager`)."""
+    """Belongs to one event loop. Needs no task."""
 
-    def __init__(self, interrupted: Callable[[str], Exception], items_max: int = ITEMS_MAX) -> None:
-        """`interrupted` makes the error of calls that joined one that is cancelled. `items_max`: calls are joined up to
-        so many items; 0 = never."""
-        self._interrupted = interrupted
+    def __init__(self, items_max: int = ITEMS_MAX) -> None:
+        """Calls are joined up to so many items; 0 = never."""
         self._items_max = items_max
-        self._open: dict[Hashable, tuple[list[Any], list[asyncio.Future[Any]]]] = {}
-        """The items of each key, and the futures of the calls that have joined."""
+        self._open: dict[Hashable, _Group] = {}
 
     async def call(
         self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]]
     ) -> tuple[Result, int]:
         """The result of a run with these items, and where they begin among its items. The `run` of any call with this
-        key may be used. Raises what it raises. The items of a call that is cancelled may still be run."""
-        group = self._open.get(key)
-        if group is not None and len(group[0]) + len(items) <= self._items_max:
-            start, future = len(group[0]), asyncio.get_running_loop().create_future()
-            group[0].extend(items)
-            group[1].append(future)
-            return await future, start
-        all_items, joined = group = self._open[key] = list(items), []
-        try:
+        key may be used. Raises what it raises. A run is cancelled only when all its calls are."""
+        group, loop = self._open.get(key), asyncio.get_running_loop()
+        if group is not None and len(group.items) + len(items) <= self._items_max:
+            start, waiter = len(group.items), loop.create_future()
+            group.items.extend(items)
+            group.waiters.append(waiter)
+        else:
+            group = self._open[key] = _Group(list(items))
             try:
                 await asyncio.sleep(0)
+            except asyncio.CancelledError:
+                if not group.is_abandoned():
+                    group.run = run_eagerly(group.answer(run), loop)
+                raise
             finally:
                 if self._open.get(key) is group:
                     del self._open[key]
-            result = await run(all_items)
-        except BaseException as error:
-            failure = error if isinstance(error, Exception) else self._interrupted("The call was interrupted.")
-            for future in joined:
-                if not future.done():
-                    future.set_exception(failure)
+            if not group.waiters:
+                return await run(items), 0
+            start, waiter = 0, loop.create_future()
+            group.waiters.insert(0, waiter)
+            group.run = run_eagerly(group.answer(run), loop)
+        try:
+            return await waiter, start
+        except asyncio.CancelledError:
+            if group.run is not None and group.is_abandoned():
+                group.run.cancel()
             raise
-        for future in joined:
-            if not future.done():
-                future.set_result(result)
-        if joined:
-            await asyncio.sleep(0)  # All are answered together, so their clients' next calls may be joined again.
-        return result, 0
+
+
+class _Group:
+    """The calls that share a run."""
+
+    __slots__ = ("items", "run", "waiters")
+
+    def __init__(self, items: list[Any]) -> None:
+        self.items = items
+        self.waiters: list[asyncio.Future[Any]] = []
+        self.run: Run | None = None
+
+    def is_abandoned(self) -> bool:
+        return all(waiter.cancelled() for waiter in self.waiters)
+
+    async def answer(self, run: Callable[[Sequence[Any]], Awaitable[object]]) -> None:
+        """Runs the items, and leaves no call waiting."""
+        try:
+            result = await run(self.items)
+        except Exception as error:
+            for waiter in self.waiters:
+                if not waiter.done():
+                    waiter.set_exception(error)
+        else:
+            for waiter in self.waiters:
+                if not waiter.done():
+                    waiter.set_result(result)
+        finally:
+            for waiter in self.waiters:
+                waiter.cancel()

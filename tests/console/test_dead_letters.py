@@ -117,18 +117,18 @@ async def test_all_that_match_go_to_a_chosen_queue(desk: Desk, dead: Queue) -> N
     assert await bodies(desk, "dead") == ["not json", '{"to": "ada", "error": "bounced"}']
 
 
-async def test_a_letter_that_can_not_go_stays_and_is_told(desk: Desk, dead: Queue) -> None:
+async def test_letters_that_can_not_go_stay_and_are_told(desk: Desk, dead: Queue) -> None:
     letters = [one.message.message_id for one in await there(desk, dead)]
     desk.bench.store.fail("append", StoreUnavailable("disk full"))
 
     await post_redrive(desk, "chosen", chosen=letters)
 
     job = await job_ended(desk)
-    assert job.done == 3
-    assert job.failed == 1
+    assert job.done == 1
+    assert job.failed == 3  # those of `orders`, which share an append
     page = await desk.get(f"/moves/job/{job.number}")
     assert "disk full" in page.words
-    assert len(await bodies(desk, "dead")) == 1
+    assert len(await bodies(desk, "dead")) == 3
 
 
 async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk, dead: Queue) -> None:

@@ -10,12 +10,12 @@ from collections.abc import AsyncIterator
 import pytest
 import redis
 
-from cqs.api.http.eager import EagerRun
 from cqs.cache.redis.connection import PENDING_MAX, Connection
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
+from cqs.util.eager import EagerRun
 from tests.engine import until
 from tests.needs import needs
 from tests.proxy import Proxy

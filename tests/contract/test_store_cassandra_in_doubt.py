@@ -12,7 +12,6 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from cqs.api.http.eager import EagerRun
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
@@ -22,6 +21,7 @@ from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, YOUNG_MS, Ruling
 from cqs.store.cassandra.statements import Decision, Write
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
+from cqs.util.eager import EagerRun
 from tests.contract.cassandra_home import LostAnswers, OnTwoNodes
 from tests.contract.store_dedup_suite import send
 from tests.contract.store_home import WINDOW_MS, Maker, held

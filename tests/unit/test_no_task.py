@@ -1,4 +1,4 @@
-"""On Python 3.11 a request is no task (`cqs.api.http.eager`)."""
+"""On Python 3.11 a request is no task (`cqs.util.eager`)."""
 
 from __future__ import annotations
 

@@ -21,13 +21,13 @@ from typing import cast
 from cqs.api.dispatch import Dispatcher
 from cqs.api.http.connection import FULL, Connection, report_undelivered
 from cqs.api.http.connections import Connections
-from cqs.api.http.eager import Run, run_eagerly
 from cqs.api.http.head_parser import SimpleHead, parse_simple_head
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.responses import Outbox, ReplyWriter
 from cqs.api.request import Reply, Request
 from cqs.util.aio import with_timeout
+from cqs.util.eager import Run, run_eagerly
 
 SLOW_S = 1.0
 """The fast path does not serve a request that is still incomplete after this."""

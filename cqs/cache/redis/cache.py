@@ -45,7 +45,6 @@ from cqs.cache.redis.replies import ConnectionLost, Reply
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
-from cqs.errors import CacheUnavailable
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 from cqs.util.coalescer import Coalescer
@@ -85,7 +84,7 @@ class RedisCache:
         self.scripts = ShardScripts(server, keep_ms, now_ms, self._life)
         self._run, self._free = self.scripts.run, self.scripts.run_freeing
         self._takes = count()
-        self._coalescer = Coalescer(CacheUnavailable)
+        self._coalescer = Coalescer()
 
     async def state(self, shard: Shard) -> ShardState:
         residency, epoch = cast("list[bytes]", await self._run(_STATE, shard))

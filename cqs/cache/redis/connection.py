@@ -83,7 +83,7 @@ class Connection:
         return self._reason if self._is_refused else f"can't be reached: {self._reason}"
 
     async def connected(self, timeout_s: float) -> bool:
-        """Waits up to `timeout_s` for a connection; whether there is one. Needs no task (`cqs.api.http.eager`)."""
+        """Waits up to `timeout_s` for a connection; whether there is one. Needs no task (`cqs.util.eager`)."""
         with contextlib.suppress(TimeoutError):
             await with_timeout(timeout_s, self._gained.wait())
         return self._is_ready

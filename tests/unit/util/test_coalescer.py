@@ -25,7 +25,7 @@ class Runs:
 
 
 async def test_calls_with_one_key_share_a_run_and_learn_where_their_items_are():
-    coalescer, run = Coalescer(OSError), Runs()
+    coalescer, run = Coalescer(), Runs()
 
     answers = await asyncio.gather(*(coalescer.call(*call, run) for call in [(1, "ab"), (2, "x"), (1, "c"), (1, "de")]))
 
@@ -35,7 +35,7 @@ async def test_calls_with_one_key_share_a_run_and_learn_where_their_items_are():
 
 @pytest.mark.parametrize(("items_max", "runs"), [(3, ["abc", "de", "fghi"]), (0, ["ab", "c", "d", "e", "fghi"])])
 async def test_a_call_that_does_not_fit_begins_another_run(items_max, runs):
-    coalescer, run = Coalescer(OSError, items_max), Runs()
+    coalescer, run = Coalescer(items_max), Runs()
 
     await asyncio.gather(*(coalescer.call(1, items, run) for items in ["ab", "c", "d", "e", "fghi"]))
 
@@ -43,7 +43,7 @@ async def test_a_call_that_does_not_fit_begins_another_run(items_max, runs):
 
 
 async def test_a_later_call_neither_joins_a_run_nor_waits_for_it():
-    coalescer, stuck, run = Coalescer(OSError), Runs(), Runs()
+    coalescer, stuck, run = Coalescer(), Runs(), Runs()
     stuck.gate.clear()
     first = asyncio.create_task(coalescer.call(1, "a", stuck))
     await coalescer.call(2, "x", run)
@@ -55,7 +55,7 @@ async def test_a_later_call_neither_joins_a_run_nor_waits_for_it():
 
 
 async def test_all_calls_of_a_run_get_its_error():
-    coalescer, run = Coalescer(OSError), Runs()
+    coalescer, run = Coalescer(), Runs()
 
     errors = await asyncio.gather(*(coalescer.call(1, item, run) for item in "a!"), return_exceptions=True)
 
@@ -66,10 +66,10 @@ async def test_all_calls_of_a_run_get_its_error():
 @pytest.mark.parametrize("iterations", [1, 3])
 @pytest.mark.parametrize(
     ("cancelled", "kinds"),
-    [(0, [asyncio.CancelledError, OSError, OSError]), (1, [tuple, asyncio.CancelledError, tuple])],
+    [(0, [asyncio.CancelledError, tuple, tuple]), (1, [tuple, asyncio.CancelledError, tuple])],
 )
-async def test_a_cancelled_call_leaves_no_other_waiting(cancelled, kinds, iterations):
-    coalescer, run = Coalescer(OSError), Runs()
+async def test_a_cancelled_call_leaves_the_others_their_answers(cancelled, kinds, iterations):
+    coalescer, run = Coalescer(), Runs()
     run.gate.clear()
     calls = [asyncio.create_task(coalescer.call(1, item, run)) for item in "abc"]
     for _ in range(iterations):
@@ -80,3 +80,18 @@ async def test_a_cancelled_call_leaves_no_other_waiting(cancelled, kinds, iterat
 
     assert list(map(type, await asyncio.gather(*calls, return_exceptions=True))) == kinds
     assert await coalescer.call(1, "d", run) == ("D", 0)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+async def test_a_run_is_cancelled_with_the_last_of_its_calls(count):
+    coalescer, work = Coalescer(), asyncio.get_running_loop().create_future()
+    calls = [asyncio.create_task(coalescer.call(1, "a", lambda _: work)) for _ in range(count)]
+    for _ in range(2):
+        await asyncio.sleep(0)
+
+    for call in calls:
+        assert not work.cancelled()
+        call.cancel()
+        await asyncio.gather(call, return_exceptions=True)
+
+    assert work.cancelled()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 
-from cqs.api.http.eager import Run, run_eagerly
+from cqs.util.eager import Run, run_eagerly
 
 
 async def later(word: str) -> str:
