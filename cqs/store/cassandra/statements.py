@@ -90,10 +90,9 @@ FIND_CONFIRMATIONS = _read(
 )
 
 _NO_CLAIM = "generation = -1 AND scope = '' AND dedup_id = '' IF at = NULL"
-SET_SEQUENCE = _decide(f"UPDATE claims SET last_sequence = ? WHERE queue_uid = ? AND {_NO_CLAIM} AND last_sequence = ?")
-RAISE_SEQUENCE = _decide(
-    f"UPDATE claims SET last_sequence = ? WHERE queue_uid = ? AND {_NO_CLAIM} AND last_sequence < ?"
-)
+_SET_SEQUENCE = f"UPDATE claims SET last_sequence = ? WHERE queue_uid = ? AND {_NO_CLAIM}"
+FIRST_SEQUENCE = _decide(f"{_SET_SEQUENCE} AND last_sequence = NULL")
+RAISE_SEQUENCE = _decide(f"{_SET_SEQUENCE} AND last_sequence < ?")
 TAKE_CLAIM = _decide(
     "INSERT INTO claims (queue_uid, generation, scope, dedup_id, at, tail, sequence, claimed_ms, expires_ms)"
     " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?) IF NOT EXISTS USING TTL ?"

@@ -48,7 +48,7 @@ class Take(NamedTuple):
 def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Write:
     """Takes the numbers from `first` to `last`, if they are above all earlier ones. `known`: the last one seen."""
     if known is None:
-        return Write(cql.SET_SEQUENCE, (last, queue.shard_uid, None))
+        return Write(cql.FIRST_SEQUENCE, (last, queue.shard_uid))
     return Write(cql.RAISE_SEQUENCE, (last, queue.shard_uid, first))
 
 
