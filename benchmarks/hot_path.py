@@ -7,7 +7,7 @@ Uses the server's own components, built by `cqs.runtime.wiring`. Each client is 
 with the next request: send, receive and delete of 1 KiB in turn. Prints the median and minimum over the runs, in
 microseconds of CPU per call, of the event loop's thread and of all threads. Other programs on the machine affect CPU
 time little; still, compare only figures of one run. They include the clients' share (about 3). With
-`--profile` it also prints how many Python functions a call calls.
+`--profile` it also prints the number of Python function calls per request.
 """
 
 from __future__ import annotations

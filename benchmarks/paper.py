@@ -119,8 +119,7 @@ def _empty_percent(sample: Sample) -> float:
 
 
 def _calls_per_s(sample: Sample) -> float:
-    load = sample.load
-    return (sum(calls.calls for calls in load.calls.values()) + load.empty_receives) / load.seconds
+    return sample.load.call_count / sample.load.seconds
 
 
 def line(cells: Sequence[str]) -> str:

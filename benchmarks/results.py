@@ -60,10 +60,14 @@ class Load(msgspec.Struct, frozen=True):
     age_ms: Latency | None = None
     error_texts: dict[str, int] = {}
 
+    @property
+    def call_count(self) -> int:
+        """Empty receives count, too."""
+        return sum(calls.calls for calls in self.calls.values()) + self.empty_receives
+
     def divide_by_calls(self, total: float) -> float:
-        """Empty receives count, too; 0 without calls."""
-        made = sum(calls.calls for calls in self.calls.values()) + self.empty_receives
-        return total / made if made else 0.0
+        """0 without calls."""
+        return total / self.call_count if self.call_count else 0.0
 
 
 class Sample(msgspec.Struct, frozen=True, kw_only=True):
