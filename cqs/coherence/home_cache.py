@@ -5,6 +5,14 @@
     elsewhere      ──► treated as absent; changes in the store are passed to the home too: sends are announced at the
                        next heartbeat, deletes and changed leases marked. A FIFO queue is refused (503)
 
+A node that was frozen doubts its FIFO homes for a while (`cqs.cluster.homes`), but its neighbours go on serving them.
+So a put or remove that it skips counts as unconfirmed, and is repaired as after an outage:
+
+    node A in dc1                  dc1's cache            node B in dc1
+    ─────────────                  ───────────            ─────────────
+    append 7, frozen …
+    put 7: skipped, so it marks    lacks 7 ◄───────────── put 8; sees the mark, and delivers nothing until the refill
+
 Not used where the store has one data centre; calls go straight to the cache there.
 """
 
@@ -63,7 +71,7 @@ class HomeCache:
         if await self._is_here(shard):
             return await self._cache.put(shard, entries, epoch)
         if shard.is_fifo:
-            await self._mark(shard)
+            await self._pass_on(shard)
         else:
             sent = [entry.address for entry in entries if entry.state is not State.IN_FLIGHT]
             self._homes.unannounced.setdefault(shard, []).extend(sent)
@@ -97,7 +105,7 @@ class HomeCache:
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         if await self._is_here(shard):
             return await self._cache.remove(shard, addresses)
-        await self._mark(shard)
+        await self._pass_on(shard)
         return 0
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
@@ -162,6 +170,12 @@ class HomeCache:
             return await self._homes.is_here(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:
             raise CacheUnavailable(f"The queue's home is not known: {error}") from error
+
+    async def _pass_on(self, shard: Shard) -> None:
+        """Tells the home of a change that this cache did not get."""
+        if shard.is_fifo and self._homes.is_known_here(shard):
+            raise CacheUnavailable("The queue's home is in doubt.")
+        await self._mark(shard)
 
     async def _mark(self, shard: Shard) -> None:
         try:
