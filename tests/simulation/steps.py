@@ -1,7 +1,7 @@
 """The steps of the cluster's protocols, each with a way to switch it off. Without any one of them, some seed must fail.
 
-`needs` only saves time: it names the queues, faults or data centres without which a run can't miss the step. Steps
-that matter in fewer than one such run in fifty are left to the unit tests.
+`needs` only saves time: it names the queues, faults or data centres with which a run is most likely to miss the step.
+Steps that matter in fewer than one such run in a hundred are left to the unit tests.
 """
 
 from __future__ import annotations
@@ -87,6 +87,7 @@ def _let_all_win(real):
 PLAIN = (STANDARD, POOL)
 UNREACHED = ("cut_off_from_cache", "disturb_cache")
 EMPTIED = ("flush_cache", "kill_cache")
+HELD_UP = ("disturb_cache", "pause_node", "pause_cache")
 MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
 _MARKS, _READ, _WRITE = "coherence.dirty_marks.", "coherence.read_path.ReadPath.", "coherence.write_path.WritePath."
 _FALLBACK, _SYNC = "coherence.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
@@ -98,7 +99,7 @@ STEPS = {
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
     "check of a suspect cache": Step(_READ + "_read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)),
     "handoff": Step("coherence.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
-    "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), (PLAIN,)),
+    "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), (PLAIN, BUSY, "put", HELD_UP)),
     "sweep": Step("coherence.sweep.Sweep.run", answers(), ("kill_node",)),
     "stored leases": Step(
         "coherence.fill.to_entry",
