@@ -54,17 +54,20 @@ def unanswered(run: Run, names: Sequence[str], number: int) -> dict[str, str]:
 
 def killed_at_random(mttf_s: float) -> Nemesis:
     """Each node independently runs for `mttf_s` on average and is then down for 10 s, as in BDQS's tests. The short
-    version shortens both by the same factor."""
+    version shortens both by the same factor. So that no run is without a fault, the first node dies halfway at the
+    latest."""
 
     async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
         is_over = asyncio.ensure_future(run.reached(1.0))
         mean_s = mttf_s * scale.pause_s / LONG.pause_s
 
         async def live(node: ApiNode) -> None:
+            latest = asyncio.ensure_future(run.reached(0.5)) if node is place.nodes[0] else is_over
             while not is_over.done():
-                await asyncio.wait([is_over], timeout=rng.expovariate(1 / mean_s))
+                await asyncio.wait([latest], timeout=rng.expovariate(1 / mean_s))
                 if is_over.done():
                     return
+                latest = is_over
                 async with fault(run, "API node killed"):
                     await asyncio.to_thread(node.kill)
                     await asyncio.sleep(scale.pause_s)
