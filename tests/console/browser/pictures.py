@@ -17,6 +17,8 @@ from pathlib import Path
 
 from playwright.async_api import async_playwright
 
+from cqs import __version__
+from cqs.admin.console import About
 from cqs.metrics.timeseries import SAMPLE_S
 from cqs.node.statistics import Sampler
 from cqs.queue import Queue, Redrive
@@ -43,7 +45,7 @@ async def main() -> None:
     """Simulates the hour and takes the pictures."""
     bench = await measured_bench()
     bench.clock.set_ms(int(time.time()) * 1_000 - HOUR_S * 1_000)
-    desk = await make_desk(bench=bench)
+    desk = await make_desk(bench=bench, about=About(version=__version__, data=""))
     await live(bench, random.Random(7))
     await take(desk)
     await desk.client.close()
