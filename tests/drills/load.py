@@ -158,12 +158,14 @@ class Run:
         return Client(self.ports, self.history, rng, tries=self.load.tries, producer=producer)
 
     async def _reshard(self) -> None:
-        client, told = self._client(), self.history.told
+        """Each change has a new connection: one kept that long may have been closed, which would count as a failure."""
+        told = self.history.told
         for step, count in enumerate(self.load.shards, 1):
             await self.reached(step / (len(self.load.shards) + 1))
+            client = self._client()
             answer = await client.call("TagQueue", QueueUrl=self.urls[SHARDED], Tags={"cqs:shards": str(count)})
             told[RESHARDED] = told.get(RESHARDED, 0) + (answer.outcome is Outcome.DONE)
-        client.close()
+            client.close()
 
     async def _reveal(self, name: str) -> None:
         """A pop that was interrupted before its delete hides its messages for 30 s; this spares the wait."""
