@@ -9,11 +9,11 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from tests.drills.drills import DRILLS
-from tests.drills.result import Result
+from tests.drills.result import LOST_IN_POPS, Result
 
 DOCS = Path(__file__).parents[2] / "docs"
 _DRILLED = ("cqs", "deploy", "tests/drills")
-_HEADINGS = ("drill", "verdict", "acknowledged", "lost", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
+_FIGURES = ("acknowledged", "lost", "gone in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
 _INTRODUCTION = """\
 # Drills
 
@@ -31,9 +31,8 @@ A drill fails if an acknowledged message is lost, stuck, out of FIFO order or re
 or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone. Where a Redis
 server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
 
-No popped message may come twice. One may be missing only if a pop failed, or ran during a fault or the 5 s after it;
-the drill then prints its id. A run whose entry in drills.json has no `changes of the shard count` is older than shards
-and pops, and says nothing about them.
+No popped message may come twice, so [one whose pop is interrupted is gone](extensions.md#popmessages). That is allowed
+only if the pop failed, or ran during a fault or the 5 s after it. The drill prints the ids, and counts them apart.
 
 Duplicates come from retried sends, deletes of unknown outcome, and lost or expired leases. Where leases can be lost,
 0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls time out,
@@ -42,10 +41,10 @@ each unanswered attempt may add one.
 Topics have their own drill, `pytest tests/drills/test_topics.py`: a node and Redis are killed while publishes fan out
 to 24 queues. Each must get exactly the messages that match, a FIFO queue once and in order.
 
-The tables show each drill's last run, on two cores that carry all servers and clients. **p99** covers successful sends
-and deletes, during the fault too. **Recovery** is how long calls still failed after it. **p** is the fault's
-probability, **MTTF** and **MTTR** are the mean times to failure and to repair. The runs are of different commits:
-[drills.json](drills.json) has each one's command, seed, commit and other figures.
+The tables show each drill's last run, on two cores that carry all servers, all clients and other work: times are no
+benchmark. **p99** covers successful sends and deletes, during the fault too. **Recovery** is the time from its end to
+the last failed call. **p** is the fault's probability, **MTTF** and **MTTR** are the mean times to failure and to
+repair. [drills.json](drills.json) has each run's command, seed, commit and other figures.
 """
 
 
@@ -75,13 +74,13 @@ class Row:
     faults: int
     command: str
     commit: str = ""
-    """The commit that was tested, with a "+" if the tree had changes; "" = older than this field."""
+    """The commit that was tested, with a "+" if the tree had changes."""
     broken: list[str] = field(default_factory=list)
     """The broken guarantees, in words; [] = passed."""
     told: dict[str, int] = field(default_factory=dict)
     """Other counts of the drill, by name."""
     slowest_s: float = 0.0
-    """The longest attempt of a send or delete; 0 = not recorded yet then."""
+    """The longest attempt of a send or delete."""
 
 
 def commit_here() -> str:
@@ -149,7 +148,8 @@ def page(rows: list[Row]) -> str:
     shown = [row for row in rows if row.is_long or row.broken or row.name not in long]
     lines = [_INTRODUCTION]
     for place in dict.fromkeys(row.place for row in shown):
-        lines += [f"## Set-up: {place}", "", _line(_HEADINGS), _line(["---"] * 2 + ["--:"] * (len(_HEADINGS) - 2))]
+        lines += [f"## Set-up: {place}", "", _line(["drill", "verdict", *_FIGURES])]
+        lines += [_line(["---"] * 2 + ["--:"] * len(_FIGURES))]
         lines += [*(_cells(row) for row in shown if row.place == place), ""]
     missing = [drill.name for drill in DRILLS if all(row.name != drill.name for row in rows)]
     if missing:
@@ -164,6 +164,7 @@ def _cells(row: Row) -> str:
             f"FAILED: {'; '.join(row.broken)}" if row.broken else "passed",
             f"{row.acknowledged:,}",
             f"{row.lost:,}",
+            f"{row.told[LOST_IN_POPS]:,}" if LOST_IN_POPS in row.told else "",
             f"{row.duplicated:,}/{row.allowed:,}",
             f"{row.resurrected:,}",
             f"{row.p99_ms:,.0f}",

@@ -15,7 +15,7 @@ from tests.drills.faults import nothing
 from tests.drills.load import Run
 from tests.drills.place import Kind
 from tests.drills.report import DOCS, Row, keep, page
-from tests.drills.result import Result
+from tests.drills.result import LOST_IN_POPS, Result
 from tests.drills.verdict import Cause, Verdict
 
 ROW = Row(
@@ -35,8 +35,8 @@ def test_last_figures_of_each_drill_are_kept_in_order(tmp_path: Path) -> None:
     text = (tmp_path / "drills.md").read_text()
     assert [row["seed"] for row in json.loads((tmp_path / "drills.json").read_text()).values()] == [8, 7, 7]
     assert text.splitlines()[-4:-2] == [
-        f"|{other.name} (short)|passed|1,999|0|3/4|0|20|0.2|",
-        f"|{ROW.name}|passed|1,999|0|3/4|0|20|0.2|",
+        f"|{other.name} (short)|passed|1,999|0||3/4|0|20|0.2|",
+        f"|{ROW.name}|passed|1,999|0||3/4|0|20|0.2|",
     ]
 
 
@@ -60,6 +60,10 @@ def test_long_version_does_not_hide_a_failed_short_one() -> None:
 
     assert f"|{ROW.name} (short)|FAILED: 1 stuck, at most 0|" in text
     assert f"|{ROW.name}|passed|" in text
+
+
+def test_page_counts_what_interrupted_pops_took_apart_from_losses() -> None:
+    assert "|passed|1,999|0|12|3/4|" in page([dataclasses.replace(ROW, told={LOST_IN_POPS: 12})])
 
 
 def test_page_says_which_drills_have_no_figures() -> None:
