@@ -292,3 +292,10 @@ def test_recovery_is_the_last_failure_after_a_fault() -> None:
     story.history.calls += [Call("a", 1, 1.5, False), Call("a", 2, 2.5, False), Call("a", 2, 4, True)]
 
     assert recovery_s(story.history) == 0.5
+
+
+def test_a_call_that_the_next_fault_interrupts_does_not_lengthen_recovery() -> None:
+    story = Story().fault(1, 2).fault(10, 11)
+    story.history.calls += [Call("a", 9.5, 10.1, False)]
+
+    assert recovery_s(story.history) == 0

@@ -275,6 +275,6 @@ def _recovery_s(history: History, fault: Fault, after: Fault | None) -> float:
     failed = [
         call.ended_s
         for call in history.calls
-        if not call.is_done and call.ended_s > fault.ended_s and (after is None or call.started_s < after.started_s)
+        if not call.is_done and call.ended_s > fault.ended_s and (after is None or call.ended_s < after.started_s)
     ]
     return max(failed, default=fault.ended_s) - fault.ended_s
