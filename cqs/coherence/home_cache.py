@@ -172,7 +172,8 @@ class HomeCache:
             raise CacheUnavailable(f"The queue's home is not known: {error}") from error
 
     async def _pass_on(self, shard: Shard) -> None:
-        """Tells the home of a change that this cache did not get."""
+        """Tells the home of a change that this cache did not get. Raises CacheUnavailable if that fails, or if a FIFO
+        shard's home is this data centre."""
         if shard.is_fifo and self._homes.is_known_here(shard):
             raise CacheUnavailable("The queue's home is in doubt.")
         await self._mark(shard)
