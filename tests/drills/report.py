@@ -13,7 +13,7 @@ from tests.drills.result import LOST_IN_POPS, Result
 
 DOCS = Path(__file__).parents[2] / "docs"
 _DRILLED = ("cqs", "deploy", "tests/drills")
-_FIGURES = ("acknowledged", "lost", "gone in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
+_FIGURES = ("acknowledged", "lost", "lost in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
 _INTRODUCTION = """\
 # Drills
 
@@ -31,8 +31,9 @@ A drill fails if an acknowledged message is lost, stuck, out of FIFO order or re
 or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone. Where a Redis
 server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
 
-No popped message may come twice, so [one whose pop is interrupted is gone](extensions.md#popmessages). That is allowed
-only if the pop failed, or ran during a fault or the 5 s after it. The drill prints the ids, and counts them apart.
+No popped message may come twice, so [an interrupted pop can lose its messages](extensions.md#popmessages). That is
+allowed only if the pop failed, or ran during a fault or the 5 s after it. The drill prints their ids; they count as
+**lost in pops**, not as **lost**.
 
 Duplicates come from retried sends, deletes of unknown outcome, and lost or expired leases. Where leases can be lost,
 0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls time out,
@@ -42,9 +43,9 @@ Topics have their own drill, `pytest tests/drills/test_topics.py`: a node and Re
 to 24 queues. Each must get exactly the messages that match, a FIFO queue once and in order.
 
 The tables show each drill's last run, on two cores that carry all servers, all clients and other work: times are no
-benchmark. **p99** covers successful sends and deletes, during the fault too. **Recovery** is the time from its end to
-the last failed call. **p** is the fault's probability, **MTTF** and **MTTR** are the mean times to failure and to
-repair. [drills.json](drills.json) has each run's command, seed, commit and other figures.
+benchmark. **p99** covers successful sends and deletes, during the fault too. **Recovery** is the longest time from a
+fault's end to a failed call, before the next fault. **p** is the fault's probability, **MTTF** and **MTTR** are the
+mean times to failure and to repair. [drills.json](drills.json) has each run's command, seed, commit and other figures.
 """
 
 
