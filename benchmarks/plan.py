@@ -19,18 +19,12 @@ from pathlib import Path
 from benchmarks import page, results
 from benchmarks.fleet import say
 
-_WARM = ("--jvm-warm", "90")
+_HEADLINE = ("--servers", "cqs,elasticmq,elasticmq-h2,goaws", "--window", "2", "--jvm-warm", "120")
 _LUKEWARM = ("--jvm-warm", "40")
 _US_AND_ELASTICMQ = ("--servers", "cqs,elasticmq")
 PLAN: dict[str, tuple[str, ...]] = {
-    "core": (
-        *("benchmarks", "--only", "mixed-64x1", "mixed-64x10", "mixed-16x10", "mixed-1x1", "rate-2000"),
-        *("--servers", "cqs,cqs-signed,cqs-redis-sqlite,elasticmq,elasticmq-h2,goaws", "--window", "2", *_WARM),
-    ),
-    "tens": (
-        *("benchmarks", "--only", "mixed-64x10", "mixed-16x10"),
-        *(*_US_AND_ELASTICMQ, "--window", "1.5", "--repetitions", "10", "--jvm-warm", "120"),
-    ),
+    "core": ("benchmarks", "--only", "mixed-64x1", "mixed-1x1", "rate-2000", *_HEADLINE),
+    "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", *_HEADLINE),
     "matrix": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-100000", "mixed-16x10-after-100000"),
         *("mixed-256x1", "mixed-256x10", "body-256", "body-4096", "body-65536", "body-1048576"),
@@ -52,10 +46,10 @@ PLAN: dict[str, tuple[str, ...]] = {
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x10", "--window", "2", *_LUKEWARM),
         *("--servers", "cqs,cqs-signed,cqs-redis-sqlite,cqs-redis-cassandra,elasticmq,goaws,moto"),
     ),
-    "nodes": ("benchmarks.cluster", "nodes", "--seconds", "2.5", "--rounds", "5"),
-    "paper": ("benchmarks.cluster", "paper", "--seconds", "5", "--rounds", "5"),
-    "paper-periodic": ("benchmarks.cluster", "paper", "--sync", "periodic", "--seconds", "5", "--rounds", "5"),
-    "memory": ("benchmarks.memory", "--messages", "100000", "--repetitions", "5"),
+    "nodes": ("benchmarks.cluster", "nodes", "--seconds", "2.5", "--rounds", "3"),
+    "paper": ("benchmarks.cluster", "paper", "--seconds", "5", "--rounds", "3"),
+    "paper-periodic": ("benchmarks.cluster", "paper", "--sync", "periodic", "--seconds", "5", "--rounds", "3"),
+    "memory": ("benchmarks.memory", "--messages", "100000", "--repetitions", "3"),
     "memory-million": ("benchmarks.memory", "--messages", "1000000", "--servers", "cqs", "--repetitions", "1"),
 }
 """Module and arguments by file name."""
