@@ -3,7 +3,7 @@
 Each run is one command with one file of raw results, in which its servers took turns; `all` has all of them. The other
 runs are separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because
 on two cores a Cassandra node, two JVMs and a Redis would affect each other's figures. Only CQS is measured with 100,000
-queues, because they are created and deleted in each round.
+queues or a million messages, because they are created and deleted in each round.
 """
 
 from __future__ import annotations
@@ -19,29 +19,23 @@ from pathlib import Path
 from benchmarks import page, results
 from benchmarks.fleet import say
 
-_HEADLINE = ("--servers", "cqs,elasticmq,elasticmq-h2,goaws", "--window", "2", "--jvm-warm", "120")
 _LUKEWARM = ("--jvm-warm", "40")
-_US_AND_ELASTICMQ = ("--servers", "cqs,elasticmq")
+"""Enough where the first round is long, or ElasticMQ's speed is not shown."""
+_SLOW_TO_FILL = ("--servers", "cqs", "--window", "2.5", "--repetitions", "3")
 PLAN: dict[str, tuple[str, ...]] = {
-    "core": ("benchmarks", "--only", "mixed-64x1", "mixed-1x1", "rate-2000", *_HEADLINE),
-    "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", *_HEADLINE),
+    "core": (
+        *("benchmarks", "--only", "mixed-64x1", "mixed-64x10", "mixed-16x10", "mixed-1x1", "rate-2000"),
+        *("--servers", "cqs,elasticmq,elasticmq-h2,goaws", "--window", "2", "--jvm-warm", "240"),
+    ),
     "matrix": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-100000", "mixed-16x10-after-100000"),
         *("mixed-256x1", "mixed-256x10", "body-256", "body-4096", "body-65536", "body-1048576"),
         *("queues-10", "queues-1000", "fifo-1", "fifo-1000"),
         *("--servers", "cqs,elasticmq,goaws", "--window", "1.2", *_LUKEWARM),
     ),
-    "deep": (
-        *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-1000000"),
-        *(*_US_AND_ELASTICMQ, "--window", "2.5", *_LUKEWARM),
-    ),
-    "queues": ("benchmarks", "--only", "queues-10", "queues-100000", "--servers", "cqs", "--window", "2.5"),
+    "deep": ("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-1000000", *_SLOW_TO_FILL),
+    "queues": ("benchmarks", "--only", "queues-10", "queues-100000", *_SLOW_TO_FILL),
     "idle": ("benchmarks", "--only", "pollers-1000", "--servers", "cqs,elasticmq,goaws", "--window", "4", *_LUKEWARM),
-    "zdmq": (
-        *("benchmarks", "--only"),
-        *(f"zdmq-{threads}-{size}" for threads in (1, 8, 32, 96) for size in (1_024, 65_536, 1_048_576)),
-        *(*_US_AND_ELASTICMQ, "--window", "1", *_LUKEWARM),
-    ),
     "all": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x10", "--window", "2", *_LUKEWARM),
         *("--servers", "cqs,cqs-signed,cqs-redis-sqlite,cqs-redis-cassandra,elasticmq,goaws,moto"),

@@ -159,5 +159,5 @@ def test_the_plans_runs_are_valid_and_have_the_server_that_ratios_are_to_or_us_a
     options = run.arguments(PLAN[name][1:])
 
     assert "elasticmq" in options.servers or options.servers == ["cqs"]
-    assert options.repetitions >= 5
+    assert options.repetitions >= (5 if len(options.servers) > 1 else 3)
     assert all(run.chosen(options))
