@@ -3,7 +3,7 @@
 client ──request──► proxy ──► Redis          cut_before_request: the request never reaches Redis
 client ◄──answer─── proxy ◄── Redis          cut_before_answer:  it took effect, but the client gets no answer
                                              hold / release:     the answer is late
-                                             calls_per_s:        commands wait their turn, as on a slower server
+                                             bytes_per_s:        requests and answers share a slow link
 """
 
 from __future__ import annotations
@@ -12,22 +12,20 @@ import asyncio
 import contextlib
 import ssl
 
-import hiredis
-
 _SLACK_S = 0.02
 
 
 class Proxy:
     """Listens on its own Unix socket or, with `tls`, on a port of 127.0.0.1. Use it with `async with`."""
 
-    def __init__(self, target: str, tls: ssl.SSLContext | None = None, calls_per_s: float = 0) -> None:
+    def __init__(self, target: str, tls: ssl.SSLContext | None = None, bytes_per_s: float = 0) -> None:
         self.path = f"{target}.proxy"
         self.port = 0
         self.requests = 0
         """Chunks that came from clients."""
-        self.calls = 0
-        """Commands that came from clients; counted only with `calls_per_s`."""
-        self._calls_per_s = calls_per_s
+        self.bytes = 0
+        """Of requests and answers."""
+        self._bytes_per_s = bytes_per_s
         self._free_s = 0.0
         self._target = target
         self._tls = tls
@@ -99,28 +97,28 @@ class Proxy:
                 writer.transport.abort()
 
     async def _requests(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        commands = hiredis.Reader()
         while chunk := await reader.read(1 << 20):
             self.requests += 1
-            if self._calls_per_s:
-                commands.feed(chunk)
-                await self._wait_for_turn(sum(1 for _ in iter(commands.gets, False)))
+            await self._wait_for_turn(len(chunk))
             if self._is_cutting_request:
                 self._is_cutting_request = False
                 break
             writer.write(chunk)
         writer.transport.abort()
 
-    async def _wait_for_turn(self, calls: int) -> None:
-        """The server may fall _SLACK_S behind, so that timers that fire late cost no capacity."""
+    async def _wait_for_turn(self, size: int) -> None:
+        """The link may fall _SLACK_S behind, so that timers that fire late cost no capacity."""
+        self.bytes += size
+        if not self._bytes_per_s:
+            return
         now_s = asyncio.get_running_loop().time()
-        self.calls += calls
-        self._free_s = max(self._free_s, now_s - _SLACK_S) + calls / self._calls_per_s
+        self._free_s = max(self._free_s, now_s - _SLACK_S) + size / self._bytes_per_s
         if self._free_s > now_s:
             await asyncio.sleep(self._free_s - now_s)
 
     async def _answers(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         while chunk := await reader.read(1 << 20):
+            await self._wait_for_turn(len(chunk))
             await self._may_answer.wait()
             if self._is_cutting_answer:
                 self._is_cutting_answer = False

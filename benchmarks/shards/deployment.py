@@ -1,5 +1,5 @@
-"""One CQS server on SQLite, whose Redis servers each answer a fixed number of calls a second. Two cores can't show what
-four servers can do, so the tests' proxy stands in for their limit."""
+"""One CQS server on SQLite, whose Redis servers each pass a fixed number of bytes a second. Two cores can't show what
+four servers can do, so the tests' proxy stands in for their limit. A limit on calls would be none: CQS joins them."""
 
 from __future__ import annotations
 
@@ -16,6 +16,10 @@ from cqs import __version__
 from deploy.cluster.redis_process import RedisProcess
 from tests.proxy import Proxy
 
+MESSAGE_BYTES = 5_000
+BYTES_PER_S = 1_400_000
+"""Of one server, both directions together: about 130 messages."""
+
 
 class Deployment(NamedTuple):
     endpoint: str
@@ -23,11 +27,11 @@ class Deployment(NamedTuple):
 
 
 @asynccontextmanager
-async def deployed(servers: int, calls_per_s: float, flags: Sequence[str] = ()) -> AsyncIterator[Deployment]:
+async def deployed(servers: int, bytes_per_s: float, flags: Sequence[str] = ()) -> AsyncIterator[Deployment]:
     """The proxies run in the caller's event loop."""
     async with AsyncExitStack() as stack:
         paths = [stack.enter_context(RedisProcess()).path for _ in range(servers)]
-        proxies = [await stack.enter_async_context(Proxy(path, calls_per_s=calls_per_s)) for path in paths]
+        proxies = [await stack.enter_async_context(Proxy(path, bytes_per_s=bytes_per_s)) for path in paths]
 
         def command(port: int, folder: Path) -> list[str]:
             serve = [sys.executable, "-m", "cqs", "serve", "--port", str(port), "--log-level", "warning"]

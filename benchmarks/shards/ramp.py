@@ -18,11 +18,11 @@ from typing import NamedTuple
 from benchmarks import table
 from benchmarks.running import stop_on_signals
 from benchmarks.shards import plot
-from benchmarks.shards.deployment import deployed
+from benchmarks.shards.deployment import BYTES_PER_S, MESSAGE_BYTES, deployed
 from cqs.client import AsyncClient
 
 _PRODUCERS, _CONSUMERS, _SERVERS = 16, 32, 4
-_RATE, _BYTES, _CALLS_PER_S = 10, 5_000, 400
+_RATE = 10
 _SCALING = ("--scale-out-after", "2s", "--scale-in-after", "4s")
 _TAGS = {"on": {"cqs:shards": "1-4", "cqs:shard-rate": "50"}, "off": {"cqs:shards": "1"}}
 
@@ -41,7 +41,7 @@ async def _produce(client: AsyncClient, url: str, from_s: float, until_s: float)
         for number in range(round((until_s - from_s) * _RATE)):
             due_s = from_s + number / _RATE
             await asyncio.sleep(due_s - time.monotonic())
-            sends.create_task(client.call("SendMessage", QueueUrl=url, MessageBody=f"{due_s:<{_BYTES}}"))
+            sends.create_task(client.call("SendMessage", QueueUrl=url, MessageBody=f"{due_s:<{MESSAGE_BYTES}}"))
 
 
 async def _consume(client: AsyncClient, url: str, start_s: float, latencies: dict[int, list[float]]) -> None:
@@ -56,7 +56,7 @@ async def measure(tags: dict[str, str], step_s: float) -> list[Second]:
     """Producers join every `step_s`, and leave twice as fast; it ends when the queue is empty, with one shard."""
     latencies: dict[int, list[float]] = defaultdict(list)
     layouts: list[tuple[int, int]] = []
-    async with deployed(_SERVERS, _CALLS_PER_S, _SCALING) as (endpoint, _), AsyncExitStack() as stack:
+    async with deployed(_SERVERS, BYTES_PER_S, _SCALING) as (endpoint, _), AsyncExitStack() as stack:
         client, *producers = [
             await stack.enter_async_context(AsyncClient(endpoint, producer=str(n))) for n in range(_PRODUCERS + 1)
         ]

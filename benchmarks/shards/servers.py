@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack
 
 from benchmarks import table
 from benchmarks.running import stop_on_signals
-from benchmarks.shards.deployment import deployed
+from benchmarks.shards.deployment import BYTES_PER_S, MESSAGE_BYTES, deployed
 from cqs.client import AsyncClient
 
 _CLIENTS = 96
@@ -24,46 +24,46 @@ _LOADS = {"backlog": ("send", "receive", "receive"), "keeping up": ("send receiv
 async def _work(client: AsyncClient, url: str, role: str, done: Counter[str]) -> None:
     while True:
         if "send" in role:
-            await client.send_message(url, "x" * 1_000)
+            await client.send_message(url, "x" * MESSAGE_BYTES)
         if "receive" in role:
             for message in await client.receive_message(url, wait_time_seconds=5):
                 await client.delete_message(url, message.receipt_handle)
                 done["messages"] += 1
 
 
-async def measure(load: str, servers: int, calls_per_s: float, seconds: float) -> table.Row:
+async def measure(load: str, servers: int, bytes_per_s: float, seconds: float) -> table.Row:
     done: Counter[str] = Counter()
-    async with deployed(servers, calls_per_s) as (endpoint, proxies), AsyncExitStack() as stack:
+    async with deployed(servers, bytes_per_s) as (endpoint, proxies), AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(AsyncClient(endpoint, producer=str(n))) for n in range(_CLIENTS)]
         url = await clients[0].create_queue("hot", tags={"cqs:shards": str(servers)})
         async with asyncio.TaskGroup() as group:
             roles = _LOADS[load]
             tasks = [group.create_task(_work(one, url, roles[n % len(roles)], done)) for n, one in enumerate(clients)]
             await asyncio.sleep(_WARM_UP_S)
-            start, first, before = time.monotonic(), done["messages"], [proxy.calls for proxy in proxies]
+            start, first, before = time.monotonic(), done["messages"], [proxy.bytes for proxy in proxies]
             await asyncio.sleep(seconds)
             messages, elapsed = done["messages"] - first, time.monotonic() - start
-            calls = [proxy.calls - earlier for proxy, earlier in zip(proxies, before, strict=True)]
+            sizes = [proxy.bytes - earlier for proxy, earlier in zip(proxies, before, strict=True)]
             for task in tasks:
                 task.cancel()
     return {
         "load": load,
         "servers": servers,
         "messages/s": round(messages / elapsed),
-        "Redis calls/message": round(sum(calls) / messages, 1),
-        "busiest server %": round(100 * max(calls) / sum(calls)),
+        "Redis kB/message": round(sum(sizes) / messages / 1_000, 1),
+        "busiest server %": round(100 * max(sizes) / sum(sizes)),
     }
 
 
 def main() -> None:
     parser = table.build_parser("shards.servers", __doc__)
-    parser.add_argument("--calls", type=float, default=400, help="a second, of each Redis server")
+    parser.add_argument("--bytes", type=float, default=BYTES_PER_S, help="a second, of each Redis server")
     parser.add_argument("--seconds", type=float, default=6)
     options = parser.parse_args()
     stop_on_signals()
     rows: list[table.Row] = []
     for load in _LOADS:
-        own = [asyncio.run(measure(load, servers, options.calls, options.seconds)) for servers in (1, 2, 4)]
+        own = [asyncio.run(measure(load, servers, options.bytes, options.seconds)) for servers in (1, 2, 4)]
         rows += [row | {"÷ 1 server": round(float(row["messages/s"]) / float(own[0]["messages/s"]), 2)} for row in own]
     table.save(parser, rows)
 

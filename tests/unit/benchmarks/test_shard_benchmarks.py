@@ -23,7 +23,7 @@ def test_plot_has_a_point_for_each_second_with_a_value():
 @pytest.mark.extended
 @pytest.mark.needs("redis-server")
 async def test_servers_runs_and_each_server_gets_calls():
-    row = await servers.measure("backlog", servers=2, calls_per_s=400, seconds=1)
+    row = await servers.measure("backlog", servers=2, bytes_per_s=1_000_000, seconds=1)
 
-    assert 0 < row["messages/s"] < 2 * 400
+    assert 0 < row["messages/s"] < 2 * 200
     assert row["busiest server %"] < 100
