@@ -44,9 +44,9 @@ drills: $(VENV)/.dev ## run the long fault-injection drills and write docs/drill
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
-bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure everything in docs/benchmarks.md, an hour and a half (needs java, mvn, go, redis-server, haproxy)
+bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy)
 	for name in pickup zones jobs scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
-	for name in shards.servers shards.ramp zero_hop topics; do $(PY) -m benchmarks.$$name || exit; done
+	for name in calls shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)
