@@ -14,8 +14,8 @@ TIMED_RATE_MIN = 1.0
 
 
 class Sla(msgspec.Struct, frozen=True, kw_only=True):
-    """The defaults follow docs/benchmarks.md. On two cores, one node and its Redis pass 2,000 unbatched messages a
-    second, and one node 100 MB; from send to delivery takes under 50 ms below saturation, and seconds above it."""
+    """The defaults suit two fast cores, on which one node and its Redis pass 2,000 unbatched messages a second, and one
+    node 100 MB; from send to delivery takes under 50 ms below saturation, and seconds above it."""
 
     low: int = 1
     high: int = 1
