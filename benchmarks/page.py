@@ -163,6 +163,7 @@ These are from earlier commits and various machines with two cores, and have no 
 
 - **Less memory**: `CQS_BODY_MEMORY=48MB` reduces 100,000 waiting messages from 246 to 142 MB; most bodies are then read
   from disk (`python -m benchmarks.memory --messages 100000`).
+- **A large audit**: 50 million events take 11 minutes and 2.5 GB, with the same heap (`python -m benchmarks.spark`).
 - **Python**: Debian's 3.13.5 handles 1.13 to 1.29 times the messages of the unoptimized 3.11.7 used above
   (`python -m benchmarks.pair . . --after-python PROGRAM`).
 - **Python client**: sending, receiving and deleting a message takes 430 µs of the client's CPU (blocking) or 630 µs
