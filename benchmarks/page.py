@@ -50,7 +50,7 @@ with commands and commits. Some workloads come from [the papers](architecture.md
 Each message is sent, received and deleted: 1 KiB, one queue, one message per call, unless stated. CQS syncs to disk
 before it responds. ElasticMQ 1.7.1 and goaws 0.4.5 work in memory, `elasticmq-h2` on disk. Despite a warm-up,
 ElasticMQ is up to five times slower in the first one or two of the five rounds, which favours CQS a little. Ratios are
-CQS ÷ the other server; **bold ones are against CQS**, and a blank was not measured. "Sends at 2,000" times only the
+CQS ÷ the other server; **bold where CQS did worse**, blank if not measured. "Sends at 2,000" times only the
 sends; its receivers fall behind, except on goaws.
 
 {comparison}
@@ -163,7 +163,8 @@ These are from earlier commits and various machines with two cores, and have no 
 
 - **Less memory**: `CQS_BODY_MEMORY=48MB` reduces 100,000 waiting messages from 246 to 142 MB; most bodies are then read
   from disk (`python -m benchmarks.memory --messages 100000`).
-- **A large audit**: 50 million events take 11 minutes and 2.5 GB, with the same heap (`python -m benchmarks.spark`).
+- **A large audit**: 50 million events take 11 minutes on an AMD EPYC, and 2.5 GB of memory with a 1 GB heap
+  (`python -m benchmarks.spark`).
 - **Python**: Debian's 3.13.5 handles 1.13 to 1.29 times the messages of the unoptimized 3.11.7 used above
   (`python -m benchmarks.pair . . --after-python PROGRAM`).
 - **Python client**: sending, receiving and deleting a message takes 430 µs of the client's CPU (blocking) or 630 µs
