@@ -82,9 +82,10 @@ class Server(Started):
     def kill(self) -> None:
         self._node.kill()
 
-    def run(self, *arguments: str, stdin: str = "") -> str:
-        """Runs a `cqs` command with this server's code and settings, and returns its output."""
-        command, environment = [sys.executable, "-m", "cqs", *arguments], os.environ | self._node.environment
+    def run(self, *arguments: str, stdin: str = "", module: str = "cqs") -> str:
+        """Runs a `cqs` command or another module with this server's code, settings and endpoint; returns its output."""
+        command, environment = [sys.executable, "-m", module, *arguments], os.environ | self._node.environment
+        environment["AWS_ENDPOINT_URL_SQS"] = self.endpoint
         done = subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
         return done.stdout

@@ -19,9 +19,12 @@ from typing import Any
 import click
 import pytest
 from click.testing import CliRunner
+from prometheus_client import generate_latest
 
 from cqs.cli import cli
+from cqs.consumer.metrics import Metrics
 from tests.compat.server import ACCOUNT, HERE, ROOT, Server
+from tests.compat.signatures import describe_all
 
 
 def read_list(name: str) -> list[str]:
@@ -108,7 +111,9 @@ def test_routes(server: Server) -> None:
     def exists(route: str) -> bool:
         route = route.replace("{certificate}", certificate)
         parts = {"account": ACCOUNT, "queue": "orders", "name": "console.css", "report": "report.md"}
-        method, path = route.format(**parts, number=1, message="none", job="none", user="none").split()
+        method, path = route.format(
+            **parts, number=1, message="none", job="none", topic="notified", user="none"
+        ).split()
         if path.startswith("/ADMIN"):
             response = server.request(method, path)
             return response.status < 500 and response.status != 405 and "There is no such page." not in response.text
@@ -143,7 +148,8 @@ def test_actions(server: Server) -> None:
 
 def test_metrics_and_their_types(server: Server) -> None:
     """A server exports only the metrics of its own backends; `cqs metrics` lists those of all."""
-    exported = re.findall(r"^# TYPE (.*)", server.request("GET", "/metrics").text, re.MULTILINE)
+    pages = server.request("GET", "/metrics").text + generate_latest(Metrics().registry).decode()
+    exported = re.findall(r"^# TYPE (.*)", pages, re.MULTILINE)
     declared = [" ".join(line.split()[:2]) for line in run_cqs("metrics").splitlines()]
 
     assert set(read_list("metrics")) - {*exported, *declared} == set()
@@ -171,6 +177,15 @@ def test_imports(package: str) -> None:
     run_python("-c", "\n".join(f"from {module} import {', '.join(names)}" for module, names in modules))
 
 
+def test_classes_functions_and_their_arguments() -> None:
+    """Anything may be added, except a required argument."""
+    today = describe_all()
+
+    for name, released in read_table("signatures"):
+        assert [word for word in released if word not in today[name] and not word.startswith("!")] == [], name
+        assert [word for word in today[name] if word not in released and word.startswith("!")] == [], name
+
+
 def test_entry_points() -> None:
     """Some start a JVM or a benchmark whatever their arguments, so this looks for the code that `python -m` runs."""
 
@@ -181,7 +196,9 @@ def test_entry_points() -> None:
         return spec is not None and 'if __name__ == "__main__":' in Path(str(spec.origin)).read_text()
 
     assert [module for module in read_list("entry_points") if not is_runnable(module)] == []
-    assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]["cqs"] == "cqs.__main__:main"
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert project["scripts"]["cqs"] == "cqs.__main__:main"
+    assert project["entry-points"]["pytest11"]["cqs.testing.plugin"] == "cqs.testing.plugin"
     assert {"__main__.py", "streaming.py"} <= {path.name for path in (ROOT / "spark_jobs").iterdir()}, "spark-submit"
 
 

@@ -13,11 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import redis
 
+from tests.compat.job_sample import check_jobs, write_jobs
 from tests.compat.pool_sample import check_pool, write_pool
 from tests.compat.record import list_releases
 from tests.compat.server import ACCOUNT, Rejected, Server, create_keyspace, export, wait_until
 from tests.compat.shard_sample import check_shards, write_shards
-from tests.compat.topic_sample import check_new_topic
+from tests.compat.topic_sample import check_new_topic, check_topics, write_topics
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
@@ -215,6 +216,27 @@ def test_publish_through_the_new_node_is_received_through_the_old_one(cluster, s
     old, new = cluster
 
     check_new_topic(new, old, f"events{suffix}")
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["old-to-new", "new-to-old"])
+def test_pools_shards_topics_jobs_and_the_list_of_redis_servers_cross_nodes(step, tmp_path, cassandra_ring):
+    source = export("b89615e", tmp_path)
+    with RedisProcess() as cache, RedisProcess() as added:
+        settings = create_keyspace(cassandra_ring, source, tmp_path) | {"redis": cache.url}
+        old, new = Server(tmp_path / "old", settings, source), Server(tmp_path / "new", settings)
+        new.run("schema", "apply")
+        a, b = (old, new)[::step]
+        with a:
+            a.call("AddRedisServer", Address=added.url)
+            wait_until(lambda: [one["State"] for one in a.call("ListRedisServers")["Servers"]] == ["in", "in"])
+            pool, shards, topics = write_pool(a, "jobs"), write_shards(a), write_topics(a)
+            write_jobs(a)
+            with b:
+                assert b.call("ListRedisServers") == a.call("ListRedisServers")
+                check_pool(b, "jobs", pool)
+                check_shards(b, shards)
+                check_topics(b, topics)
+                check_jobs(b)
 
 
 def test_node_without_pools_prevents_them_and_if_it_starts_later_harms_none(tmp_path, cassandra_ring):

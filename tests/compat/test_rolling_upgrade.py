@@ -1,9 +1,10 @@
-"""A rolling upgrade from the first release under the load of the drills, with two Redis servers."""
+"""A rolling upgrade from each release under the load of the drills, with two Redis servers."""
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import ExitStack
+from contextlib import ExitStack, asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -19,14 +20,14 @@ from tests.needs import needs
 from tests.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server"), pytest.mark.timeout(480)]
-ENDLESS = Load(messages=1_000_000, rate=100, tries=16, shards=(), has_pops=False)
+ENDLESS = Load(messages=1_000_000, rate=100, tries=16)
 SETTLE_S = 5.0
 
 
 @pytest.fixture
-def cluster(tmp_path, cassandra_ring):
+def cluster(release, tmp_path, cassandra_ring):
     """Two Redis servers by name, two old nodes that serve, two new ones that have not started, and their keyspace."""
-    source = export("fdeccc1", tmp_path)
+    source = export(release, tmp_path)
     with ExitStack() as stack:
         caches = {cache.path: cache for cache in (stack.enter_context(RedisProcess()) for _ in range(2))}
         settings = create_keyspace(cassandra_ring, source, tmp_path)
@@ -38,59 +39,89 @@ def cluster(tmp_path, cassandra_ring):
         yield caches, old, new, options_of(cassandra_ring, settings["cassandra_keyspace"])
 
 
+class Upgrade:
+    """Directs a load to the nodes that serve."""
+
+    def __init__(self, old, new, load, seed):
+        self._old, self._new, self._serving = old, new, list(old)
+        self._run = Run(load, self._rotate_ports, seed)
+
+    def _rotate_ports(self):
+        self._serving.append(self._serving.pop(0))
+        return [node.port for node in self._serving]
+
+    async def start(self, node):
+        await asyncio.to_thread(node.start)
+        self._serving.append(node)
+
+    async def stop(self, node):
+        self._serving.remove(node)
+        await asyncio.to_thread(node.stop)
+
+    async def replace(self, number):
+        async with fault(self._run, "upgrade"):
+            await self.stop(self._old[number])
+            await self.start(self._new[number])
+
+    @asynccontextmanager
+    async def begin(self):
+        """Starts the load, replaces the first node, and yields the run. Judges it at the end."""
+        run = self._run
+        await run.create()
+        async with asyncio.TaskGroup() as tasks:
+            writing, _ = tasks.create_task(run.write()), tasks.create_task(run.read())
+            await asyncio.to_thread(self._new[0].run, "schema", "apply")
+            await self.replace(0)
+            yield run
+            run.stop_writing()
+            await writing
+            await run.finish()
+
+        verdict = judge(run.history, SETTLE_S)
+        print(verdict)
+        assert verdict.acknowledged
+        assert (verdict.problems, run.history.unmet) == ([], [])
+        assert verdict.causes[Cause.UNEXPLAINED] == 0
+
+
+@pytest.mark.parametrize("release", ["b89615e"])
+async def test_upgrade_loses_nothing_and_old_and_new_nodes_fail_over_together(cluster, seed):
+    caches, old, new, keyspace = cluster
+    upgrade = Upgrade(old, new, ENDLESS, seed)
+    async with upgrade.begin() as run, witnessed(run, keyspace) as witnesses:
+        _, name = await witnesses.locate(run.urls["last.fifo"])
+        async with fault(run, "Redis stopped"):
+            with paused(caches[name]):
+                await witnesses.wait_until(name, ServerState.OUT)
+                await witnesses.probe(witnesses.all)
+            await witnesses.wait_until(name, ServerState.IN)
+        await upgrade.replace(1)
+        await witnesses.probe(witnesses.all)
+
+
+@pytest.mark.parametrize("release", ["fdeccc1"])
 async def test_upgrade_loses_nothing_and_failover_begins_with_the_last_node(cluster, seed):
     caches, old, new, keyspace = cluster
-    serving = list(old)
+    upgrade = Upgrade(old, new, replace(ENDLESS, shards=(), has_pops=False), seed)
+    async with upgrade.begin() as run, witnessed(run, keyspace) as witnesses:
+        _, name = await witnesses.locate(run.urls["last.fifo"])
+        before = await witnesses.read_list()
+        with pytest.raises(Rejected, match=r"^UnsupportedOperation"):
+            await asyncio.to_thread(new[0].call, "RemoveRedisServer", Address=name)
 
-    def rotate_ports():
-        serving.append(serving.pop(0))
-        return [node.port for node in serving]
-
-    async def start(node):
-        await asyncio.to_thread(node.start)
-        serving.append(node)
-
-    async def upgrade(number):
-        async with fault(run, "upgrade"):
-            serving.remove(old[number])
-            await asyncio.to_thread(old[number].stop)
-            await start(new[number])
-
-    run = Run(ENDLESS, rotate_ports, seed)
-    await run.create()
-    async with asyncio.TaskGroup() as tasks:
-        writing, _ = tasks.create_task(run.write()), tasks.create_task(run.read())
-        await asyncio.to_thread(new[0].run, "schema", "apply")
-        await upgrade(0)
-        async with witnessed(run, keyspace) as witnesses:
-            _, name = await witnesses.locate(run.urls["last.fifo"])
-            before = await witnesses.read_list()
-            with pytest.raises(Rejected, match=r"^UnsupportedOperation"):
-                await asyncio.to_thread(new[0].call, "RemoveRedisServer", Address=name)
-
-            async with fault(run, "Redis stopped"):
-                with paused(caches[name]):
-                    await asyncio.sleep(OUTAGE_S)
-                    await witnesses.expect_unmoved(before, "while an old node lives")
-                    await upgrade(1)
-                    await witnesses.wait_until(name, ServerState.OUT)
-                    await witnesses.probe(witnesses.all)
-
-            # Its configuration leads it to the server that is out, which answers again and has deleted messages.
-            async with fault(run, "old node started"):
-                await start(old[0])
+        async with fault(run, "Redis stopped"):
+            with paused(caches[name]):
                 await asyncio.sleep(OUTAGE_S)
-                for witness in witnesses.all:
-                    assert await asyncio.to_thread(old[0].receive, witness.url.rpartition("/")[2]) == []
-                await witnesses.probe([one for one in witnesses.all if not one.shard.is_fifo])
-                serving.remove(old[0])
-                await asyncio.to_thread(old[0].stop)
-        run.stop_writing()
-        await writing
-        await run.finish()
+                await witnesses.expect_unmoved(before, "while an old node lives")
+                await upgrade.replace(1)
+                await witnesses.wait_until(name, ServerState.OUT)
+                await witnesses.probe(witnesses.all)
 
-    verdict = judge(run.history, SETTLE_S)
-    print(verdict)
-    assert verdict.acknowledged
-    assert (verdict.problems, run.history.unmet) == ([], [])
-    assert verdict.causes[Cause.UNEXPLAINED] == 0
+        # Its configuration leads it to the server that is out, which answers again and has deleted messages.
+        async with fault(run, "old node started"):
+            await upgrade.start(old[0])
+            await asyncio.sleep(OUTAGE_S)
+            for witness in witnesses.all:
+                assert await asyncio.to_thread(old[0].receive, witness.url.rpartition("/")[2]) == []
+            await witnesses.probe([one for one in witnesses.all if not one.shard.is_fifo])
+            await upgrade.stop(old[0])

@@ -13,7 +13,7 @@ BEFORE_TOPICS = "cc1f58de"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["format-1"])
+@pytest.mark.parametrize("name", ["format-1", "b89615e"])
 def test_topics_have_their_subscriptions_filters_deduplication_and_signing_key(name, tmp_path):
     expected = copy_sample(TOPICS / name, tmp_path)
 

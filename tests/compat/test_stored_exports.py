@@ -1,0 +1,35 @@
+"""A release's export is imported whole, and its jobs run (`tests.compat.job_sample`)."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.compat.job_sample import EXPORTS, check_jobs
+from tests.compat.server import Server
+
+
+def summarize(export):
+    """Returns the lines with only what an import keeps, in any order."""
+    lines = list(map(json.loads, export.splitlines()))
+    for line in lines:
+        line.get("Subscriptions", []).sort(key=lambda one: one["Endpoint"])
+        if message := line.get("Message"):
+            kept = [message["Attributes"].get(name) for name in ("MessageGroupId", "ApproximateReceiveCount")]
+            due_ms = message["VisibleAt"] if message["State"] == "delayed" else 0
+            line["Message"] = [message["Body"], message.get("MessageAttributes"), due_ms, *kept]
+    return sorted(json.dumps(line, sort_keys=True) for line in lines)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["b89615e"])
+def test_export_has_its_pools_shards_topics_and_jobs(release, tmp_path):
+    export = (EXPORTS / f"{release}.jsonl").read_text()
+    messages = [line["Message"] for line in map(json.loads, export.splitlines()) if "Message" in line]
+
+    with Server(tmp_path, {}, now_ms=max(int(one["Attributes"]["SentTimestamp"]) for one in messages)) as server:
+        server.run("import", stdin=export)
+
+        assert summarize(server.run("export")) == summarize(export)
+        check_jobs(server)
