@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -87,7 +88,7 @@ class TestAnswers:
         proxy.hold()
         calls = [link.call(b"PING") for _ in range(PENDING_MAX)]
 
-        with pytest.raises(CacheUnavailable, match="is behind"):
+        with pytest.raises(Refused, match="is behind"):
             link.call(b"PING")
 
         proxy.release()
@@ -107,6 +108,27 @@ class TestScripts:
         await link.call(b"SCRIPT", b"FLUSH")
 
         assert await link.run(self.SCRIPT, [], [b"two"]) == b"two"
+
+
+class TestBusyIsNotDead:
+    async def test_call_may_wait_beyond_the_timeout_while_replies_arrive(self, redis_process: RedisProcess) -> None:
+        link = link_to(Address(path=redis_process.path), timeout_s=1)
+        await link.start()
+
+        replies = await asyncio.gather(*(link.call(b"BLPOP", b"cqs:empty", 0.1) for _ in range(12)))
+
+        assert (replies, link.losses) == ([None] * 12, 0)
+        await link.close()
+
+    async def test_stall_of_our_own_loop_is_not_the_servers_silence(self, proxy: Proxy) -> None:
+        link = link_to(Address(path=proxy.path), timeout_s=0.5)
+        await link.start()
+
+        call = link.call(b"PING")
+        time.sleep(0.6)  # noqa: ASYNC251
+
+        assert (await call, link.losses) == (b"PONG", 0)
+        await link.close()
 
 
 class TestLosses:

@@ -3,8 +3,11 @@
     call() ─► out buffer ─► one write per loop turn ─► Redis ─► hiredis.Reader ─► futures, in order of the calls
 
 redis-py costs 45 to 90 µs a call, this client 5 (hiredis packs and parses in C). Replies are matched by position, so a
-cancelled caller only drops its future and can't shift anybody's answer. A timeout or a protocol error closes the
+cancelled caller only drops its future and can't shift anybody's answer. Silence or a protocol error closes the
 connection and fails all outstanding calls, which may have taken effect. Reconnects with full jitter.
+
+A server is silent if calls wait and no byte arrives for `timeout_s`; one that keeps answering is busy, however long a
+call waits. Silence is counted in checks, not by the clock, so a stall of this process counts as one check at most.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ import hiredis
 from cqs.cache.redis.replies import (
     NO_AUTH,
     ConnectionLost,
+    Refused,
     Reply,
     UnknownScript,
     explain_login,
@@ -36,6 +40,7 @@ from cqs.util.aio import with_timeout
 Word = bytes | str | int | float
 Send = Callable[..., "asyncio.Future[Reply]"]
 PENDING_MAX = 10_000
+CHECKS_PER_TIMEOUT = 10
 RECONNECT_MIN_S, RECONNECT_MAX_S = 0.05, 2.0
 
 
@@ -61,7 +66,8 @@ class Connection:
         self._is_ready = self._is_closed = self._is_watching = False
         self._reader = hiredis.Reader()
         self._out: list[bytes] = []
-        self._pending: deque[tuple[asyncio.Future[Reply], float]] = deque()
+        self._pending: deque[asyncio.Future[Reply]] = deque()
+        self._silent_checks = 0
         self._runner: asyncio.Task[None] | None = None
         self._lost, self._gained = asyncio.Event(), asyncio.Event()
         self._reason, self._is_refused = "not connected yet", False
@@ -122,16 +128,16 @@ class Connection:
         if self._transport is None:
             raise CacheUnavailable(f"Redis {self.address}: {self.reason}")
         if len(self._pending) >= PENDING_MAX:
-            raise CacheUnavailable(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
+            raise Refused(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
         loop = self._loop
         future: asyncio.Future[Reply] = loop.create_future()
         if not self._out:
             loop.call_soon(self._flush)
         if not self._is_watching:
             self._is_watching = True
-            loop.call_later(self._timeout_s, self._watch)
+            loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
         self._out.append(hiredis.pack_command(command))  # type: ignore[arg-type]
-        self._pending.append((future, loop.time() + self._timeout_s))
+        self._pending.append(future)
         return future
 
     def _flush(self) -> None:
@@ -140,23 +146,24 @@ class Connection:
         self._out.clear()
 
     def _watch(self) -> None:
-        """Checks whether the oldest call is overdue, and schedules the next check for when it would be."""
+        """Checks whether the server is silent; repeats while calls wait."""
         self._is_watching = bool(self._pending) and not self._is_closed
         if not self._is_watching:
             return
-        loop, due = self._loop, self._pending[0][1]
-        if loop.time() >= due:
+        self._silent_checks += 1
+        if self._silent_checks >= CHECKS_PER_TIMEOUT:
             self._is_watching = False
             self.give_up(f"no answer for {self._timeout_s:.3g} s")
         else:
-            loop.call_at(due, self._watch)
+            self._loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
 
     def _made(self, transport: asyncio.Transport) -> None:
-        self._transport = transport
+        self._transport, self._silent_checks = transport, 0
 
     def _received(self, transport: asyncio.Transport, data: bytes) -> None:
         if transport is not self._transport:
             return
+        self._silent_checks = 0
         self._reader.feed(data)
         try:
             while (reply := self._reader.gets()) is not False:
@@ -164,7 +171,7 @@ class Connection:
                     continue
                 if not self._pending:
                     return self.give_up(unasked(reply), is_refused=True)
-                settle(self._pending.popleft()[0], reply, str(self.address))
+                settle(self._pending.popleft(), reply, str(self.address))
         except (hiredis.ProtocolError, IndexError) as error:
             self.give_up(f"sent an invalid reply: {error}", is_refused=True)
 
@@ -189,7 +196,7 @@ class Connection:
         self._out.clear()
         self._reader = hiredis.Reader()
         outstanding, self._pending = self._pending, deque()
-        for future, _ in outstanding:
+        for future in outstanding:
             if not future.done():
                 future.set_exception(ConnectionLost(f"Redis {self.address}: {reason}"))
         if transport is not None:

@@ -16,7 +16,7 @@ class ConnectionLost(CacheUnavailable):
 
 
 class Refused(CacheUnavailable):
-    """Redis answered this call with an error; other calls may succeed."""
+    """Redis answered this call with an error, or too many wait before it; other calls may succeed."""
 
 
 class UnknownScript(Refused):
