@@ -8,12 +8,14 @@ from itertools import combinations
 from math import inf
 from typing import NamedTuple
 
-from cqs.cluster.homes import GRACE_MS, RETURN_MS
+from cqs.cluster.homes import GRACE_MS, GRACE_UNANNOUNCED_MS, HOLD_MS, RETURN_MS
 from tests.simulation.history import Call, Delivery, History, Send
 from tests.simulation.store import TIMEOUT_S
 
 DEAD = "dead-"
 """Before a queue's name, it names its dead-letter queue."""
+RECOVERY_MS = 15_000
+"""For how long after a fault calls may fail: the time in which the queues of a failed Redis server move."""
 
 
 class Violation(NamedTuple):
@@ -26,6 +28,7 @@ class Violation(NamedTuple):
 def find_violations(history: History) -> list[Violation]:
     """The earliest first."""
     checks = (
+        find_failures,
         find_lost,
         find_returned,
         find_early,
@@ -38,9 +41,18 @@ def find_violations(history: History) -> list[Violation]:
     return sorted(violation for check in checks for violation in check(history))
 
 
+def find_failures(history: History) -> Iterator[Violation]:
+    """A call fails only during a fault or the recovery from it, or while its queue is deleted and created again."""
+    for call in history.failures:
+        causes = [*history.faults, *(one for one in history.purges if one.queue == call.queue)]
+        recovery_ms = HOLD_MS + GRACE_UNANNOUNCED_MS if history.has_homes else RECOVERY_MS
+        if not any(one.began <= call.ended and call.began <= one.ended + recovery_ms for one in causes):
+            yield Violation(call.ended, "a call failed without a fault", (), str(call))
+
+
 def find_lost(history: History) -> Iterator[Violation]:
-    """At the end the store is empty. So every acknowledged message was deleted or popped by a client, purged, or taken
-    by a pop that met a fault."""
+    """At the end the store is empty. So every acknowledged message was deleted or popped by a client, purged, or lost
+    by a pop."""
     deleted = {one.of.body for one in history.deletes} | {one.of.message_id for one in history.deletes}
     deleted |= {one.body for one in history.popped}
     for send in history.sends:
@@ -50,11 +62,12 @@ def find_lost(history: History) -> Iterator[Violation]:
 
 
 def _may_be_lost_by_pop(history: History, send: Send) -> bool:
+    """The pop that took and deleted it met a fault, and then either failed or reported this message as withheld."""
     return any(
-        _meets_fault(history, pop.began, pop.ended)
+        _meets_fault(history, pop.began, pop.ended) and (not pop.is_answered or send.message_id in history.withheld)
         for taken in history.takes[send.message_id]
         for pop in history.pops
-        if pop.queue == send.queue and pop.began <= taken <= pop.ended
+        if pop.queue == send.queue and pop.began <= taken <= pop.ended and pop.node in history.deleters[send.message_id]
     )
 
 
@@ -115,8 +128,8 @@ def find_duplicates(history: History) -> Iterator[Violation]:
 
 
 def _is_excused(history: History, first: Delivery, second: Delivery, deliveries: list[Delivery]) -> bool:
-    """Only a fault or a purge makes the store serve; a change of the layout does not."""
-    if not history.faults and not history.purges:
+    """Only an earlier fault or purge makes the store serve; a change of the layout does not."""
+    if not any(one.began <= second.ended for one in (*history.faults, *history.purges)):
         return False
     return _may_duplicate(history, first, second) or _has_rival(history, first, deliveries)
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -17,7 +18,7 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.shard_rules import SHARDS_TAG
 from tests.simulation.checks import DEAD
-from tests.simulation.history import Call, Change, Delete, Delivery, Send
+from tests.simulation.history import Call, Change, Delete, Delivery, Pop, Send
 from tests.simulation.loop import START_MS
 from tests.simulation.node import NoAnswer
 from tests.simulation.plan import BY_POP, BY_TAG, FIFO, POOL, STANDARD
@@ -32,6 +33,9 @@ RECEIVES_MAX = 3
 LONG_MS = 3_600_000
 """A lease that outlasts the run. Its holder deletes the message."""
 HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
+OPERATIONS = ("purge", "tag", "move")
+REFUSALS = (InvalidParameterValue, ReceiptHandleIsInvalid)
+"""Of a handle that has expired."""
 PRODUCERS = 16
 """The names under which each client sends, and which choose the shard of a standard queue."""
 
@@ -42,6 +46,7 @@ class Clients:
     def __init__(self, world: World, name: str) -> None:
         self._world, self._name = world, name
         self._rng, self._history, self._loop = world.rng, world.history, world.loop
+        self.is_fifo = name == FIFO
         self._numbers = itertools.count(1)
         self._has_dead_letters = world.rng.random() < 0.5
         self._visibility_ms = world.rng.choice((1_000, 3_000, 8_000))
@@ -85,32 +90,53 @@ class Clients:
         return [*map(self._produce, self._groups), *operators]
 
     def list_consumers(self) -> list:
-        """They run for ever; once the faults have ended, they delete all that they get."""
+        """They run until the queues are drained; once the faults have ended, they delete all that they get."""
         dead = [self._consume(DEAD + self._name, pause_s=2.0)] if self._has_dead_letters else []
         return [*(self._consume(self._name, self._pause_s) for _ in range(3)), *dead]
 
+    @property
+    def needs_cache(self) -> bool:
+        """Whether the queue delivers nothing from the store."""
+        return self.is_fifo or bool(self._world.plan.single_delivery)
+
+    async def send_batch(self, count: int) -> list[Send]:
+        """Sends to one group, with no delay but the queue's, and without a pool's keys, which need the cache."""
+        group = self._rng.choice(self._groups)
+        return await self._submit(group, [self._draw_input(group, is_plain=True) for _ in range(count)])
+
+    async def take_batch(self) -> list[Delivery]:
+        """Receives once, and deletes. Returns the messages that are gone."""
+        single = self._world.plan.single_delivery
+        request = ReceiveRequest(count_max=10, visibility_ms=8_000, wait_ms=2_000, is_pop=single == BY_POP)
+        held = await (self._pop if single else self._receive)(self._name, request)
+        return [delivery for delivery, handle in held or () if single or await self._delete(delivery, handle)]
+
     async def _produce(self, group: str) -> None:
         while not self._world.is_calm:
-            inputs = [self._draw_input(group) for _ in range(self._rng.choice((1, 1, 2, 3)))]
-            began = self._loop.ms
-            sends = [
-                Send(queue=self._name, began=began, body=one.body, group=group, delay_ms=one.delay_ms or self._delay_ms)
-                for one in inputs
-            ]
-            self._history.sends += sends
-            while not await self._send(inputs, sends) and self._name == FIFO:
-                await self._pause(0.5)
+            await self._submit(group, [self._draw_input(group) for _ in range(self._rng.choice((1, 1, 2, 3)))])
             await self._pause(1.5 * len(self._groups) * self._pause_s)
 
-    def _draw_input(self, group: str) -> MessageInput:
+    async def _submit(self, group: str, inputs: list[MessageInput]) -> list[Send]:
+        """A FIFO send is repeated until it is acknowledged."""
+        began = self._loop.ms
+        sends = [
+            Send(queue=self._name, began=began, body=one.body, group=group, delay_ms=one.delay_ms or self._delay_ms)
+            for one in inputs
+        ]
+        self._history.sends += sends
+        while not await self._send(inputs, sends) and self._name == FIFO:
+            await self._pause(0.5)
+        return sends
+
+    def _draw_input(self, group: str, *, is_plain: bool = False) -> MessageInput:
         body, rng = f"{self._name[0]}{next(self._numbers)}", self._rng
         if self._name == FIFO:
             return MessageInput(body, group=group, dedup_id=body)
-        delay_ms = rng.choice((None, None, None, 3_000))
+        delay_ms = None if is_plain else rng.choice((None, None, None, 3_000))
         if self._name == STANDARD:
             return MessageInput(body, delay_ms=delay_ms)
         key = (Attribute(pool_rules.KEY, "String", b"%d" % rng.randrange(3)),) if rng.random() < 0.3 else ()
-        return MessageInput(body, key, delay_ms, group=f"{group}/{rng.randrange(2)}")
+        return MessageInput(body, () if is_plain else key, delay_ms, group=f"{group}/{rng.randrange(2)}")
 
     async def _send(self, inputs: list[MessageInput], sends: list[Send]) -> bool:
         producer = str(self._rng.randrange(PRODUCERS)) if self._shards > 1 else ""
@@ -122,11 +148,13 @@ class Clients:
         for one, result in zip(sends, results, strict=True):
             if isinstance(result, send.Sent):
                 one.ended, one.message_id = self._loop.ms, result.message_id
+            else:
+                self._history.failures.append(replace(one, ended=self._loop.ms))
         return True
 
     async def _consume(self, name: str, pause_s: float) -> None:
         rng, single = self._rng, self._world.plan.single_delivery if name == self._name else ""
-        while True:
+        while not self._world.is_drained:
             is_calm = self._world.is_calm
             request = ReceiveRequest(
                 count_max=10 if is_calm else rng.choice((1, 2, 10)),
@@ -144,17 +172,18 @@ class Clients:
             await self._pause(max(pause_s, 0.5) if is_calm else pause_s)
 
     async def _pop(self, name: str, request: ReceiveRequest) -> list | None:
-        call = Call(queue=name, began=self._loop.ms)
+        call = Pop(queue=name, began=self._loop.ms)
         self._history.pops.append(call)
 
-        async def pop(*arguments, **named):
+        async def pop(engine, *arguments, **named):
+            call.node = engine.cluster.membership.me.name
             try:
-                return await receive(*arguments, **named)
+                return await receive(engine, *arguments, **named)
             finally:
                 call.ended = self._loop.ms
 
         held = await self._receive(name, request, pop)
-        call.ended = self._loop.ms
+        call.ended, call.is_answered = self._loop.ms, held is not None
         self._history.popped += [delivery for delivery, _ in held or ()]
         return held
 
@@ -232,7 +261,7 @@ class Clients:
         calls.append(call)
         try:
             await self._call(call, what, work, [call.of])
-        except (InvalidParameterValue, ReceiptHandleIsInvalid):
+        except REFUSALS:
             calls[:] = [one for one in calls if one is not call]
             return False
         except CqsError:
@@ -301,19 +330,21 @@ class Clients:
             await self._pause(1.0)
 
     async def _call(self, call: Call, what: str, work, about=()):
-        """Runs `work(engine, queue)` on some node, and notes its data centre in `call`."""
+        """Runs `work(engine, queue)` on some node, and notes which in `call`."""
 
         async def find_and_work(engine):
             return await work(engine, await engine.coherence.registry_sync.find(QueueName(ACCOUNT, call.queue)))
 
         node, trace = await self._pick_node(is_anywhere=what in ("purge", "tag")), self._world.trace
-        call.datacenter = node.datacenter
+        call.datacenter, call.node, began = node.datacenter, node.name, self._loop.ms
         subject = node.name, call.queue, *(f"<{one.body}>" for one in about)
         trace.add("client", what, subject)
         try:
             result = await node.request(find_and_work, TIMEOUT_S)
         except CqsError as error:
             trace.add("client", f"{what} failed", subject, f"{type(error).__name__} {error}")
+            if what not in OPERATIONS and not (isinstance(call, Delete | Change) and isinstance(error, REFUSALS)):
+                self._history.failures.append(replace(call, began=began, ended=self._loop.ms))
             raise
         trace.add("client", f"{what} done", subject)
         return result
@@ -321,7 +352,7 @@ class Clients:
     async def _pick_node(self, *, is_anywhere: bool = False):
         while not (nodes := self._world.list_serving(self._world.hosts if is_anywhere else self._world.traffic)):
             await self._pause(0.5)
-        return self._rng.choice(nodes)
+        return self._rng.choice([node for node in nodes if node in self._world.asked] or nodes)
 
     async def _pause(self, mean_s: float) -> None:
         await asyncio.sleep(self._rng.random() * 2 * mean_s)

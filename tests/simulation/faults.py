@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import contextmanager
+from math import inf
 from typing import TYPE_CHECKING
 
 from cqs.cluster.server_changes import add_server, remove_server
@@ -194,6 +195,16 @@ def _leave_fault(world: World) -> None:
         host = _pick_host(world, node)
         world.dead.append(host.name)
         host.kill()
+
+
+def end_lasting_fault(world: World) -> None:
+    world.trace.add(FAULT, f"end of {world.plan.lasting}")
+    parts = world.nodes | {host.name: host for hosts in world.hosts.values() for host in hosts}
+    while world.dead:
+        parts[world.dead.pop()].start()
+    world.network.cuts.clear()
+    for span in world.history.faults:
+        span.ended = span.ended if span.ended < inf else world.loop.ms
 
 
 async def _inject_together(world: World, faults: list, end_s: float) -> None:

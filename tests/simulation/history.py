@@ -11,6 +11,7 @@ from typing import NamedTuple
 from cqs import ids
 from cqs.cache.interface import Received, Taken
 from cqs.cluster.homes import GRACE_MS
+from cqs.event_listener import NullListener
 from cqs.store.coordination import Home
 from cqs.store.interface import Lease
 from tests.simulation.trace import Step
@@ -32,6 +33,7 @@ class Call:
 
     queue: str
     datacenter: str = ""
+    node: str = ""
     began: int
     ended: float = inf
 
@@ -75,19 +77,33 @@ class Change(Call):
     timeout_ms: int
 
 
+@dataclass(kw_only=True)
+class Pop(Call):
+    """A receive with single delivery. It ends when both its client and its node are done with it."""
+
+    is_answered: bool = False
+
+
 @dataclass
 class History:
     skew_ms: int = 0
     """The most that two clocks differ by."""
+    has_homes: bool = False
+    """There are several data centres."""
     sends: list[Send] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     deletes: list[Delete] = field(default_factory=list)
     changes: list[Change] = field(default_factory=list)
     """Neither has those that were refused."""
-    pops: list[Call] = field(default_factory=list)
-    """Receives with single delivery. Each ends when both its client and its node are done with it."""
+    failures: list[Call] = field(default_factory=list)
+    """Attempts to send, receive, delete or hide that failed through no fault of the client."""
+    pops: list[Pop] = field(default_factory=list)
     popped: list[Delivery] = field(default_factory=list)
     """Those of the deliveries that they made."""
+    withheld: set[str] = field(default_factory=set)
+    """The ids of messages that a pop deleted, and of which its node reported that it would not deliver them."""
+    deleters: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
+    """The nodes that asked the store to delete a message, by its id."""
     purges: list[Call] = field(default_factory=list)
     faults: list[Call] = field(default_factory=list)
     partitions: list[Call] = field(default_factory=list)
@@ -130,6 +146,11 @@ class History:
             if step.what in ("store.replace_server_list", "store.take_home") and step.result:
                 self.faults.append(Call(queue="", began=step.ms, ended=step.ms + GRACE_MS))
 
+    def record_deleters(self, steps: list[Step]) -> None:
+        for step in steps if self.pops else ():
+            for address in step.args[1] if step.what == "store.delete" else ():
+                self.deleters[ids.text_of(address)].add(step.who)
+
     def record_choices(self, steps: list[Step]) -> None:
         from_caches, looked = {(address, number) for address, number, _ in self.origins}, {}
         for step in steps:
@@ -138,3 +159,13 @@ class History:
             for lease in step.args[0] if step.what == "store.lease" else ():
                 if (lease.address, lease.receive_number) not in from_caches and (step.who, lease.address) in looked:
                     self.chosen[lease.address].setdefault(lease.receive_number, looked[step.who, lease.address])
+
+
+class PopListener(NullListener):
+    """Fills `History.withheld`."""
+
+    def __init__(self, history: History) -> None:
+        self._history = history
+
+    def given_back(self, queue, received) -> None:
+        self._history.withheld |= {ids.text_of(one.address) for one in received if one.is_pop}

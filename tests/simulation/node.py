@@ -15,7 +15,6 @@ from cqs.coherence.home_cache import HomeCache
 from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CqsError
-from cqs.event_listener import NullListener
 from cqs.ids import Addresses
 from cqs.node import bootstrap, heartbeat
 from cqs.receipt import Receipts
@@ -25,6 +24,7 @@ from cqs.sharding.policy import Periods
 from cqs.sharding.server_list import build_configured
 from cqs.store.coordination import Node
 from tests.simulation.cache import LinkConnector
+from tests.simulation.history import PopListener
 from tests.simulation.loop import Process
 from tests.simulation.store import SimulatedCoordination, SimulatedStore, StoreLink
 
@@ -158,7 +158,7 @@ class SimulatedNode:
             registry=registry,
             waiters=waiters,
             receipts=Receipts(await store.secret()),
-            listener=NullListener(),
+            listener=PopListener(world.history),
             cluster=cluster,
             tuning=Tuning(is_purge_wait_on=False, scaling=SCALING),
         )

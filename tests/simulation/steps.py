@@ -113,6 +113,7 @@ STEPS = {
     "fence of a delete": Step(
         _WRITE + "fence", answers(lambda _, __, tickets, ___: [Outcome.DONE] * len(tickets)), (FIFO,)
     ),
+    "fallback": Step(_READ + "_take_from_store", answers(lambda *_: []), (PLAIN,)),
     "entry of fallback leases": Step(
         _FALLBACK + "_enter_in_cache", answers(lambda _, __, held, ___: held), (PLAIN, EMPTIED)
     ),

@@ -1,6 +1,7 @@
 """A whole cluster in one process and in virtual time. A seed decides its shape, its clients and its faults.
 
 nodes start ── queues are created ── clients work while faults strike ── calm: all is delivered ── checks
+            ── service is demanded during one more fault, and after it (`progress`) ── checks
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from unittest import mock
 from cqs.errors import CqsError
 from cqs.queue import QueueName
 from cqs.service.shard_rules import read_sla
-from tests.simulation import faults
+from tests.simulation import faults, progress
 from tests.simulation.cache import CacheHost
 from tests.simulation.checks import Violation, find_violations
 from tests.simulation.clients import ACCOUNT, Clients
@@ -31,8 +32,6 @@ from tests.simulation.trace import FAULT, LOG, Trace
 CALM_S_MAX = 240
 """Once the faults have ended, every message is delivered within this time. The slowest way is two passes of the
 sweep."""
-ANSWER_S = 1.0
-"""A pop is answered this long after its delete at most, once the faults have ended."""
 START_S_MAX = 60
 STEPS_SHOWN = 60
 _RARER_POLLS = {"cqs.service.revisibility.PAUSE_MAX_MS": 1_000, "cqs.node.statistics.LAG_PERIOD_S": 60.0}
@@ -45,7 +44,7 @@ class World:
         self.rng, self.plan = rng, plan
         self.loop = loop = VirtualLoop(rng)
         self.trace = Trace(lambda: loop.ms)
-        self.history = history = History(plan.skew_ms)
+        self.history = history = History(plan.skew_ms, plan.datacenters > 1)
         self.network = Network(rng, self.trace, plan.store_ms, plan.cache_ms)
         names = [f"dc{number + 1}" for number in range(plan.datacenters)]
         self.keyspace = Keyspace(self.network, {name: self.make_clock() for name in names}, Process(loop).start)
@@ -60,7 +59,9 @@ class World:
         """The data centres that clients call."""
         self.dead: list[str] = []
         """Nodes and cache servers that stay dead."""
-        self.is_calm = False
+        self.asked: list[SimulatedNode] = []
+        """If any, the only nodes that clients call."""
+        self.is_calm = self.is_drained = False
 
     def make_clock(self) -> VirtualClock:
         half_ms = self.plan.skew_ms // 2
@@ -117,6 +118,20 @@ class World:
         self.trace.add(FAULT, "calm")
         self.network.store_ms = (min(self.plan.store_ms),)
         self.is_calm, self.traffic = True, [self.rng.choice(self.traffic)]
+        if (violations := await self._drain(producers)) or self._list_errors():
+            return violations
+        self.is_drained = True
+        await asyncio.wait(consumers)
+        return self._check() or await progress.demand(self, clients) or self._check()
+
+    def _check(self) -> list[Violation]:
+        self.history.record_moves(self.trace.steps)
+        self.history.record_choices(self.trace.steps)
+        self.history.record_deleters(self.trace.steps)
+        self.history.record_rival_homes(self.trace.steps)
+        return find_violations(self.history)
+
+    async def _drain(self, producers: list[asyncio.Future]) -> list[Violation]:
         for _ in range(CALM_S_MAX):
             for node in self.nodes.values():
                 node.start()
@@ -130,12 +145,7 @@ class World:
                 "a queue keeps shards that it does not need": self._has_spare_shards(),
             }
             if self._list_errors() or not any(problems.values()):
-                if self.plan.single_delivery:
-                    await asyncio.sleep(ANSWER_S)
-                self.history.record_moves(self.trace.steps)
-                self.history.record_choices(self.trace.steps)
-                self.history.record_rival_homes(self.trace.steps)
-                return find_violations(self.history)
+                return []
         return [Violation(self.loop.ms, rule, (*left[:1],)) for rule, is_so in problems.items() if is_so]
 
     def _is_any_outdated(self) -> bool:
