@@ -4,8 +4,7 @@
                                                                                            │ SIGTERM, Ctrl-C
     exit 0 ─ close the store ─ end the loops ─ finish accepted requests ─ answer the pollers ─ refuse new ones
 
-`cqs.runtime.backends` chooses the backends. The background loops are tasks of one group: when one of them dies of a
-bug, the server exits instead of running without it.
+`cqs.runtime.backends` chooses the backends. A background loop that dies of a bug is started again.
 """
 
 from __future__ import annotations
@@ -49,6 +48,7 @@ from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
 from cqs.service import autoscaler, move_runner, revisibility, shard_drain
 from cqs.service.engine import Engine
+from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
     from cqs.tracing import Tracing
@@ -129,21 +129,22 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
 def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
     """The engine's background loops; they run for ever."""
     coherence = engine.coherence
-    return [
-        heartbeat.run(engine),
-        heartbeat.run_work(engine),
-        coherence.marks.run(),
-        coherence.activity.run(),
-        revisibility.run(engine),
-        coherence.repair.run(),
-        coherence.fallback.run(),
-        move_runner.run(engine),
-        shard_drain.run(engine),
-        autoscaler.run(engine),
-        statistics.run(engine),
-        coherence.sweep.run(),
-        coherence.idle.run(),
+    loops: list[Loop] = [
+        partial(heartbeat.run, engine),
+        partial(heartbeat.run_work, engine),
+        coherence.marks.run,
+        coherence.activity.run,
+        partial(revisibility.run, engine),
+        coherence.repair.run,
+        coherence.fallback.run,
+        partial(move_runner.run, engine),
+        partial(shard_drain.run, engine),
+        partial(autoscaler.run, engine),
+        partial(statistics.run, engine),
+        coherence.sweep.run,
+        coherence.idle.run,
     ]
+    return [keep_running(engine.clock, loop) for loop in loops]
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,8 +164,9 @@ class _Server:
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
-        refresh = [] if self.loaded.config.security.auth == "open" else [self.auth.credentials.run()]
-        return [*build_loops(self.engine), *refresh, self.readiness.run()]
+        refresh = [] if self.loaded.config.security.auth == "open" else [self.auth.credentials.run]
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run)]
+        return [*build_loops(self.engine), *own]
 
 
 async def serve(
@@ -220,7 +222,7 @@ async def serve(
 
 
 async def _run(server: _Server, stop: Shutdown) -> int:
-    """Serves while the loops run; returns 0, or 1 if a loop died."""
+    """Serves while the loops run; returns 0, or 1 if serving itself failed."""
     try:
         async with asyncio.TaskGroup() as group:
             loops = [group.create_task(loop) for loop in server.loops()]

@@ -33,6 +33,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
 from cqs.store.interface import Store
+from cqs.util.tasks import report_failure
 
 SENT = "addresses sent"
 """A kind of announcement; nodes of other versions read it."""
@@ -69,8 +70,10 @@ class CrossDatacenter:
         await self._drop_lost(homes)
         await self._announce_sends(homes)
         for shard in list(self.awaited):
-            with contextlib.suppress(StoreUnavailable, OutcomeUnknown):
+            try:
                 await self._put_replicated(homes, shard)
+            except Exception as error:
+                report_failure(error, shard.storage_id)
 
     async def check_fifo_sender(self, queue: Queue) -> None:
         """Only the home data centre decides a FIFO queue's order and duplicates. Raises ServiceUnavailable in any

@@ -59,6 +59,7 @@ from cqs.coherence.registry import Registry
 from cqs.errors import CqsError
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
+from cqs.util.tasks import report_failure
 
 COVER_MS = 600_000
 FRESH_S = 1.0
@@ -252,8 +253,8 @@ class DirtyMarks:
             if queue is not None:
                 try:
                     await self.cache.drop(shard_of(queue))
-                except CqsError as error:
-                    _log.info("take_over_postponed", queue=queue.name, reason=str(error))
+                except Exception as error:
+                    _log.info("take_over_postponed", queue=queue.name, reason=report_failure(error, queue.name))
                     continue
                 _log.warning("shard_of_a_dead_node_dropped_to_be_filled", queue=queue.name, life=mark.node)
             await self.cluster.coordination.repaired(mark)

@@ -22,7 +22,6 @@ from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.dirty_marks import DirtyMarks
 from cqs.coherence.registry import Registry
-from cqs.errors import CqsError
 from cqs.event_listener import EventListener
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -84,7 +83,7 @@ class Expiry:
                 del self.pending[queue.storage_id]
             try:
                 await self._delete_if_expired(queue, batch)
-            except CqsError:
+            except Exception:
                 _, others = self.pending.pop(queue.storage_id, (queue, {}))
                 self.pending[queue.storage_id] = queue, dict.fromkeys(batch) | others
                 self._failed_ms = self.clock.now_ms()

@@ -42,7 +42,7 @@ from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Store, Stored
-from cqs.util.tasks import Background
+from cqs.util.tasks import Background, report_failure
 
 RENEW_S = 3.0
 """A fill in progress renews its hold on the shard at least this often."""
@@ -88,7 +88,7 @@ class Filler:
         self.epochs.record(shard, epoch)
         try:
             await self._copy(queue, shard, epoch)
-        except CqsError:
+        except Exception:
             with contextlib.suppress(CacheUnavailable):
                 if (await self.cache.state(shard)).epoch == epoch:
                     await self.cache.drop(shard)
@@ -143,6 +143,11 @@ class Filler:
             except CacheUnavailable as error:
                 problem = str(error)
                 self.activity.add(queue)
+            except CqsError:
+                raise
+            except Exception as error:
+                report_failure(error, queue.name)
+                self.activity.add(queue)
         has_cache_server = self.cluster.router is not None
         if has_cache_server:
             try:
@@ -188,6 +193,8 @@ class Filler:
                 failures += 1
                 if failures == FAILURES_MAX:
                     raise
+            except Exception as error:
+                report_failure(error, queue.name)
 
     async def _copy(self, queue: Queue, shard: Shard, epoch: int) -> None:
         """The queue is read again while the shard is Initializing: a later purge or deletion drops the shard, and an

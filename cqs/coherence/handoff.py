@@ -28,10 +28,11 @@ from cqs.coherence.dirty_set import DirtySet
 from cqs.coherence.fill import Filler
 from cqs.coherence.registry import Registry
 from cqs.coherence.repair import Repair
-from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Announcement
+from cqs.util.tasks import report_failure
 
 REPAIR, REPAIRED = "addresses", "addresses told"
 DROP, DROPPED = "shard", "shard dropped"
@@ -116,6 +117,7 @@ class Handoff:
             await self.repair.reconcile(queue, addresses)
         except CacheUnavailable:
             await self.marks.record_unconfirmed(shard_of(queue), addresses)
-        except (StoreUnavailable, OutcomeUnknown):
+        except Exception as error:
+            report_failure(error, queue.name)
             return False
         return True

@@ -37,6 +37,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Store
+from cqs.util.tasks import report_failure
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
 """Between two steps; grows while a reachable cache refuses them because it is full."""
@@ -77,13 +78,13 @@ class Repair:
                 continue
             try:
                 residency = (await self.cache.state(shard)).residency
-            except CqsError as error:
-                _log.debug("repair_postponed", queue=queue.name, reason=str(error))
+            except Exception as error:
+                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, queue.name))
                 continue
             try:
                 await self._repair(queue, shard, sequence, residency)
-            except CqsError as error:
-                _log.debug("repair_postponed", queue=queue.name, reason=str(error))
+            except Exception as error:
+                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, queue.name))
                 is_refused = True
                 is_full = self.cluster.locate(shard) in self.cluster.low_on_memory()
                 if shard.is_fifo and is_full and isinstance(error, CacheUnavailable):

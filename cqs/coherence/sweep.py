@@ -51,6 +51,7 @@ from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
+from cqs.util.tasks import report_failure
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
 QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
@@ -161,8 +162,8 @@ class Sweep:
                 try:
                     if queue is not None and (missing := await self._check(queue)):
                         rechecks.create_task(self._recheck(queue, missing))
-                except CqsError as error:
-                    self.problem = str(error)
+                except Exception as error:
+                    self.problem = report_failure(error, listed.name)
                     skipped.append(listed)
                 await self.clock.sleep(pause_ms / 1_000)
         return skipped
@@ -224,8 +225,8 @@ class Sweep:
                 due = [message.address for message in await self.store.read(queue, missing)]
                 if due:
                     await self._put_back(queue, due)
-        except CqsError as error:
-            self.problem = str(error)
+        except Exception as error:
+            self.problem = report_failure(error, queue.name)
 
     async def _put_back(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self.repair.reconcile(queue, addresses)

@@ -18,7 +18,6 @@ from dataclasses import dataclass, field
 import structlog
 from msgspec.structs import replace
 
-from cqs.errors import CqsError
 from cqs.layout import Layout
 from cqs.queue import Queue
 from cqs.service import shard_rules
@@ -27,6 +26,7 @@ from cqs.service.queue_update import edit
 from cqs.service.shard_status import Reports, read_reports
 from cqs.sharding.policy import Sample, decide
 from cqs.sharding.routing import is_routed_by_group
+from cqs.util.tasks import report_failure
 
 PERIOD_S_MIN, PERIOD_S_MAX = 1.0, 5.0
 """A period is a twelfth of the time before a scale-out, within these; no report travels faster than a heartbeat."""
@@ -68,8 +68,8 @@ class Autoscaler:
             history = self._histories[key] = before.get(key, deque())
             try:
                 await self._adjust(queue, queue.layout, history, reports)
-            except CqsError as error:
-                _log.warning("scaling_postponed", queue=queue.name, reason=str(error))
+            except Exception as error:
+                _log.warning("scaling_postponed", queue=queue.name, reason=report_failure(error, queue.name))
 
     async def _adjust(self, queue: Queue, layout: Layout, history: deque[Sample], reports: Reports) -> None:
         engine, periods = self.engine, self.engine.tuning.scaling

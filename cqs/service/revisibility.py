@@ -24,6 +24,7 @@ from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard, shard_of
+from cqs.util.tasks import report_failure
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
@@ -68,6 +69,8 @@ async def step(engine: Engine) -> bool:
             is_more |= await reveal(engine, shard)
         except CacheUnavailable as error:
             failure = error
+        except Exception as error:
+            report_failure(error, shard.storage_id)
     if failure is not None:
         raise failure
     return is_more

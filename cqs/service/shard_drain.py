@@ -15,11 +15,11 @@ from msgspec.structs import replace
 
 from cqs.cache.interface import Sight
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 from cqs.sharding.shard import shard_of
+from cqs.util.tasks import report_failure
 
 STEP_S = 2.0
 GRACE_MS = 2 * NODE_TTL_MS
@@ -39,8 +39,8 @@ async def step(engine: Engine) -> None:
     for queue in engine.registry.list_with_layout():
         try:
             await _adjust(engine, queue)
-        except CqsError as error:
-            _log.debug("drain_postponed", queue=queue.name, reason=str(error))
+        except Exception as error:
+            _log.debug("drain_postponed", queue=queue.name, reason=report_failure(error, queue.name))
 
 
 async def _adjust(engine: Engine, queue: Queue) -> None:

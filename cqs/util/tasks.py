@@ -1,5 +1,9 @@
 """Work that no request waits for: fills, and deleting expired rows. Tasks are kept until done, so that a stopping
-server can finish them. A failure is logged and not retried here: whoever needs the work starts it again."""
+server can finish them. A failure is logged and not retried here: whoever needs the work starts it again.
+
+No error of background work ends a node, since the next node would meet it too. A loop over queues catches each queue's
+error, calls `report_failure` and goes on. `keep_running` catches the rest.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ from contextlib import suppress
 
 import structlog
 
+from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.util.aio import with_timeout
 
@@ -16,6 +21,33 @@ _log = structlog.get_logger("cqs.background")
 TASKS_MAX = 1_000
 TURNS_AT_ONCE, TURNS_WAITING_MAX = 8, 10_000
 DRAIN_S_MAX = 5.0
+RESTART_S = 1.0
+Loop = Callable[[], Coroutine[object, object, None]]
+
+
+def report_failure(error: Exception, queue: str | int = "") -> str:
+    """Returns a reason that may be logged. An error that is no CqsError is logged here, with where it was raised but
+    without its text, which may hold a body. `queue` is a name or a storage id."""
+    if isinstance(error, CqsError):
+        return str(error)
+    _log.error("unexpected_error", queue=queue, exc_info=error)
+    return f"unexpected {type(error).__name__}"
+
+
+async def keep_running(clock: Clock, loop: Loop) -> None:
+    """Runs the loop until it returns or is cancelled. After an error it starts again in RESTART_S."""
+    task = asyncio.current_task()
+    while task is not None and not task.cancelling():  # An error of a cancelled loop replaces the cancellation.
+        try:
+            # A task of its own, because a failing TaskGroup may leave its task marked as cancelling.
+            return await asyncio.create_task(loop())
+        except Exception as error:
+            _log.critical("loop_died", exc_info=_find_first(error))
+        await clock.sleep(RESTART_S)
+
+
+def _find_first(error: Exception) -> Exception:
+    return _find_first(error.exceptions[0]) if isinstance(error, ExceptionGroup) else error
 
 
 class Background:
@@ -40,15 +72,13 @@ class Background:
 
     async def wait_for(self, name: str, work: Coroutine[object, object, None], wait_s: float) -> bool:
         """Whether the work finished, or failed, within `wait_s`; otherwise it continues without the caller. With
-        TASKS_MAX running it is not started. Raises any error that is not a CqsError."""
+        TASKS_MAX running it is not started."""
         if len(self._tasks) >= TASKS_MAX:
             work.close()
             _log.warning("background_work_dropped", work=name)
             return False
         task = self._keep(name, work)
         await asyncio.wait((task,), timeout=wait_s)
-        if task.done():
-            task.result()
         return task.done()
 
     def _next_turns(self) -> None:
@@ -81,5 +111,5 @@ class Background:
 async def _guarded(name: str, work: Coroutine[object, object, None]) -> None:
     try:
         await work
-    except CqsError as error:
-        _log.warning("background_work_failed", work=name, reason=str(error))
+    except Exception as error:
+        _log.warning("background_work_failed", work=name, reason=report_failure(error))

@@ -152,16 +152,17 @@ def test_second_signal_ends_the_server_at_once(data: str) -> None:
     assert code == 128 + signal.SIGTERM
 
 
-def test_server_ends_when_one_of_its_loops_dies() -> None:
+def test_server_starts_a_loop_again_that_died() -> None:
     code = (
-        "import asyncio, sys; from cqs.service import revisibility; from cqs.cli import main\n"
-        "async def die(engine): await asyncio.sleep(0.1); raise KeyError('a body')\n"
+        "import os, sys; from cqs.service import revisibility; from cqs.cli import main\n"
+        "turns = [lambda: os.kill(os.getpid(), 15), lambda: {}['a body']]\n"
+        "async def die(engine): turns.pop()()\n"
         "revisibility.run = die; sys.argv = ['cqs', 'serve', '--in-memory', '--port', '0']; main()"
     )
 
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=START_S_MAX, cwd=ROOT)
 
-    assert done.returncode == 1
+    assert done.returncode == 0
     assert '"event":"loop_died","error":"KeyError"' in done.stdout
     assert '"event":"stopped"' in done.stdout
     assert "a body" not in done.stdout + done.stderr

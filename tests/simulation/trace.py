@@ -47,6 +47,8 @@ class Trace:
         self.steps: list[Step] = []
         self.names: dict[int, str] = {}
         """Of addresses and of shards' uids."""
+        self.errors: list[BaseException] = []
+        """Those that a node logged as unexpected, and survived."""
 
     def add(self, who: str, what: str, args: object = (), result: object = None) -> None:
         self.steps.append(Step(self.get_ms(), who, what, args, result))
@@ -54,6 +56,8 @@ class Trace:
     @contextmanager
     def capturing_logs(self) -> Iterator[None]:
         def capture(_logger, _level, event):
+            if isinstance(event.get("exc_info"), BaseException):
+                self.errors.append(event["exc_info"])
             self.add(LOG, event.pop("event"), event)
             raise structlog.DropEvent
 

@@ -80,7 +80,7 @@ class World:
         task.add_done_callback(lambda _: task.cancelled() or self.loop.errors.append(task.exception()))
 
     def _list_errors(self) -> list[BaseException]:
-        return [error for error in self.loop.errors if not isinstance(error, CqsError | None)]
+        return [error for error in self.loop.errors if not isinstance(error, CqsError | None)] + self.trace.errors
 
     def run(self, work):
         """Runs the coroutine, and ends everything after it. Raises errors that no part of the product expects."""

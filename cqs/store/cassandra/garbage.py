@@ -23,6 +23,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.statements import Write, whole
+from cqs.util.tasks import report_failure
 
 LATE_MS = 10_000
 """Nodes whose clocks are this far ahead may write to the storage id until they hear of the purge; anything later ends
@@ -88,8 +89,8 @@ class GarbageCollector:
             await self._session.write([Write(cql.DROP_LATE, (storage_id,))])
             await self._session.write([Write(cql.DROP_MARKS, (self._session.datacenter, storage_id))])
             await self._session.write([Write(cql.FORGET_GARBAGE, (storage_id,))])
-        except CqsError as error:
-            _log.warning("garbage_not_deleted", queue=storage_id, reason=str(error))
+        except Exception as error:
+            _log.warning("garbage_not_deleted", queue=storage_id, reason=report_failure(error, storage_id))
 
     async def _forget_queue(self, uid: int) -> None:
         """Deletes the rows that no purge and no TTL removes: the queue's last sequence, and its home."""

@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Sequence
 import structlog
 
 from cqs.clock import Clock
-from cqs.errors import CqsError
 from cqs.store.cassandra.leases import MINUTE_MS
 from cqs.store.interface import Lease
+from cqs.util.tasks import report_failure
 
 KEPT_MAX = 100_000
 """Leases, 0.4 kB each; beyond this number they are written at once."""
@@ -101,5 +101,5 @@ class LeaseCache:
         try:
             there = await self._existing(storage_id, [lease.address for lease in leases])
             await self._write_ended(storage_id, [lease for lease in leases if lease.address in there])
-        except CqsError as error:
-            _log.warning("receives_not_written", count=len(leases), reason=str(error))
+        except Exception as error:
+            _log.warning("receives_not_written", count=len(leases), reason=report_failure(error, storage_id))

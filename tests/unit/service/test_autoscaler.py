@@ -78,8 +78,8 @@ async def test_the_leader_scales_by_the_sum_of_all_nodes_and_logs_why(datacenter
 @pytest.mark.parametrize("is_saved", [False, True])
 async def test_the_next_leader_goes_on_when_one_dies_in_the_middle_of_a_step(is_saved):
     scaling = await Scaling().start()
-    scaling.town.store.fail("save", SystemError("killed"), is_done=is_saved)
-    with pytest.raises(SystemError):
+    scaling.town.store.fail("save", asyncio.CancelledError("killed"), is_done=is_saved)
+    with pytest.raises(asyncio.CancelledError):
         await scaling.run(14, sends=2)
     await scaling.town.kill("a")
     scaling.town.clock.advance_ms(LEASE_MS)
