@@ -26,7 +26,7 @@ def endpoint_of(given: str | None, environ: Mapping[str, str] = os.environ) -> s
     return listening.public_url or local_url(listening)
 
 
-def client_of(given: str | None, environ: Mapping[str, str] = os.environ) -> Client:
-    """A client for the server that flag and environment select. It repeats no call, so that a command fails at once,
-    creates no mistyped queue, and looks for no other node. Raises ConfigError for unusable values."""
-    return Client(endpoint_of(given, environ), attempts=1, auto_create=False, zero_hop=False, environ=environ)
+def client_of(given: str | None, environ: Mapping[str, str] = os.environ, kind: type[Client] = Client) -> Client:
+    """A client for the server that flag and environment select. It creates no mistyped queue and looks for no other
+    node. A plain `Client` repeats no call, so that a command fails at once. Raises ConfigError for unusable values."""
+    return kind(endpoint_of(given, environ), attempts=1, auto_create=False, zero_hop=False, environ=environ)

@@ -27,13 +27,14 @@ from cqs.commands.export_format import (
 from cqs.commands.import_queues import warn
 from cqs.commands.pools import read_own_limits
 from cqs.commands.progress import showing_progress
-from cqs.commands.server_command import Session, server_command
+from cqs.commands.server_command import Session, retrying_command
 from cqs.commands.topic_calls import describe_topic, is_without_topics, list_topics
-from cqs.util import system
+from cqs.errors import CqsError
+from cqs.util import files, system
 from cqs.util.plural import counted
 
 
-@server_command
+@retrying_command
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
 @click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
 @click.option("--no-messages", is_flag=True, help="Only queues and topics; this works with any SQS server.")
@@ -119,8 +120,12 @@ def _writing(name: str) -> Iterator[BinaryIO]:
     else:
         path = Path(name).resolve()
         partial = path.with_name(f"{path.name}.partial")
-        with open(partial, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        with open(partial, "ab", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+            # The other export may also have renamed the file since it was opened here.
+            if not files.lock(file.fileno()) or not os.path.samestat(os.fstat(file.fileno()), partial.stat()):
+                raise CqsError(f"another export is writing {path}")
+            file.truncate(0)
             yield file
             file.flush()
             system.sync(file.fileno())
-        partial.replace(path)
+            partial.replace(path)

@@ -17,13 +17,13 @@ from cqs.commands.import_queues import Target, create_queues, translate_arns, wa
 from cqs.commands.import_topics import create_topics, subscribe_queues, translate_queue
 from cqs.commands.parameters import STDIN, STDIN_NAME
 from cqs.commands.progress import showing_progress
-from cqs.commands.server_command import Session, server_command
+from cqs.commands.server_command import Session, retrying_command
 from cqs.errors import CqsError, UnreadableText
 from cqs.util.plural import counted
 from cqs.util.text import read_lines
 
 
-@server_command
+@retrying_command
 @click.argument("path", metavar="[FILE]", default=STDIN)
 @click.option("--skip", type=click.IntRange(0), default=0, metavar="N", help="Leave out the first N messages.")
 def command(session: Session, path: str, skip: int) -> None:

@@ -32,7 +32,8 @@ from cqs.commands.copying import BATCH_BYTES, peek_pages, to_import_entry
 from cqs.commands.endpoint import client_of
 from cqs.commands.pools import OwnLimits, find_tenant, write_own_limits
 from cqs.commands.progress import showing_progress
-from cqs.commands.server_command import Session, server_command
+from cqs.commands.retrying import RetryingClient
+from cqs.commands.server_command import Session, retrying_command
 from cqs.errors import CqsError
 from cqs.util.plural import counted
 from cqs.util.terminal import escape_text
@@ -63,7 +64,7 @@ class Place:
         return account, name, found["CreatedTimestamp"]
 
 
-@server_command
+@retrying_command
 @click.argument("pool")
 @click.argument("tenant")
 @click.option("--to", required=True, metavar="URL", help="The target pool; on the same server also its name.")
@@ -215,13 +216,13 @@ def _build_target_client(to: str, source_endpoint: str) -> Client:
         environ.pop("AWS_SESSION_TOKEN", None)
     environ |= {name.removeprefix("TO_"): value for name, value in os.environ.items() if name.startswith("TO_AWS_")}
     if "://" not in to:
-        return client_of(source_endpoint, environ)
+        return client_of(source_endpoint, environ, RetryingClient)
     try:
         url = urlsplit(to)
         base, _, _ = url.path.rstrip("/").rsplit("/", 2)
     except ValueError as error:
         raise click.BadParameter("expected a URL such as http://host:9324/ACCOUNT/POOL", param_hint="--to") from error
-    return client_of(f"{url.scheme}://{url.netloc}{base}", environ)
+    return client_of(f"{url.scheme}://{url.netloc}{base}", environ, RetryingClient)
 
 
 @contextmanager

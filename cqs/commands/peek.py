@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import click
 
-from cqs.commands.server_command import Session, server_command
+from cqs.client import Client
+from cqs.commands.server_command import Session, server_command, table
 
 PAGE_MAX = 100
 BODY_SHOWN = 60
@@ -39,27 +41,30 @@ def command(
         _show(session, [client.call("GetMessage", QueueUrl=url, MessageId=message_id)["Message"]])
         return
     name, equals, value = (attribute or "").partition("=")
-    found: list[dict[str, Any]] = []
-    token: str | None = ""
-    while token is not None and len(found) < count:
-        page = client.call(
-            "PeekMessages",
-            QueueUrl=url,
-            State=state,
-            MaxResults=min(PAGE_MAX, count - len(found)),
-            NextToken=token or None,
-            ScanLimit=scan_limit,
-            ContainsText=contains,
-            MessageGroupId=group,
-            AttributeName=name or None,
-            AttributeValue=value if equals else None,
-        )
-        found += page["Messages"]
-        token = page.get("NextToken")
-    _show(session, found)
+    filters = {
+        "State": state,
+        "ScanLimit": scan_limit,
+        "ContainsText": contains,
+        "MessageGroupId": group,
+        "AttributeName": name or None,
+        "AttributeValue": value if equals else None,
+    }
+    _show(session, _peek(client, url, count, filters))
 
 
-def _show(session: Session, messages: list[dict[str, Any]]) -> None:
+def _peek(client: Client, url: str, count: int, filters: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    token = None
+    while count > 0 and token != "":
+        page = client.call("PeekMessages", QueueUrl=url, MaxResults=min(PAGE_MAX, count), NextToken=token, **filters)
+        yield from page["Messages"]
+        count, token = count - len(page["Messages"]), page.get("NextToken", "")
+
+
+def _show(session: Session, messages: Iterable[dict[str, Any]]) -> None:
+    """Keeps no whole body."""
+    if session.is_json:
+        session.show_json_list(messages)
+        return
     rows = [
         [
             message["MessageId"],
@@ -70,4 +75,4 @@ def _show(session: Session, messages: list[dict[str, Any]]) -> None:
         ]
         for message in messages
     ]
-    session.show(messages, ["message id", "group", "received", "bytes", "body"], rows)
+    click.echo(table(["message id", "group", "received", "bytes", "body"], rows))

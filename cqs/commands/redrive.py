@@ -9,13 +9,13 @@ import click
 
 from cqs.client import CallFailed
 from cqs.commands.progress import showing_progress
-from cqs.commands.server_command import Session, server_command
+from cqs.commands.server_command import Session, retrying_command
 from cqs.limits import MOVE_RATE_MAX
 
 POLL_S = 1.0
 
 
-@server_command
+@retrying_command
 @click.argument("queue")
 @click.option("--to", "target", metavar="QUEUE", help="Destination. [default: the queue each message came from]")
 @click.option(

@@ -14,6 +14,7 @@ import click
 
 from cqs.client import CallFailed, Client
 from cqs.commands.endpoint import client_of
+from cqs.commands.retrying import RetryingClient
 from cqs.util.terminal import escape_cell, escape_json, escape_text
 
 NOT_FOUND, INTERRUPTED = 3, 130
@@ -43,8 +44,22 @@ class Session:
     def show_json(self, value: object) -> None:
         click.echo(escape_json(json.dumps(value, indent=2, ensure_ascii=False)))
 
+    def show_json_list(self, values: Iterable[object]) -> None:
+        """As `show_json`, one value at a time. After an error the list stays open, so that nothing parses it."""
+        before = "["
+        for value in values:
+            text = json.dumps([value], indent=2, ensure_ascii=False).removeprefix("[").removesuffix("\n]")
+            click.echo(before + escape_json(text), nl=False)
+            before = ","
+        click.echo("[]" if before == "[" else "\n]")
 
-def server_command(function: Callable[..., None]) -> click.Command:
+
+def retrying_command(function: Callable[..., None]) -> click.Command:
+    """A `server_command` that waits for a busy server."""
+    return server_command(function, RetryingClient)
+
+
+def server_command(function: Callable[..., None], kind: type[Client] = Client) -> click.Command:
     """A command whose function gets a Session first. Its docstring is the help, and its options are declared below the
     decorator."""
 
@@ -54,7 +69,7 @@ def server_command(function: Callable[..., None]) -> click.Command:
     @click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
     @wraps(function)
     def run(endpoint: str | None, form: str, **given: object) -> None:
-        session = Session(client_of(endpoint), form)
+        session = Session(client_of(endpoint, kind=kind), form)
         try:
             function(session, **given)
         except KeyboardInterrupt:

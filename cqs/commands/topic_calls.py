@@ -44,12 +44,17 @@ def list_subscriptions(client: Client, arn: str) -> dict[str, str]:
 
 
 def describe_topic(client: Client, arn: str) -> TopicLine:
-    """One call for each subscription."""
+    """One call for each subscription; one that ends meanwhile is left out."""
     attributes = client.call_sns("GetTopicAttributes", TopicArn=arn)["Attributes"]
     tags = {tag["Key"]: tag["Value"] for tag in client.call_sns("ListTagsForResource", ResourceArn=arn).get("Tags", [])}
     subscriptions = []
     for queue, subscription in list_subscriptions(client, arn).items():
-        own = client.call_sns("GetSubscriptionAttributes", SubscriptionArn=subscription)["Attributes"]
+        try:
+            own = client.call_sns("GetSubscriptionAttributes", SubscriptionArn=subscription)["Attributes"]
+        except CallFailed as error:
+            if error.is_not_found:
+                continue
+            raise
         subscriptions.append(SubscriptionEntry(queue, _keep_settable(own)))
     return TopicLine(arn.rpartition(":")[2], attributes["TopicArn"], _keep_settable(attributes), tags, subscriptions)
 

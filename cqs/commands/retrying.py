@@ -1,0 +1,53 @@
+"""The client of long commands: it waits for a server that is busy, restarts or refills a queue."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from http import HTTPStatus
+from time import monotonic, sleep
+from typing import Any, TypeVar
+
+import click
+
+from cqs.client import CallFailed, Client
+from cqs.client.caller import is_repeatable
+from cqs.util.terminal import escape_text
+
+WAIT_S_MAX = 120
+PAUSE_MIN_MS, PAUSE_MAX_MS = 100, 5_000
+_ALSO_REPEATABLE = ("CancelMessages", "StartMessageMoveTask", "CreateTopic", "Subscribe")
+"""Commands cancel by id, and a queue has one move task at a time."""
+_T = TypeVar("_T")
+
+
+class RetryingClient(Client):
+    """Repeats a call for WAIT_S_MAX, where that is safe. An endpoint that has never answered may be mistyped, and is
+    not waited for."""
+
+    _has_answered = False
+
+    def call(self, /, action: str, **members: Any) -> dict[str, Any]:
+        return self._retry(action, partial(super().call, action, **members))
+
+    def call_sns(self, action: str, /, **members: object) -> dict[str, Any]:
+        return self._retry(action, partial(super().call_sns, action, **members))
+
+    def _retry(self, action: str, call: Callable[[], _T]) -> _T:
+        may_repeat = action in _ALSO_REPEATABLE or is_repeatable(action, {})
+        until_s, pause_ms = monotonic() + WAIT_S_MAX, PAUSE_MIN_MS
+        while True:
+            try:
+                result = call()
+            except CallFailed as error:
+                self._has_answered |= bool(error.status)
+                may_pass = self._has_answered and error.is_transient and error.status != HTTPStatus.NOT_IMPLEMENTED
+                if not may_pass or (error.is_in_doubt and not may_repeat) or monotonic() >= until_s:
+                    raise
+                if pause_ms == PAUSE_MIN_MS:
+                    click.echo(f"cqs: repeating {action} for up to {WAIT_S_MAX} s: {escape_text(str(error))}", err=True)
+            else:
+                self._has_answered = True
+                return result
+            sleep(pause_ms / 1_000)
+            pause_ms = min(2 * pause_ms, PAUSE_MAX_MS)
