@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from cqs import limits
+from cqs import ids, limits
 from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
 from cqs.queue import Queue
@@ -172,7 +172,7 @@ class _Redrive:
                 self._engine,
                 self._queue,
                 target,
-                message.message_id,
+                ids.text_of(message.address),
                 Edits(delay_ms=0),
                 self._sender_id,
                 is_original_deleted=True,

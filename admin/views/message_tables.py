@@ -21,15 +21,18 @@ from .messages import SCAN_LIMIT, read_state
 ROWS_MAX = 5_000
 BYTES_MAX = 20_000_000
 """Total size of the bodies."""
+PAGES_MAX = 256
+"""Bounds the bytes that a search reads, since those of a page are."""
 _HEAD = ("message_id", "state", "group", "sent", "visible", "receives", "bytes", "sender", "body")
 _LETTER_HEAD = ("message_id", "from", "why", "shape", "error", "came", "sent", "body")
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
-    """The first ROWS_MAX matching messages of the state, limited to BYTES_MAX and to the first SCAN_LIMIT messages."""
+    """The first ROWS_MAX matching messages of the state, limited to BYTES_MAX and to the first SCAN_LIMIT messages.
+    The file's name says if a limit was reached."""
     queue = context.queue("PeekMessages")
-    rows = [_row(one) for one in await _found(context, queue, read_state(context))]
-    return await table(f"{queue.name}-messages.csv", _HEAD, rows)
+    found, is_whole = await _found(context, queue, read_state(context))
+    return await table(f"{queue.name}-messages{'' if is_whole else '-partial'}.csv", _HEAD, list(map(_row, found)))
 
 
 async def download_dead_letters_csv(context: RequestContext) -> web.StreamResponse:
@@ -43,12 +46,12 @@ async def download_dead_letters_csv(context: RequestContext) -> web.StreamRespon
     return await table(f"{queue.name}-letters.csv", _LETTER_HEAD, rows)
 
 
-async def _found(context: RequestContext, queue: Queue, state: State) -> list[Peeked]:
+async def _found(context: RequestContext, queue: Queue, state: State) -> tuple[list[Peeked], bool]:
     wanted, scan_max = read_filter(context), SCAN_MAX if is_filtering(context) else COUNT_MAX
     found: list[Peeked] = []
     after: int | None = None
     scanned = size = 0
-    while len(found) < ROWS_MAX and scanned < SCAN_LIMIT and size < BYTES_MAX:
+    for _ in range(PAGES_MAX):
         page = await peek(
             context.console.engine,
             queue,
@@ -63,10 +66,10 @@ async def _found(context: RequestContext, queue: Queue, state: State) -> list[Pe
         scanned += page.scanned
         size += sum(one.message.size for one in page.found)
         after = page.after
-        if after is None:
+        if after is None or len(found) >= ROWS_MAX or scanned >= SCAN_LIMIT or size >= BYTES_MAX:
             break
         await asyncio.sleep(0)
-    return found
+    return found, after is None
 
 
 def _row(one: Peeked) -> tuple[object, ...]:

@@ -80,7 +80,9 @@ def test_a_harmless_body_is_exported_as_it_is(body: str) -> None:
     assert list(csv.reader(io.StringIO(file, newline="")))[1] == [body]
 
 
-@pytest.mark.parametrize(("name", "most", "expected"), [("ROWS_MAX", 150, 150), ("BYTES_MAX", 20, 100)])
+@pytest.mark.parametrize(
+    ("name", "most", "expected"), [("ROWS_MAX", 150, 150), ("BYTES_MAX", 20, 100), ("PAGES_MAX", 2, 200)]
+)
 async def test_it_is_bounded(desk: Desk, monkeypatch: pytest.MonkeyPatch, name: str, most: int, expected: int) -> None:
     orders = await desk.bench.create("orders")
     for _ in range(25):
@@ -88,6 +90,7 @@ async def test_it_is_bounded(desk: Desk, monkeypatch: pytest.MonkeyPatch, name: 
     monkeypatch.setattr(message_tables, name, most)
 
     assert len(await table(desk, f"{ORDERS}/messages.csv")) == expected
+    assert "orders-messages-partial.csv" in (await desk.get(f"{ORDERS}/messages.csv")).headers["Content-Disposition"]
 
 
 async def test_dead_letters_are_taken_away_with_why_they_are_there(desk: Desk) -> None:

@@ -16,6 +16,7 @@ import msgspec
 from cqs import digests, limits
 from cqs.message import format_sequence
 from cqs.service.message_rules import MessageInput
+from cqs.service.topics import notification_rules
 from cqs.topic import Notification, Subscription, Topic
 
 _SIGNED = ("Message", "MessageId", "Subject", "Timestamp", "TopicArn", "Type")
@@ -48,6 +49,18 @@ class Envelope:
             rest = f'  "UnsubscribeURL" : {msgspec.json.encode(url).decode()}\n}}'
             body, attributes, md5 = start + rest, (), hash_with(rest)
         return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5)
+
+    def measure_copy(self, subscription: Subscription) -> int:
+        """About how many bytes `build_input` returns."""
+        return self._raw_size if subscription.is_raw else self._wrapped_size
+
+    @cached_property
+    def _raw_size(self) -> int:
+        return notification_rules.measure(self.notification)
+
+    @cached_property
+    def _wrapped_size(self) -> int:
+        return len(self._start[0].encode())
 
     @cached_property
     def _raw_md5(self) -> bytes:

@@ -5,13 +5,15 @@
                                   there is none, or it refuses ──► dropped
     a failure that may pass ─────────────────────────────────────► the publish fails; other queues keep their copies
 
-These are ordinary sends, so a queue may be of any kind. They start together, and so share a commit where they can.
+These are ordinary sends, so a queue may be of any kind. They start together in portions, and so share a commit where
+they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from hashlib import sha256
 
@@ -30,6 +32,8 @@ from cqs.topic import Copy, Outcome, Subscription
 
 ATTEMPTS_MAX = 10
 """How often a refused message is sent again because its queue has changed meanwhile."""
+PORTION_BYTES_MAX, SMALL_BYTES_MAX = 2 << 20, 64 << 10
+_Part = tuple[Subscription, list[Envelope]]
 _log = structlog.get_logger("cqs.topics")
 
 
@@ -45,15 +49,14 @@ class FanOut:
     async def run(self, envelopes: Sequence[Envelope], matches: Sequence[Sequence[Subscription]]) -> list[list[Copy]]:
         """Returns the copies of each message. Raises ServiceUnavailable, StoreUnavailable or OutcomeUnknown, after all
         sends that were begun have ended."""
-        by_subscription: dict[str, tuple[Subscription, list[Envelope]]] = {}
+        by_subscription: dict[str, _Part] = {}
         for envelope, subscriptions in zip(envelopes, matches, strict=True):
             for subscription in subscriptions:
                 by_subscription.setdefault(subscription.id, (subscription, []))[1].append(envelope)
         copies: dict[Envelope, list[Copy]] = {envelope: [] for envelope in envelopes}
-        parts = list(by_subscription.values())
-        for start in range(0, len(parts), JOBS_MAX):
-            portion = parts[start : start + JOBS_MAX]
-            answers = await asyncio.gather(*[self._deliver(*part) for part in portion], return_exceptions=True)
+        for portion, size in _split(by_subscription.values()):
+            async with self.engine.topics.large_portions if size > SMALL_BYTES_MAX else nullcontext():
+                answers = await asyncio.gather(*[self._deliver(*part) for part in portion], return_exceptions=True)
             for (_, own), answer in zip(portion, answers, strict=True):
                 if isinstance(answer, BaseException):
                     raise answer
@@ -117,6 +120,21 @@ class FanOut:
             one if isinstance(one, SqsError) else Copy(subscription, Outcome.DELIVERED, queue, one.message_id)
             for one in results
         ]
+
+
+def _split(parts: Iterable[_Part]) -> Iterator[tuple[list[_Part], int]]:
+    """Yields portions with their bytes. Only that of a single subscription may exceed PORTION_BYTES_MAX."""
+    portion: list[_Part] = []
+    total = 0
+    for subscription, envelopes in parts:
+        size = sum(one.measure_copy(subscription) for one in envelopes)
+        if portion and (len(portion) == JOBS_MAX or total + size > PORTION_BYTES_MAX):
+            yield portion, total
+            portion, total = [], 0
+        portion.append((subscription, envelopes))
+        total += size
+    if portion:
+        yield portion, total
 
 
 def _choose_dedup_id(queue: Queue, arn: str, subscription: Subscription, envelope: Envelope) -> str | None:

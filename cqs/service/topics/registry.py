@@ -29,6 +29,7 @@ from cqs.util.locks import KeyedLocks
 CACHED_MAX = 10_000
 ATTEMPTS_MAX = 20
 THREAD_BYTES_MIN = 8_192
+LARGE_PORTIONS_MAX = 16
 
 
 class CompiledTopic:
@@ -82,6 +83,8 @@ class TopicRegistry:
         self._cached: LRUCache[TopicName, CompiledTopic] = LRUCache(CACHED_MAX)
         self.locks = KeyedLocks()
         """By name, while a topic is read or changed; by uid and group, while a FIFO topic's group is published to."""
+        self.large_portions = asyncio.Semaphore(LARGE_PORTIONS_MAX)
+        """Shared by all publishes; see `fan_out`."""
 
     async def find(self, key: TopicName) -> CompiledTopic | None:
         """The topic with every change that was acknowledged before this call."""

@@ -222,3 +222,25 @@ async def test_a_large_message_is_matched_off_the_event_loop(bench, topic, count
         await publish(bench, topic, json.dumps({"n": [0] * count + [2]}))
 
     assert (to_thread.called, len(await bench.bodies(queue))) == (is_in_thread, 1)
+
+
+async def test_copies_on_their_way_to_the_store_are_bounded_in_bytes_over_all_calls(bench):
+    topic, held, most, stored = await create_topic(bench), 0, 0, 0
+    for number in range(20):
+        await listen(bench, topic, f"queue-{number}")
+    append = bench.store.append
+
+    async def append_slowly(queue, messages):
+        nonlocal held, most, stored
+        held += sum(one.size for one in messages)
+        most, stored = max(most, held), stored + len(messages)
+        for _ in range(50):
+            await asyncio.sleep(0)
+        held -= sum(one.size for one in messages)
+        return await append(queue, messages)
+
+    bench.store.append = append_slowly
+    await asyncio.gather(*[publish(bench, topic, "x" * 250_000) for _ in range(40)])
+
+    assert stored == 800
+    assert most <= 32 << 20
