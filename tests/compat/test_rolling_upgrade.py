@@ -20,7 +20,7 @@ from tests.needs import needs
 from tests.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server"), pytest.mark.timeout(480)]
-ENDLESS = Load(messages=1_000_000, rate=100, tries=16)
+ENDLESS = Load(messages=1_000_000, rate=100, tries=16, shards=())
 SETTLE_S = 5.0
 
 
@@ -90,6 +90,7 @@ async def test_upgrade_loses_nothing_and_old_and_new_nodes_fail_over_together(cl
     upgrade = Upgrade(old, new, ENDLESS, seed)
     async with upgrade.begin() as run, witnessed(run, keyspace) as witnesses:
         _, name = await witnesses.locate(run.urls["last.fifo"])
+        await asyncio.to_thread(old[1].call, "TagQueue", "q0", Tags={"cqs:shards": "4"})
         async with fault(run, "Redis stopped"):
             with paused(caches[name]):
                 await witnesses.wait_until(name, ServerState.OUT)
@@ -102,7 +103,7 @@ async def test_upgrade_loses_nothing_and_old_and_new_nodes_fail_over_together(cl
 @pytest.mark.parametrize("release", ["fdeccc1"])
 async def test_upgrade_loses_nothing_and_failover_begins_with_the_last_node(cluster, seed):
     caches, old, new, keyspace = cluster
-    upgrade = Upgrade(old, new, replace(ENDLESS, shards=(), has_pops=False), seed)
+    upgrade = Upgrade(old, new, replace(ENDLESS, has_pops=False), seed)
     async with upgrade.begin() as run, witnessed(run, keyspace) as witnesses:
         _, name = await witnesses.locate(run.urls["last.fifo"])
         before = await witnesses.read_list()
