@@ -6,7 +6,7 @@ A write of unknown outcome may be accepted but not committed. Reads do not see i
 later perhaps, completes it: a purge would then take all that was sent since. So `find` settles such a write first.
 
 Move tasks: one partition per source queue, newest first. Written only by the node that leads the task. They end by
-TTL, including those of deleted queues.
+TTL, including those of deleted queues. Reads stop before the tombstones of older tasks.
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ class MoveTasks:
 
     async def all(self) -> list[MoveTask]:
         """Newest first."""
-        tasks = self._tasks.all(await self._session.all(cql.ALL_MOVE_TASKS))
+        tasks = self._tasks.all(await self._session.all(cql.ALL_MOVE_TASKS, (MOVE_TASKS_KEPT,)))
         return sorted(tasks, key=lambda task: (task.started_ms, task.handle), reverse=True)
 
     async def save(self, task: MoveTask) -> None:
@@ -152,6 +152,6 @@ class MoveTasks:
         source = (task.source.account, task.source.name)
         values = (*source, task.started_ms, task.handle, _encode(task).decode(), RETENTION_S_MAX)
         await self._session.write([Write(cql.SAVE_MOVE_TASK, values)])
-        kept = await self._session.read(cql.MOVE_TASKS_OF, source)
-        if len(kept) > MOVE_TASKS_KEPT:
-            await self._session.write([Write(cql.FORGET_MOVE_TASK, (*source, *one)) for one in kept[MOVE_TASKS_KEPT:]])
+        kept = await self._session.read(cql.MOVE_TASKS_OF, (*source, MOVE_TASKS_KEPT))
+        if len(kept) == MOVE_TASKS_KEPT:
+            await self._session.write([Write(cql.FORGET_MOVE_TASKS, (*source, *kept[-1]))])

@@ -15,6 +15,7 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import AccessKey, Account, Identities, User
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.definitions import Definitions
 from cqs.store.identity import may_replace
@@ -41,16 +42,24 @@ class CassandraIdentities:
 
     async def identities(self) -> Identities:
         for _ in range(ATTEMPTS_MAX):
-            rows = await self._session.all(cql.ALL_IDENTITIES, (REALM,))
-            versions = {version or 0 for *_, version in rows} or {0}
-            if len(versions) == 1:
+            version = await self.identities_version()
+            accounts, users, keys = [await self._read_all(kind) for kind in ("account", "user", "key")]
+            if version == await self.identities_version():
                 return Identities(
-                    version=versions.pop(),
-                    accounts=tuple(self._accounts.all(_named(rows, "account"))),
-                    users=tuple(self._users.all(_named(rows, "user"))),
-                    keys=tuple(self._keys.all(_named(rows, "key"))),
+                    version=version,
+                    accounts=tuple(self._accounts.all(_named(accounts))),
+                    users=tuple(self._users.all(_named(users))),
+                    keys=tuple(self._keys.all(_named(keys))),
                 )
         raise StoreUnavailable("Accounts change too fast to be read.")
+
+    async def _read_all(self, kind: str) -> list[Row]:
+        """Name, owner and definition of each."""
+
+        async def read(low: str, high: str) -> list[Row]:
+            return await self._session.all(cql.READ_IDENTITIES, (REALM, kind, low, high))
+
+        return await read_range(read, "", AFTER_NAMES, split_names)
 
     async def save_account(self, account: Account) -> bool:
         return await self._save("account", account.account_id, "", account)
@@ -65,8 +74,8 @@ class CassandraIdentities:
         async def plan() -> Sequence[Write] | None:
             if await self._find("user", name) is None:
                 return None
-            keys = await self._session.all(cql.OWNED_IDENTITIES, (REALM, "key"))
-            owned = [Write(cql.DROP_IDENTITY, (REALM, "key", key_id)) for key_id, owner in keys if owner == name]
+            keys = await self._read_all("key")
+            owned = [Write(cql.DROP_IDENTITY, (REALM, "key", key_id)) for key_id, owner, _ in keys if owner == name]
             return [Write(cql.DROP_IDENTITY, (REALM, "user", name)), *owned]
 
         return await self._change(plan, lambda: self._is("user", name, None))
@@ -123,5 +132,5 @@ class CassandraIdentities:
         raise doubt or StoreUnavailable("Accounts change too fast. Nothing was changed.")
 
 
-def _named(rows: Iterable[Row], wanted: str) -> list[Row]:
-    return [(name, text) for kind, name, text, _ in rows if kind == wanted]
+def _named(rows: Iterable[Row]) -> list[Row]:
+    return [(name, text) for name, _, text in rows]

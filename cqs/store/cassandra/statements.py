@@ -167,12 +167,12 @@ SETTLE_QUEUE = _decide("UPDATE queues SET version = 0 WHERE account = ? AND name
 """Never applied; its Paxos round completes an unfinished write of the queue, or rules it out."""
 NOTE_DROPPED = _write("INSERT INTO dropped_queues (account, name, dropped_ms) VALUES (?, ?, ?)")
 DROPPED_MS = _read("SELECT dropped_ms FROM dropped_queues WHERE account = ? AND name = ?")
-ALL_MOVE_TASKS = _read("SELECT account, name, handle, definition FROM move_tasks")
-MOVE_TASKS_OF = _read("SELECT started_ms, handle FROM move_tasks WHERE account = ? AND name = ?")
+ALL_MOVE_TASKS = _read("SELECT account, name, handle, definition FROM move_tasks PER PARTITION LIMIT ?")
+MOVE_TASKS_OF = _read("SELECT started_ms, handle FROM move_tasks WHERE account = ? AND name = ? LIMIT ?")
 SAVE_MOVE_TASK = _write(
     "INSERT INTO move_tasks (account, name, started_ms, handle, definition) VALUES (?, ?, ?, ?, ?) USING TTL ?"
 )
-FORGET_MOVE_TASK = _write("DELETE FROM move_tasks WHERE account = ? AND name = ? AND started_ms = ? AND handle = ?")
+FORGET_MOVE_TASKS = _write("DELETE FROM move_tasks WHERE account = ? AND name = ? AND (started_ms, handle) < (?, ?)")
 NOTE_GARBAGE = _write("INSERT INTO garbage (queue_id, since_ms) VALUES (?, ?)")
 ALL_GARBAGE = _read("SELECT queue_id, since_ms FROM garbage")
 FORGET_GARBAGE = _write("DELETE FROM garbage WHERE queue_id = ?")
@@ -213,9 +213,10 @@ NEWS_STAMPS = _read("SELECT stamp FROM news WHERE minute = ?")
 READ_NEWS = _read("SELECT stamp, kind, subject FROM news WHERE minute = ? AND stamp IN ?")
 
 IDENTITIES_VERSION = _read("SELECT version FROM identities WHERE realm = ? LIMIT 1")
-ALL_IDENTITIES = _read("SELECT kind, name, definition, version FROM identities WHERE realm = ?")
+READ_IDENTITIES = _read(
+    "SELECT name, owner, definition FROM identities WHERE realm = ? AND kind = ? AND name >= ? AND name < ?"
+)
 FIND_IDENTITY = _read("SELECT definition FROM identities WHERE realm = ? AND kind = ? AND name = ?")
-OWNED_IDENTITIES = _read("SELECT name, owner FROM identities WHERE realm = ? AND kind = ?")
 COUNT_IDENTITIES = _decide(
     "UPDATE identities SET version = ? WHERE realm = ? AND kind = '' AND name = '' IF owner = NULL AND version = ?"
 )
@@ -224,7 +225,13 @@ DROP_IDENTITY = _decide("DELETE FROM identities WHERE realm = ? AND kind = ? AND
 
 _TOPIC = "account = ? AND name = ?"
 ALL_TOPICS = _read("SELECT account, name, subscription, definition FROM topics")
-READ_TOPIC = _read(f"SELECT account, name, subscription, definition FROM topics WHERE {_TOPIC}")
+TOPIC_NAMES = _read(
+    "SELECT account, name FROM topics"
+    " WHERE token(account, name) > ? AND token(account, name) <= ? AND subscription = '' ALLOW FILTERING"
+)
+_IDS = f"{_TOPIC} AND subscription >= ? AND subscription < ?"
+READ_TOPIC = _read(f"SELECT account, name, subscription, definition FROM topics WHERE {_IDS}")
+SUBSCRIPTION_IDS = _read(f"SELECT subscription FROM topics WHERE {_IDS}")
 TOPIC_VERSION = _read(f"SELECT version FROM topics WHERE {_TOPIC} AND subscription = ''")
 SAVE_TOPIC = _decide(
     f"UPDATE topics SET version = ?, definition = ? WHERE {_TOPIC} AND subscription = '' IF version = ?"
@@ -232,7 +239,7 @@ SAVE_TOPIC = _decide(
 DROP_TOPIC = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = '' IF version = ?")
 SAVE_SUBSCRIPTION = _decide("INSERT INTO topics (account, name, subscription, definition) VALUES (?, ?, ?, ?)")
 DROP_SUBSCRIPTION = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription = ?")
-DROP_SUBSCRIPTIONS = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription > ''")
+DROP_SUBSCRIPTIONS = _decide(f"DELETE FROM topics WHERE {_TOPIC} AND subscription > ? AND subscription < ?")
 KEEP_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS")
 
 MESSAGES = frozenset([INSERT_MESSAGE, DELETE_MESSAGE, DROP_MESSAGES])

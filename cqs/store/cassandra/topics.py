@@ -2,18 +2,28 @@
 
 All data centres decide a change together. One that decided alone would keep its version and gain the other's rows, and
 its nodes would never notice. A keyspace of an earlier version lacks the table; its queues are served all the same.
+
+An unsubscribe deletes the whole range between its neighbours. That covers earlier tombstones, so a topic has about two
+for each subscription, however many came and went. Earlier versions left one for each unsubscribe, and a deleted topic
+leaves three: reads that meet too many are split.
 """
 
 from __future__ import annotations
+
+from bisect import bisect
+from contextlib import suppress
 
 from cqs.errors import StoreUnavailable, UnsupportedOperation
 from cqs.store import topic_rows
 from cqs.store.cassandra import schema
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver.connect import SERIAL_READ
+from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.lwt import decide
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.statements import Write, whole
+from cqs.store.cassandra.split_read import AFTER_NAMES, TOKEN_MAX, TOKEN_MIN, read_range, split_names, split_tokens
+from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.topic import Topic, TopicName
 
 READS_MAX = 10
@@ -30,13 +40,26 @@ class Topics:
 
     async def list_all(self) -> list[Topic]:
         await self._prepare()
-        return topic_rows.decode_all(await self._session.all(cql.ALL_TOPICS))
+        with suppress(TooMuchToRead):
+            return topic_rows.decode_all(await self._session.all(cql.ALL_TOPICS))
+
+        async def read(low: int, high: int) -> list[Row]:
+            return await self._session.all(cql.TOPIC_NAMES, (low, high))
+
+        names = await read_range(read, TOKEN_MIN, TOKEN_MAX, split_tokens)
+        return topic_rows.decode_all([row for name in names for row in await self._read_rows(TopicName(*name))])
+
+    async def _read_rows(self, key: TopicName) -> list[Row]:
+        async def read(low: str, high: str) -> list[Row]:
+            return await self._session.all(cql.READ_TOPIC, (key.account, key.name, low, high))
+
+        return await read_range(read, "", AFTER_NAMES, split_names)
 
     async def read(self, key: TopicName) -> Topic | None:
         """The rows come in pages, and the topic may change between two."""
         await self._prepare()
         for _ in range(READS_MAX):
-            topic = topic_rows.decode(await self._session.all(cql.READ_TOPIC, (key.account, key.name)))
+            topic = topic_rows.decode(await self._read_rows(key))
             if topic is None or topic.version == await self.read_version(key):
                 return topic
         raise StoreUnavailable(f"Topic {key.name} changes too fast to be read.")
@@ -52,17 +75,34 @@ class Topics:
         assert topic is not None
         key, expected = (topic.account, topic.name), old.version if old else None
         if new is None:
-            writes = [Write(cql.DROP_TOPIC, (*key, expected)), Write(cql.DROP_SUBSCRIPTIONS, key)]
+            writes = [Write(cql.DROP_TOPIC, (*key, expected)), Write(cql.DROP_SUBSCRIPTIONS, (*key, "", AFTER_NAMES))]
         else:
             written, deleted = topic_rows.compare(old, new)
             writes = [Write(cql.SAVE_TOPIC, (new.version, topic_rows.encode(new), *key, expected))]
             writes += [Write(cql.SAVE_SUBSCRIPTION, (*key, *row)) for row in written]
-            writes += [Write(cql.DROP_SUBSCRIPTION, (*key, one)) for one in deleted]
+            writes += [await self._plan_deletion(new, one, deleted) for one in deleted]
 
         async def is_ours() -> bool:
             return await self.read_version(topic.key) == (new.version if new else 0)
 
         return (await decide(self._session, writes, is_ours, needs_all=True))[0]
+
+    async def _plan_deletion(self, new: Topic, subscription_id: str, deleted: list[str]) -> Write:
+        """The range is checked by a serial read, since this data centre may lack a change before the newest:
+
+        other data centre   subscribes s: version 5 ┄┄ delayed ┄┄►      tags: version 6 ──► arrives
+        this one            reads version 6 without s; its condition holds, and the range would take s
+        """
+        key, kept = (new.account, new.name), ["", *sorted(one.id for one in new.subscriptions), AFTER_NAMES]
+        place = bisect(kept, subscription_id)
+        before, after = kept[place - 1 : place + 1]
+
+        async def read(low: str, high: str) -> list[Row]:
+            return await self._session.read(cql.SUBSCRIPTION_IDS, (*key, low, high), SERIAL_READ)
+
+        if all(one == before or one in deleted for (one,) in await read_range(read, before, after, split_names)):
+            return Write(cql.DROP_SUBSCRIPTIONS, (*key, before, after))
+        return Write(cql.DROP_SUBSCRIPTION, (*key, subscription_id))
 
     async def keep_signing_key(self, offered: str) -> str:
         if not offered:

@@ -64,6 +64,8 @@ DECIDE = "decide"
 MESSAGES = "messages"
 CATALOGUE = "catalogue"
 REPLICAS = "replicas"
+SERIAL_READ = "serial read"
+"""For a read that must see the conditional writes of all data centres."""
 _ALL = "all"
 HEDGE_S = 0.5
 PROTOCOL_VERSION = 4
@@ -107,7 +109,8 @@ def make_cluster(
             DECIDE: profile(is_decision=True),
             MESSAGES: profile(is_each=options.is_each),
             CATALOGUE: profile(is_decision=True, is_each=options.is_each, is_everywhere=True),
-            REPLICAS: profile(is_all=True),
+            REPLICAS: profile(level=ConsistencyLevel.ALL),
+            SERIAL_READ: profile(level=ConsistencyLevel.SERIAL),
             **every,
         },
     )
@@ -131,13 +134,13 @@ def _profile(
     is_decision: bool = False,
     is_each: bool = False,
     is_everywhere: bool = False,
-    is_all: bool = False,
+    level: int | None = None,
 ) -> ExecutionProfile:
     quorum = ConsistencyLevel.EACH_QUORUM if is_each else ConsistencyLevel.LOCAL_QUORUM
     return ExecutionProfile(
         load_balancing_policy=SuspectsLast(options.datacenter, suspects),
         retry_policy=FallthroughRetryPolicy(),
-        consistency_level=ConsistencyLevel.ALL if is_all else quorum,
+        consistency_level=quorum if level is None else level,
         serial_consistency_level=ConsistencyLevel.SERIAL if is_everywhere else ConsistencyLevel.LOCAL_SERIAL,
         request_timeout=options.request_ms / 1_000,
         row_factory=dict_factory if is_decision else tuple_factory,

@@ -1,0 +1,53 @@
+"""Reads a range of names or tokens whole, in parts if it has more tombstones than Cassandra passes in one read.
+
+`range_read` does the same for the rows of messages, which are too long to be read whole.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from itertools import pairwise
+from typing import TypeVar
+
+from cqs.store.cassandra.driver.errors import TooMuchToRead
+from cqs.store.cassandra.statements import Row
+
+AFTER_NAMES = "\U0010ffff"
+TOKEN_MIN, TOKEN_MAX = -(1 << 63), (1 << 63) - 1
+TOKEN_PARTS = 16
+_PRINTABLE = [chr(code) for code in range(ord("!"), ord("~") + 1)]
+_Bound = TypeVar("_Bound")
+
+
+async def read_range(
+    read: Callable[[_Bound, _Bound], Awaitable[list[Row]]],
+    low: _Bound,
+    high: _Bound,
+    split: Callable[[_Bound, _Bound], list[_Bound]],
+) -> list[Row]:
+    """The rows in order; not atomic. `read` includes one of its two bounds. Raises StoreUnavailable, also if a part
+    times out: then the range was not to blame."""
+    rows: list[Row] = []
+    pending = [(low, high)]
+    while pending:
+        start, end = pending.pop()
+        try:
+            rows += await read(start, end)
+        except TooMuchToRead as error:
+            bounds = split(start, end)
+            if not bounds or (error.is_timeout and (start, end) != (low, high)):
+                raise
+            pending += reversed(list(pairwise([start, *bounds, end])))
+    return rows
+
+
+def split_names(low: str, high: str) -> list[str]:
+    """The shortest texts between the two that differ from the start of `low` in their last character."""
+    for length in range(len(low) + 1):
+        if bounds := [low[:length] + last for last in _PRINTABLE if low < low[:length] + last < high]:
+            return bounds
+    return []
+
+
+def split_tokens(low: int, high: int) -> list[int]:
+    return list(range(low, high, (high - low) // TOKEN_PARTS + 1))[1:]
