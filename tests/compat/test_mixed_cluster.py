@@ -229,6 +229,7 @@ def test_pools_shards_topics_jobs_and_the_list_of_redis_servers_cross_nodes(step
         with a:
             a.call("AddRedisServer", Address=added.url)
             wait_until(lambda: [one["State"] for one in a.call("ListRedisServers")["Servers"]] == ["in", "in"])
+        with a:  # It starts on the stored list, so no queue moves: while one is refilled, 0.2.0 shows it as empty.
             pool, shards, topics = write_pool(a, "jobs"), write_shards(a), write_topics(a)
             write_jobs(a)
             with b:
