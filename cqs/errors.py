@@ -10,6 +10,7 @@ here, once each, as SQS writes them.
     │   ├── BatchRequestTooLong  UnsupportedOperation  ResourceNotFound  AccessDenied  RequestThrottled
     │   ├── InvalidClientTokenId  SignatureDoesNotMatch  RequestExpired  IncompleteSignature  MissingAuthenticationToken
     │   ├── InvalidParameter  NotFound  SubscriptionLimitExceeded  TagLimitExceeded      of SNS only
+    │   ├── Overloaded               a RequestThrottled: the call was shed, and had no effect
     │   └── ServiceUnavailable       503: nothing was done, or it is not known; the client should retry
     ├── CacheUnavailable             the cache can't be reached: serve from the store
     ├── StoreUnavailable             nothing was written
@@ -245,6 +246,11 @@ class RequestThrottled(SqsError):
     def __init__(self, text: str = "Rate exceeded", retry_after_s: int = 1) -> None:
         super().__init__(text)
         self.retry_after_s = retry_after_s
+
+
+class Overloaded(RequestThrottled):
+    def __init__(self, text: str = "The server is overloaded, and this call had no effect. Try again.") -> None:
+        super().__init__(text)
 
 
 class InvalidClientTokenId(SqsError):

@@ -20,6 +20,8 @@ from cqs.queue import Queue, QueueName
 from cqs.service import queues
 from cqs.service.engine import Engine
 from cqs.service.queue_rules import FIFO_SUFFIX
+from cqs.service.receive import Delivery
+from cqs.util.fair_semaphore import Permit
 
 _CREATING = frozenset(
     {"GetQueueUrl", "GetQueueAttributes", "SetQueueAttributes", "SendMessage", "SendMessageBatch", "ReceiveMessage"}
@@ -42,7 +44,10 @@ class Context(msgspec.Struct, gc=False):
     client: Client
     request: Request
     proxies: Proxies
+    permit: Permit | None = None
     undelivered: Callable[[], Awaitable[None]] | None = None
+    deliveries: list[Delivery] | None = None
+    """What `undelivered` keeps in memory."""
 
     async def queue(self, url: str) -> Queue:
         """The queue of a QueueUrl. Raises QueueDoesNotExist, what access control raises, and StoreUnavailable when the

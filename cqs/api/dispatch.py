@@ -1,7 +1,7 @@
 """Turns a raw request into a raw reply, for the fast path and aiohttp alike:
 
-    negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► act ──► encode
-    which codec     origins            access           limiter        codec      one function of cqs.api.actions
+    negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► admit ────► act ──► encode
+    which codec     origins            access           limiter        codec      admission   cqs.api.actions
 
 Any failure on the way becomes an error in the client's own protocol. The text of an SqsError is for the caller. Any
 other exception is the server's fault: it is logged with its traceback and answered as ServiceUnavailable, so that
@@ -17,24 +17,28 @@ from time import perf_counter_ns
 import msgspec
 import structlog
 
+from cqs.api.admission import URGENT, Admission
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
 from cqs.api.auth.cors import Origins
 from cqs.api.context import Context
 from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, to_sns_error, to_wire_error
+from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, is_for_sns
-from cqs.api.request import Head, Reply, Request, RequestIds, index_headers
+from cqs.api.request import SLICE_BYTES, Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
 from cqs.cluster.view import ViewVersion
-from cqs.errors import RequestThrottled, ServiceUnavailable, SqsError
+from cqs.errors import Overloaded, RequestThrottled, ServiceUnavailable, SqsError
 from cqs.identity import Caller
 from cqs.service.engine import Engine
+from cqs.service.receive import drop_contents
+from cqs.util.fair_semaphore import Permit
 from cqs.util.token_bucket import TokenBuckets
 
 LINES_PER_SECOND = 10
@@ -105,6 +109,7 @@ class Dispatcher:
         base_urls: BaseUrls,
         proxies: Proxies | None = None,
         rate_limiter: RateLimiter | None = None,
+        admission: Admission | None = None,
         catch_up: Callable[[], Awaitable[None]] = _do_nothing,
         is_logging_requests: bool = False,
         is_strict: bool = False,
@@ -118,6 +123,7 @@ class Dispatcher:
         self._base_urls = base_urls
         self._proxies = proxies or Proxies()
         self._rate_limiter = rate_limiter
+        self.admission = admission or Admission()
         self._catch_up = catch_up
         self._is_logging_requests = is_logging_requests
         self._record = engine.metrics.calls.record
@@ -135,6 +141,7 @@ class Dispatcher:
         request_id = self._request_ids.next()
         action = code = ""
         context: Context | None = None
+        permit: Permit | None = None
         try:
             self._origins.check(head, request.method)
             if request.method == b"OPTIONS":
@@ -153,6 +160,15 @@ class Dispatcher:
                 action = operation.name
                 if not codec.is_sns:  # Its actions check the role together with the topic.
                     self._access.authorize_call(caller, action)
+                if action not in URGENT:
+                    permit, size = self.admission.weigh(caller.account, action, given, len(request.body))
+                    if size and not permit.try_acquire(size):
+                        if len(request.body) <= UNCOUNTED_BYTES:
+                            await self.admission.wait(permit, size, 0)
+                        else:
+                            del given  # The memory for requests counts one copy.
+                            await self.admission.wait(permit, size, len(request.body))
+                            _, given = await codec.read(request, head)
                 context = Context(
                     self._engine,
                     self._access,
@@ -163,14 +179,20 @@ class Dispatcher:
                     request.client,
                     request,
                     self._proxies,
+                    permit,
                 )
                 output = await operation.act(context, given)
                 reply = codec.write_result(operation, output, request_id, context.undelivered)
+                if len(reply.body) > SLICE_BYTES:
+                    self._hold_answer(context, len(reply.body))
                 if self._view is not None and b"x-cqs-view" in head:
                     reply = msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
         except Exception as error:
             action = action or codec.find_action(request, head)
             code, reply = self._error_reply(codec, error, request_id, action)
+        finally:
+            if permit is not None:
+                permit.resize(0)
         self._record(action, code, perf_counter_ns() - started_ns)
         if self._is_logging_requests:
             _log_request(request, reply, request_id, context)
@@ -185,6 +207,14 @@ class Dispatcher:
         code, reply = self._error_reply(codec, error, request_id, action)
         self._record(action, code, 0)
         return self._with_cors(reply, head)
+
+    def _hold_answer(self, context: Context, size: int) -> None:
+        """Counts an encoded answer until it is written, and leaves no other copy of its messages."""
+        permit = Permit(self.admission.answers, context.action if context.permit is None else context.permit.key)
+        permit.resize(size)
+        context.client.hold(permit)
+        if context.deliveries:
+            drop_contents(context.deliveries)
 
     def _negotiate(self, request: Request, head: Head) -> Codec:
         if request.method == b"POST" and _is_json(head):
@@ -205,6 +235,7 @@ class Dispatcher:
         reply = codec.write_error(entry, text, request_id)
         if isinstance(error, RequestThrottled):
             reply.headers.append((b"Retry-After", b"%d" % error.retry_after_s))
+            self.admission.shed_count += isinstance(error, Overloaded)
         return entry.query_code, reply
 
     def _with_cors(self, reply: Reply, head: Head) -> Reply:

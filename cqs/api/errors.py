@@ -155,6 +155,8 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.UnsupportedOperation: _modelled("UnsupportedOperation", _PREFIX + "UnsupportedOperation"),
     errors.ResourceNotFound: _modelled("ResourceNotFoundException", status=404),
     errors.RequestThrottled: _modelled("RequestThrottled"),
+    # Some SDKs retry by the status, others by the code.
+    errors.Overloaded: _modelled("RequestThrottled", status=429)._replace(is_http=True),
     errors.InvalidParameterValue: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.ReceiptHandleExpired: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.MissingParameter: _common("MissingRequiredParameterException", "MissingParameter"),

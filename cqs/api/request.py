@@ -9,6 +9,12 @@ from typing import Protocol
 
 import msgspec
 
+from cqs.util.fair_semaphore import Permit
+
+SLICE_BYTES = 131_072
+"""A larger answer holds a permit, and is written in slices as the client reads. Given it whole, a transport would copy
+it, and TLS would hide it from flow control and keep a buffer of its size for as long as the connection lasts."""
+
 Headers = list[tuple[bytes, bytes]]
 Head = Mapping[bytes, bytes]
 """Header values by lower-case name; for a repeated name, the last value."""
@@ -23,6 +29,9 @@ class Client(Protocol):
         """Calls it when the client disconnects; at once, if it has. One call at a time; None = do not call it any
         more."""
 
+    def hold(self, permit: Permit) -> None:
+        """Releases it when the answer to the current request is written or lost."""
+
 
 class _AlwaysConnected:
     def is_client_there(self) -> bool:
@@ -30,6 +39,9 @@ class _AlwaysConnected:
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
         pass
+
+    def hold(self, permit: Permit) -> None:
+        permit.resize(0)
 
 
 ALWAYS_CONNECTED = _AlwaysConnected()

@@ -154,8 +154,14 @@ class Bounds:
     answer_memory: int = setting(
         256_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory for responses that clients have not read yet. Above it, clients that read nothing for a second are "
-        "disconnected.",
+        "Memory for the messages of receives and peeks, until clients have read them; at least 64MB are used. When it "
+        "is short, receives wait, and clients that have stopped reading are disconnected.",
+    )
+    shed_after_ms: int = setting(
+        5_000,
+        values.duration(0, _HOUR_MS),
+        "How long a burst may last. Once a queue's calls have had to wait for this long without a break, those that "
+        "have waited for a second get RequestThrottled.",
     )
     header_max: int = setting(
         16_384, values.size(1_000, 1_000_000), "Maximum size of a request's first line and headers together."

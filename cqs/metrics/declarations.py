@@ -256,6 +256,8 @@ CROWDED_OUT = _declare(
     Kind.COUNTER,
     "Requests rejected because request_memory was exceeded; should be 0.",
 )
+CALLS_WAITING = _declare("cqs_waiting_calls", Kind.GAUGE, "Calls that wait to begin because the node is at capacity.")
+CALLS_SHED = _declare("cqs_calls_shed_total", Kind.COUNTER, "Calls refused with 429 because of overload; should be 0.")
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(
     "cqs_unread_answers_cut_off_total",

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import structlog
 
 from cqs import __version__
+from cqs.api.admission import Admission
 from cqs.api.auth.authenticator import Mode, Proxies, build_access
 from cqs.api.auth.cors import Origins, Unsigned
 from cqs.api.dispatch import Dispatcher, RateLimiter
@@ -39,7 +40,7 @@ from cqs.ids import Addresses
 from cqs.journal import recorder
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
-from cqs.metrics.declarations import JOURNAL_MISSING, STORE_SIZE
+from cqs.metrics.declarations import CALLS_SHED, CALLS_WAITING, JOURNAL_MISSING, STORE_SIZE
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
 from cqs.receipt import Receipts
@@ -240,6 +241,9 @@ def build_dispatcher(
         proxies=security.trusted_proxies,
         is_verbose=config.logging.log_level == "debug",
     )
+    admission = Admission(bounds.request_memory, bounds.answer_memory, bounds.shed_after_ms / 1_000)
+    engine.metrics.watch(CALLS_WAITING, lambda: admission.waiting_count)
+    engine.metrics.watch(CALLS_SHED, lambda: admission.shed_count)
     make: Callable[..., Dispatcher] = Dispatcher if tracing is None else tracing.dispatcher
     return make(
         engine,
@@ -252,6 +256,7 @@ def build_dispatcher(
             scheme="https" if listening.tls_cert else "http",
         ),
         proxies=Proxies(security.trusted_proxies),
+        admission=admission,
         catch_up=credentials.catch_up,
         rate_limiter=RateLimiter(engine.clock, bounds.request_rate, bounds.request_burst)
         if bounds.request_rate

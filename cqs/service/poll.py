@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from time import perf_counter_ns
+from typing import TypeVar
 
 import msgspec
 
@@ -22,7 +23,9 @@ from cqs.queue import Queue
 from cqs.receipt import POPPED, Receipt
 from cqs.service import redrive
 from cqs.service.engine import Engine
+from cqs.util.fair_semaphore import Permit
 
+T = TypeVar("T")
 _TAKES_MAX = 100
 """Per poll, for the case that all messages taken are dead letters or damaged."""
 
@@ -42,6 +45,8 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     """The receive sleeps if this poll finds nothing."""
     is_pop: bool = False
     """As on a queue with single delivery: the messages are deleted; `visibility_ms` and `attempt_id` have no effect."""
+    permit: Permit | None = None
+    """For the memory of the messages; None = no limit. The caller gives it empty, and releases it."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -142,7 +147,8 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
         may_have_more = await redrive.dead_letter(engine, queue, taken.dead) if taken.dead else bool(taken.expired)
         if taken.received:
-            received = await read_path.lease(queue, taken.received, request.attempt_id)
+            leasing = read_path.lease(queue, taken.received, request.attempt_id)
+            received = await (_lend_room(request, taken.received, leasing) if queue.settings.is_fifo else leasing)
             if received:
                 return _deliver(engine, queue, request, received, started_ns, is_from_store=False)
         elif not may_have_more:
@@ -163,12 +169,26 @@ async def _pop_shard(
                 return Polled([], is_from_store=True)
             if not taken.received and not taken.expired:
                 return Polled([], is_over_limit=taken.is_over_limit)
-            popped = await coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
+            popping = coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
+            popped = await _lend_room(request, taken.received, popping)
         if popped is None:
             return Polled([], is_from_store=True)
         if popped:
             return _deliver(engine, queue, request, popped, started_ns, is_from_store=False)
     return Polled([])
+
+
+async def _lend_room(request: ReceiveRequest, taken: Sequence[Received], write: Awaitable[T]) -> T:
+    """Awaits a write to the store, with the permit shrunk to what was taken: the more receives share a commit, the
+    faster they are. It has its size again afterwards, since another take may follow."""
+    permit = request.permit
+    if permit is None:
+        return await write
+    size = permit.size
+    permit.resize(sum([limits.MESSAGE_SIZE_MAX if one.message is None else one.message.weight for one in taken]))
+    result = await write
+    permit.resize(size)
+    return result
 
 
 def _deliver(

@@ -1,6 +1,9 @@
 """ReceiveMessage: polls (`cqs.service.poll`), and waits for messages if there are none.
 
 Long polling follows `cqs.cache.long_poll`: register, poll, sleep.
+
+Sizes are unknown before a take. So each poll first gets a permit for messages of the largest size, and a receive that
+is shed has hidden nothing. A sleeping receive holds no permit.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from cqs import limits
 from cqs.errors import OverLimit, QueueDoesNotExist
 from cqs.queue import Queue
 from cqs.service import message_rules
@@ -36,12 +40,18 @@ async def receive(
     """Returns up to `count_max` messages, now hidden; [] if none came in time, the client disconnected, or
     `is_still_wanted`, called after each wait and before a pop deletes, returned False. Raises OverLimit (short poll,
     standard queue), QueueDoesNotExist if the queue is deleted meanwhile, RequestThrottled if too many receives of the
-    account wait, StoreUnavailable, and what `is_still_wanted` raises; a pop also OutcomeUnknown,
+    account wait, Overloaded, StoreUnavailable, and what `is_still_wanted` raises; a pop also OutcomeUnknown,
     UnsupportedOperation."""
     message_rules.check_attempt(queue.settings, request.attempt_id)
     wait_ms = queue.settings.receive_wait_ms if request.wait_ms is None else request.wait_ms
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
     is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)
+    permit, size = request.permit, request.count_max * limits.MESSAGE_SIZE_MAX
+    if permit is not None and not is_empty and not permit.try_acquire(size):
+        await permit.wait(size)
+        if not is_still_wanted():
+            return []
+        queue = _get_current(engine, queue)
     polled = Polled([]) if is_empty else await poll(engine, queue, request, is_still_wanted, will_wait=bool(wait_ms))
     deliveries = polled.deliveries
     if not deliveries and wait_ms:
@@ -68,6 +78,22 @@ async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], 
         await engine.coherence.read_path.release(shard, received, attempt_id)
 
 
+def drop_contents(deliveries: list[Delivery]) -> None:
+    """Leaves in the list only what `release` needs."""
+    replace = msgspec.structs.replace
+    for index, one in enumerate(deliveries):
+        message = replace(one.message, body="", attributes=())
+        deliveries[index] = replace(one, message=message, received=replace(one.received, message=message))
+
+
+def _get_current(engine: Engine, queue: Queue) -> Queue:
+    """Raises QueueDoesNotExist."""
+    current = engine.registry.get(queue.key)
+    if current is None or current.uid != queue.uid:
+        raise QueueDoesNotExist
+    return current
+
+
 def _is_known_empty(engine: Engine, queue: Queue) -> bool:
     return engine.coherence.router.is_known_empty(queue) and engine.coherence.read_path.gets_wakeups(queue)
 
@@ -89,13 +115,14 @@ async def _wait(
     waiter = engine.waiters.register(queue.uid, request.account)
     on_disconnect(waiter.end)
     owes_wakeup, woken_for = False, None
+    permit, size = request.permit, request.count_max * limits.MESSAGE_SIZE_MAX
     try:
         while True:
+            if permit is not None and not (is_empty or permit.size or permit.try_acquire(size)):
+                await permit.wait(size)
             if owes_wakeup and not is_still_wanted():
                 return []
-            current = engine.registry.get(queue.key)
-            if current is None or current.uid != queue.uid:
-                raise QueueDoesNotExist
+            current = _get_current(engine, queue)
             if is_empty:
                 polled, is_empty = Polled([]), False
             else:
@@ -107,6 +134,8 @@ async def _wait(
             must_poll = polled.is_from_store or polled.is_over_limit
             sleep_s = min(left_s, POLL_S * engine.waiters.count(queue.uid)) if must_poll else left_s
             owes_wakeup = True
+            if permit is not None:
+                permit.resize(0)
             if await waiter.wait(sleep_s):
                 woken_for = waiter.shard
             else:  # the event loop's timers may run a little ahead of the clock
@@ -121,9 +150,9 @@ async def _wait(
         if waiter.is_woken:
             owed.add(waiter.shard or 0)
         for number in owed:
-            current = engine.registry.get(queue.key)
-            if current is not None and current.uid == queue.uid:
-                read_path.forward_wakeup(current.with_shard(number))
+            latest = engine.registry.get(queue.key)
+            if latest is not None and latest.uid == queue.uid:
+                read_path.forward_wakeup(latest.with_shard(number))
 
 
-__all__ = ["Delivery", "ReceiveRequest", "receive", "release"]
+__all__ = ["Delivery", "ReceiveRequest", "drop_contents", "receive", "release"]

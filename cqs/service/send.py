@@ -136,7 +136,10 @@ async def _send_checked(
     if queue.settings.is_fifo or queue.pool is not None:
         sent = await store(inputs)
     else:
-        sent, start = await engine.coalescer.call(("send", queue.storage_id, queue.version, sender_id), inputs, store)
+        key, size = ("send", queue.storage_id, queue.version, sender_id), 0
+        for given in inputs:
+            size += message_rules.size_of(given) if given.attributes else len(given.body)
+        sent, start = await engine.coalescer.call(key, inputs, store, size)
         sent = sent[start : start + len(inputs)]
     engine.metrics.queues.meet(queue).send_times.observe(perf_counter_ns() - started_ns)
     return sent

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 from cqs.util.eager import Run, run_eagerly
 
 ITEMS_MAX = 64
+BYTES_MAX = 1 << 20
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -30,17 +31,19 @@ class Coalescer:
         self._open: dict[Hashable, _Group] = {}
 
     async def call(
-        self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]]
+        self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]], size: int = 0
     ) -> tuple[Result, int]:
         """The result of a run with these items, and where they begin among its items. The `run` of any call with this
-        key may be used. Raises what it raises. A run is cancelled only when all its calls are."""
+        key may be used. Raises what it raises. A run is cancelled only when all its calls are. `size`: the bytes of
+        the items; calls are joined up to BYTES_MAX."""
         group, loop = self._open.get(key), asyncio.get_running_loop()
-        if group is not None and len(group.items) + len(items) <= self._items_max:
+        if group is not None and len(group.items) + len(items) <= self._items_max and group.size + size <= BYTES_MAX:
+            group.size += size
             start, waiter = len(group.items), loop.create_future()
             group.items.extend(items)
             group.waiters.append(waiter)
         else:
-            group = self._open[key] = _Group(list(items))
+            group = self._open[key] = _Group(list(items), size)
             try:
                 await asyncio.sleep(0)
             except asyncio.CancelledError:
@@ -66,10 +69,11 @@ class Coalescer:
 class _Group:
     """The calls that share a run."""
 
-    __slots__ = ("items", "run", "waiters")
+    __slots__ = ("items", "run", "size", "waiters")
 
-    def __init__(self, items: list[Any]) -> None:
+    def __init__(self, items: list[Any], size: int) -> None:
         self.items = items
+        self.size = size
         self.waiters: list[asyncio.Future[Any]] = []
         self.run: Run | None = None
 

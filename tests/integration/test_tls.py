@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import http.client
 import json
 import os
 import select
@@ -214,3 +215,27 @@ def test_commands_trust_the_authority_that_is_named(server: Served, folder: Path
     assert ls(AWS_CA_BUNDLE=str(folder / "cert.pem")).returncode == 0
     assert "AWS_CA_BUNDLE may name a file" in ls().stderr
     assert "no certificates that can be used" in ls(AWS_CA_BUNDLE=str(folder / "none.pem")).stderr
+
+
+@pytest.mark.parametrize("target", ["/", "/?a=b"], ids=["fast path", "aiohttp"])
+@pytest.mark.extended
+def test_messages_return_if_their_client_leaves_in_the_middle_of_the_answer(folder: Path, target: str) -> None:
+    def call(action: str, **members: object) -> http.client.HTTPResponse:
+        body = json.dumps({"QueueUrl": "large"} | members)
+        connection.request("POST", target, body, {"X-Amz-Target": f"AmazonSQS.{action}"})
+        return connection.getresponse()
+
+    with serving("--in-memory", *tls_flags(folder)) as served:
+        trust = ssl.create_default_context(cafile=folder / "cert.pem")
+        connection = http.client.HTTPSConnection(served.endpoint.removeprefix("https://"), context=trust)
+        call("CreateQueue", QueueName="large").read()
+        for _ in range(10):
+            call("SendMessage", MessageBody='"' * 1_000_000).read()
+        call("ReceiveMessage", MaxNumberOfMessages=10).read(300_000)
+        connection.close()
+
+        again = json.load(call("ReceiveMessage", MaxNumberOfMessages=10, WaitTimeSeconds=20))
+        connection.close()
+
+        assert len(again["Messages"]) == 10
+        assert "Traceback" not in served.stop()[1]

@@ -13,6 +13,7 @@ import pytest
 from cqs.api.http.acceptors import Acceptor, TlsAcceptor
 from cqs.api.http.connections import Connections
 from cqs.api.http.limits import DEFAULT_LIMITS
+from tests.protocol.world import eventually
 from tests.tls import Certificate, certificate
 
 
@@ -55,6 +56,19 @@ async def who_answers(address: tuple[str, int], tls: ssl.SSLContext | None = Non
         return await reader.read()
     finally:
         writer.close()
+
+
+async def test_process_with_its_own_socket_accepts_a_crowd_in_one_iteration(listening: socket.socket) -> None:
+    clients = [socket.create_connection(listening.getsockname()) for _ in range(20)]
+    acceptor = Acceptor(listening.dup(), partial(Named, b"1"), pause_s=0)
+
+    await eventually(lambda: acceptor.pending > 0)
+
+    assert acceptor.pending == 20
+    acceptor.close()
+    await acceptor.settle()
+    for client in clients:
+        client.close()
 
 
 async def test_both_take_their_share_and_one_that_closes_leaves_what_waits_to_the_other(

@@ -70,7 +70,7 @@ class World:
         app = HttpServer(parts.pop("dispatcher", self.dispatcher), limits=bounds or HttpLimits(), **parts)
         listener = socket.socket()
         listener.bind(("127.0.0.1", 0))
-        listener.listen()
+        listener.listen(1_024)
         listener.setblocking(False)
         await app.start([listener], stop_s_max=stop_s_max)
         try:

@@ -85,9 +85,11 @@ async def receive_message(
         receiver_id=context.caller.sender_id,
         account=context.caller.account,
         is_pop=is_pop,
+        permit=context.permit,
     )
     deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     if deliveries:
+        context.deliveries = deliveries
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)
     return ReceiveMessageResult(messages=_messages(deliveries, wanted_system, wanted))
 

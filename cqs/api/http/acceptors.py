@@ -1,4 +1,4 @@
-"""Accepts connections where `loop.create_server` is not enough: on a socket shared by workers, and with TLS.
+"""Accepts connections. `loop.create_server` is not enough under load, on a socket shared by workers, or with TLS.
 
     Acceptor      a connection arrives ─► all idle workers wake ─► each accepts one, then pauses for PAUSE_S
     TlsAcceptor   accept ─► below the connection limits? ─► handshake within header_s_max ─► serve
@@ -7,6 +7,9 @@
 Without the pause, the worker that wakes first takes a whole burst, and clients with persistent connections stay on it:
 of 60 connections to 3 workers, one got 38 to 60; with the pause, each gets 19 to 22. A worker accepts at most 1,000
 connections per second; requests on open connections are not slowed down.
+
+A process with a socket of its own does not pause, and accepts up to ACCEPTS_MAX connections in each iteration of the
+event loop. uvloop accepts one, so on a busy node new clients would wait in the kernel, neither served nor refused.
 
 A TLS connection counts from the TCP connect on. `loop.create_server` reports it only after its handshake, which a
 client can delay.
@@ -25,6 +28,7 @@ from cqs.api.http.connections import Connections
 from cqs.api.http.limits import HttpLimits
 
 PAUSE_S = 0.001
+ACCEPTS_MAX = 64
 _FAILURE_PAUSE_S = 0.1
 """The pause after a failed accept, for example when file descriptors run out."""
 SETTLE_S_MAX = 1.0
@@ -45,6 +49,7 @@ class Acceptor:
         self._pending: set[asyncio.Task[object]] = set()
         self._timer: asyncio.TimerHandle | None = None
         self._is_closed = False
+        listening.setblocking(False)
         self._loop.add_reader(listening, self._accept)
 
     @property
@@ -73,20 +78,27 @@ class Acceptor:
         await self._loop.connect_accepted_socket(self._factory, accepted)
 
     def _accept(self) -> None:
+        for _ in range(ACCEPTS_MAX):
+            if not self._accept_one():
+                return
+
+    def _accept_one(self) -> bool:
+        """Whether another may follow at once."""
         try:
             accepted, peer = self._listening.accept()
         except (BlockingIOError, InterruptedError):
-            return
+            return False
         except OSError as error:
             _log.warning("a connection could not be accepted: %s", error)
             self._pause(_FAILURE_PAUSE_S)
-            return
+            return False
         accepted.setblocking(False)
         task: asyncio.Task[object] = self._loop.create_task(self.connect(accepted, str(peer[0])))
         self._pending.add(task)
         task.add_done_callback(self._on_connected)
         if self._pause_s:
             self._pause(self._pause_s)
+        return not self._pause_s
 
     def _on_connected(self, task: asyncio.Task[object]) -> None:
         self._pending.discard(task)
@@ -102,6 +114,8 @@ class Acceptor:
             self._loop.add_reader(self._listening, self._accept)
 
 
+TLS_BUFFER_BYTES = 65_536
+"""Writing pauses above this, as without TLS."""
 TLS_SHUTDOWN_S = 1.0
 """How long a closing connection waits for the peer's TLS close_notify."""
 
@@ -132,13 +146,15 @@ class TlsAcceptor(Acceptor):
             return
         self._handshakes[address] += 1
         try:
-            await asyncio.get_running_loop().connect_accepted_socket(
+            transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
                 self._factory,
                 accepted,
                 ssl=self._tls,
                 ssl_handshake_timeout=self._limits.header_s_max,
                 ssl_shutdown_timeout=TLS_SHUTDOWN_S,
             )
+            if not transport.is_closing():
+                transport.set_write_buffer_limits(TLS_BUFFER_BYTES)
         except (OSError, TimeoutError) as error:
             _log.debug("no TLS with %s: %s", address, error)
         finally:

@@ -24,6 +24,8 @@ from cqs.api.errors import BadRequest, HttpError, RequestHeaderFieldsTooLarge
 from cqs.api.http.connections import Connections
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget
+from cqs.api.request import SLICE_BYTES
+from cqs.util.fair_semaphore import Permit
 
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
@@ -38,6 +40,20 @@ class ApiResponse(web.Response):
 
     undelivered: Callable[[], Awaitable[None]] | None = None
 
+    async def write_eof(self, data: bytes = b"") -> None:
+        """Writes the body in slices. Keeps nothing, since aiohttp keeps the response until the next request."""
+        body, start = self._body, 0
+        try:
+            if isinstance(body, bytes) and not self._must_be_empty_body:
+                while len(body) - start > SLICE_BYTES:
+                    await self.write(body[start : start + SLICE_BYTES])
+                    await asyncio.sleep(0)  # TLS learns of a failed write in the next iteration.
+                    start += SLICE_BYTES
+                self._body = body[start:]
+            await super().write_eof(data)
+        finally:
+            self._body = self.undelivered = body = None
+
 
 class Connection(web.RequestHandler):
     """One client's connection."""
@@ -49,6 +65,7 @@ class Connection(web.RequestHandler):
         "_header_s_max",
         "_is_busy",
         "_is_over",
+        "_permit",
         "_pipelined",
         "_reject",
         "address",
@@ -85,6 +102,7 @@ class Connection(web.RequestHandler):
         self._reject = reject
         self.budget = budget
         self._pipelined = budget.reserve(self.abort)
+        self._permit: Permit | None = None
         self._is_busy = False
         self._has_input = False
         self._is_over = False
@@ -165,7 +183,11 @@ class Connection(web.RequestHandler):
         self._connections.unread.leave(self)
 
     def unread(self) -> int:
-        return 0 if self.transport is None else self.transport.get_write_buffer_size()
+        held = 0 if self._permit is None else self._permit.size
+        return 0 if self.transport is None else held + self.transport.get_write_buffer_size()
+
+    def hold(self, permit: Permit) -> None:
+        self._permit = permit
 
     def abort(self) -> None:
         if self.transport is not None:
@@ -206,6 +228,8 @@ class Connection(web.RequestHandler):
             finished, is_lost = await super().finish_response(request, resp, start_time)
             return finished, is_lost
         finally:
+            if self._permit is not None:
+                self._permit.resize(0)
             if undelivered is not None and (is_lost or not self.is_client_there()):
                 await asyncio.shield(asyncio.ensure_future(report_undelivered(undelivered)))
             self._is_busy = self._has_input = False

@@ -8,6 +8,8 @@ Responses that clients do not read are limited in bytes and in time:
                   each sweep: READ_MIN less than before? it is being read
                               else, after stalled_s_max:                       aborted
                               else, while more than bytes_max are buffered:    aborted, the longest stalled first
+                              else, after BLOCKING_S_MAX, while receives wait
+                              and a quarter of bytes_max is buffered:          aborted
 
 A client that reads is never cut off, so a burst of large answers gets through; a client that has stopped reading holds
 no memory that others need. At most one answer per connection is buffered: no further request is served until it is
@@ -18,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from cqs.api.http.limits import HttpLimits
@@ -27,6 +29,7 @@ READ_MIN = 65_536
 """Bytes that a client must read between two sweeps to count as reading."""
 STALLED_S_MIN = 1.0
 """Every client may stall for this long, however much is buffered."""
+BLOCKING_S_MAX = 3.0
 
 
 class Reader(Protocol):
@@ -43,7 +46,9 @@ class UnreadResponses:
     """Belongs to one event loop. `held`: bytes at the last sweep; `aborted_count`: connections aborted since the
     start."""
 
-    def __init__(self, bytes_max: int, stalled_s_max: float) -> None:
+    def __init__(self, bytes_max: int, stalled_s_max: float, is_needed: Callable[[], bool] = bool) -> None:
+        """`is_needed`: whether receives wait for memory."""
+        self._is_needed = is_needed
         self._bytes_max = bytes_max
         self._stalled_s_max = stalled_s_max
         self._left: dict[Reader, tuple[int, float]] = {}
@@ -67,7 +72,8 @@ class UnreadResponses:
             self.held += left
         for reader, (_, since_s) in sorted(self._left.items(), key=lambda one: one[1][1]):
             stalled_s = now_s - since_s
-            if stalled_s > self._stalled_s_max or (self.held > self._bytes_max and stalled_s >= STALLED_S_MIN):
+            bytes_max = self._bytes_max // 4 if stalled_s >= BLOCKING_S_MAX and self._is_needed() else self._bytes_max
+            if stalled_s > self._stalled_s_max or (self.held > bytes_max and stalled_s >= STALLED_S_MIN):
                 self.held -= reader.unread()
                 self._end(reader)
 
@@ -104,11 +110,11 @@ class OpenConnection(Protocol):
 class Connections:
     """All open connections of a process: how many, from which addresses, and which have waited too long."""
 
-    def __init__(self, limits: HttpLimits) -> None:
+    def __init__(self, limits: HttpLimits, is_memory_needed: Callable[[], bool] = bool) -> None:
         self._limits = limits
         self._open: set[OpenConnection] = set()
         self._by_address: Counter[str] = Counter()
-        self.unread = UnreadResponses(limits.responses_bytes_max, limits.unread_s_max)
+        self.unread = UnreadResponses(limits.responses_bytes_max, limits.unread_s_max, is_memory_needed)
 
     def __len__(self) -> int:
         return len(self._open)

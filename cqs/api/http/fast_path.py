@@ -25,9 +25,10 @@ from cqs.api.http.head_parser import SimpleHead, parse_simple_head
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.responses import Outbox, ReplyWriter
-from cqs.api.request import Reply, Request
+from cqs.api.request import SLICE_BYTES, Reply, Request
 from cqs.util.aio import with_timeout
 from cqs.util.eager import Run, run_eagerly
+from cqs.util.fair_semaphore import Permit
 
 SLOW_S = 1.0
 """The fast path does not serve a request that is still incomplete after this."""
@@ -90,6 +91,7 @@ class FastConnection(asyncio.Protocol):
     __slots__ = (
         "_body_at",
         "_chunks",
+        "_drained",
         "_fast_path",
         "_gone",
         "_has_served",
@@ -98,6 +100,7 @@ class FastConnection(asyncio.Protocol):
         "_is_full",
         "_loop",
         "_need",
+        "_permit",
         "_pipelined",
         "_reservation",
         "_run",
@@ -117,6 +120,8 @@ class FastConnection(asyncio.Protocol):
         self._gone: Callable[[], None] | None = None
         self._reservation: Reservation | None = None
         self._pipelined: Reservation | None = None
+        self._permit: Permit | None = None
+        self._drained: asyncio.Future[None] | None = None
         self._is_busy = self._is_full = self._has_served = False
         self._waiting: list[bytes] = []
         self._chunks: list[bytes] = []
@@ -144,6 +149,7 @@ class FastConnection(asyncio.Protocol):
         if not self._is_busy:
             self._release()
         self._release_pipelined()
+        self._wake_writer()
         if self._gone is not None:
             self._gone()
 
@@ -155,10 +161,19 @@ class FastConnection(asyncio.Protocol):
         self._is_full = False
         self._fast_path.connections.unread.leave(self)
         self.since_s = self._loop.time()
+        self._wake_writer()
         self._resume_pipelined()
 
+    def _wake_writer(self) -> None:
+        if self._drained is not None and not self._drained.done():
+            self._drained.set_result(None)
+
     def unread(self) -> int:
-        return 0 if self._transport is None else self._transport.get_write_buffer_size()
+        held = 0 if self._permit is None else self._permit.size
+        return 0 if self._transport is None else held + self._transport.get_write_buffer_size()
+
+    def hold(self, permit: Permit) -> None:
+        self._permit = permit
 
     def is_client_there(self) -> bool:
         return self._transport is not None and not self._transport.is_closing()
@@ -248,10 +263,34 @@ class FastConnection(asyncio.Protocol):
         self._run = run_eagerly(self._dispatch(request), self._loop)
 
     async def _dispatch(self, request: Request) -> None:
-        self._fast_path.outbox.put(self._reply, await self._fast_path.dispatcher.dispatch(request))
+        reply = await self._fast_path.dispatcher.dispatch(request)
+        if len(reply.body) <= SLICE_BYTES:
+            self._fast_path.outbox.put(self._reply, reply)
+            return
+        try:
+            await self._write_slices(reply)
+        finally:
+            if self._permit is not None:
+                self._permit.resize(0)
+        self._reply(reply, is_written=True)
 
-    def _reply(self, reply: Reply) -> None:
-        if self._transport is not None:
+    async def _write_slices(self, reply: Reply) -> None:
+        """Returns when the transport has the last slice, or the client is gone."""
+        for start in range(0, len(reply.body), SLICE_BYTES):
+            if self._is_full and self._transport is not None:
+                self._drained = self._loop.create_future()
+                await self._drained
+            elif self.is_secure:
+                await asyncio.sleep(0)  # TLS learns of a failed write in the next iteration.
+            if self._transport is None or self._transport.is_closing():
+                return
+            if start:
+                self._transport.write(reply.body[start : start + SLICE_BYTES])
+            else:
+                self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
+
+    def _reply(self, reply: Reply, is_written: bool = False) -> None:
+        if self._transport is not None and not is_written:
             self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
         if reply.undelivered is not None and not self.is_client_there():
             run_eagerly(report_undelivered(reply.undelivered), self._loop)

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from email.utils import formatdate
 from http import HTTPStatus
 
-from cqs.api.request import Reply
+from cqs.api.request import SLICE_BYTES, Reply
 
 SERVER = "cqs"
 _STATUS_LINES = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
@@ -30,14 +30,14 @@ class ReplyWriter:
         self._end = b""
 
     def serialize(self, reply: Reply, now_s: float) -> bytes:
-        """`now_s`: any monotonic clock."""
+        """The head and the first slice of the body. `now_s`: any monotonic clock."""
         if now_s - self._date_s >= 1 or self._date_s < 0:
             self._date_s = float(int(now_s))
             self._end = f"\r\nDate: {formatdate(usegmt=True)}\r\n\r\n".encode()
         parts = [_STATUS_LINES[reply.status]]
         for name, value in reply.headers:
             parts += name, b": ", value, b"\r\n"
-        parts += _SERVER_FIELD, b"%d" % len(reply.body), self._end, reply.body
+        parts += _SERVER_FIELD, b"%d" % len(reply.body), self._end, reply.body[:SLICE_BYTES]
         return b"".join(parts)
 
 

@@ -30,7 +30,7 @@ from cqs.errors import CannotStart
 
 
 class HttpServer:
-    """Serves the API on sockets that are already bound."""
+    """Serves the API on sockets that are already listening."""
 
     def __init__(
         self,
@@ -55,9 +55,9 @@ class HttpServer:
         self._sweeping: asyncio.Task[None] | None = None
         self._is_fast = is_fast
         self._fast_path: FastPath | None = None
-        self._listening: list[asyncio.Server | Acceptor] = []
+        self._listening: list[Acceptor] = []
         self._stop_s_max = 0.0
-        self.connections = Connections(limits)
+        self.connections = Connections(limits, lambda: dispatcher.admission.answers.waiting_count > 0)
         self.budget = MemoryBudget(limits.requests_bytes_max)
         self._router = Router(
             dispatcher,
@@ -89,7 +89,6 @@ class HttpServer:
         self._fast_path = FastPath(
             self._dispatcher, self.connections, self._limits, self.budget, functools.partial(self.connection, server)
         )
-        loop = asyncio.get_running_loop()
         factory: Callable[[], asyncio.BaseProtocol] = (
             functools.partial(FastConnection, self._fast_path) if self._is_fast else server
         )
@@ -100,7 +99,7 @@ class HttpServer:
             elif is_shared:
                 self._listening.append(Acceptor(listening, factory))
             else:
-                self._listening.append(await loop.create_server(factory, sock=listening, backlog=1_024))
+                self._listening.append(Acceptor(listening, factory, pause_s=0.0))
         self._sweeping = asyncio.create_task(self.connections.run(), name="connections")
 
     async def stop(self) -> None:
@@ -113,7 +112,7 @@ class HttpServer:
             self._sweeping = None
         for listening in self._listening:
             listening.close()
-        await asyncio.gather(*(acceptor.settle() for acceptor in self._listening if isinstance(acceptor, Acceptor)))
+        await asyncio.gather(*(acceptor.settle() for acceptor in self._listening))
         self._listening.clear()
         if self._fast_path is not None:
             await self._fast_path.stop(self._stop_s_max)

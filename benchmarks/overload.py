@@ -1,0 +1,81 @@
+"""What a server still delivers when it is offered more than it can take.
+
+The peak is the best throughput of 16, 64 and 256 clients that each send, receive and delete. Then senders offer a
+multiple of it on a schedule, each with its own connection, while consumers receive and delete. A refused send is not
+repeated. "offered" falls short of the schedule when all senders wait for an answer. One more client uses another queue.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from benchmarks import downloads, table
+from benchmarks.cluster import WARM_UP_S, flags_on
+from benchmarks.generator import drive
+from benchmarks.pair import peer_of
+from benchmarks.results import Load
+from benchmarks.running import Running, running, stop_on_signals
+from deploy.cluster.ring import Ring
+
+PEAK_CLIENTS = (16, 64, 256)
+SETTLE_S = 15
+"""Until the server sheds, and the senders have caught up with their schedule."""
+
+
+def run_window(server: Running, **flags: object) -> Load:
+    """Raises LoadFailed."""
+    words = [f"-{name}={value}" for name, value in flags.items()]
+    return drive(downloads.load_generator(), server, ["-sign", "-keep", "-drain=1s", *words]).load
+
+
+def measure(server: Running, options: argparse.Namespace) -> table.Row:
+    """Finds the peak, and then overloads the server."""
+    shape = {"batch": options.batch, "size": options.size}
+    peak = max(
+        run_window(server, mode="mixed", prefix=f"peak{count}", clients=count, duration="4s", **shape).messages_per_s
+        for count in PEAK_CLIENTS
+    )
+    window = {"mode": "rate", "wait": 1, "warmup": f"{SETTLE_S}s", "duration": f"{options.seconds}s"}
+    crowd = {"clients": options.senders, "receivers": options.consumers, "rate": options.factor * peak}
+    with ThreadPoolExecutor() as pool:
+        beside = pool.submit(run_window, server, prefix="small", clients=1, receivers=1, rate=2, **window)
+        flood, small = run_window(server, prefix="flood", **crowd, **shape, **window), beside.result()
+    accepted = flood.calls["send"].messages_per_s if "send" in flood.calls else 0.0
+    return {
+        "peak/s": round(peak),
+        "offered/s": round(accepted + flood.errors * options.batch / flood.seconds),
+        "accepted/s": round(accepted),
+        "delivered/s": round(flood.messages_per_s),
+        "% of peak": round(100 * flood.messages_per_s / peak),
+        "errors but 429": flood.errors - sum(count for text, count in flood.error_texts.items() if "HTTP 429" in text),
+        "other queue: slowest delivery ms": round(small.age_ms.max) if small.age_ms else "none",
+        "other queue: errors": small.errors,
+    }
+
+
+def main() -> None:
+    stop_on_signals()
+    parser = table.build_parser("overload", __doc__)
+    parser.add_argument("--tree", type=Path, default=downloads.ROOT, help="the checkout to measure (default: this one)")
+    parser.add_argument("--cassandra", action="store_true", help="on Redis and Cassandra, not SQLite")
+    parser.add_argument("--factor", type=float, default=3.0, help="of the peak (default: 3)")
+    parser.add_argument("--senders", type=int, default=9_000)
+    parser.add_argument("--consumers", type=int, default=128)
+    parser.add_argument("--batch", type=int, default=10, help="messages per call (default: 10)")
+    parser.add_argument("--size", type=int, default=1_024, help="bytes of a message (default: 1024)")
+    parser.add_argument("--seconds", type=int, default=10, help="length of the window (default: 10)")
+    options = parser.parse_args()
+    with ExitStack() as stack:
+        flags = flags_on(stack.enter_context(Ring()), "overload") if options.cassandra else []
+        server = stack.enter_context(running(peer_of("overload", options.tree, sys.executable, flags)))
+        if options.cassandra:
+            run_window(server, mode="mixed", prefix="warm", batch=options.batch, duration=f"{WARM_UP_S}s")
+        table.save(parser, [measure(server, options)])
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,83 @@
+"""Admission control: which calls begin at once, which wait, and which are shed before they have had any effect.
+
+| call | holds | of | until |
+|---|---|---|---|
+| delete, change of visibility, health, drain | nothing | | |
+| receive, pop | the largest size for each message, from before each poll | `answers` | the poll has ended |
+| peek, call by message id | a page | `answers` | it has ended |
+| any other | its size, and ENTRY_BYTES for each message | `calls` | it has ended |
+| a large answer | its size | `answers` | it is written |
+
+Both are shared fairly (`cqs.util.fair_semaphore`) by account, action, and queue or topic. So a flood of sends delays
+neither another queue, nor the receives or the purge that would relieve its own.
+"""
+
+from __future__ import annotations
+
+from cqs import limits
+from cqs.api.shapes.shape import Shape
+from cqs.errors import Overloaded
+from cqs.service.peek import BODIES_A_READ, PAGE_BYTES_MAX
+from cqs.util.fair_semaphore import FairSemaphore, Permit
+
+CALLS_BYTES = 48_000_000
+ENTRY_BYTES = 32_000
+"""What a message weighs besides its size, so that the number of small ones in progress is limited too."""
+ANSWERS_BYTES_MIN = 64_000_000
+PEEK_BYTES = PAGE_BYTES_MAX + BODIES_A_READ * limits.MESSAGE_SIZE_MAX
+WAITING_SHARE = 0.75
+"""Of the memory for requests. The rest is left to calls in progress, and to queues that have no line."""
+_NAME_LENGTH_MAX = 300
+
+URGENT = frozenset(
+    {
+        *("DeleteMessage", "DeleteMessageBatch", "ChangeMessageVisibility", "ChangeMessageVisibilityBatch"),
+        *("ChangeLeases", "HealthCheck", "DrainNode"),
+    }
+)
+"""These never wait. Refusing one that settles a message would only have it delivered again."""
+_RECEIVING = frozenset({"ReceiveMessage", "PopMessages"})
+_PEEKING = frozenset({"PeekMessages", "GetMessage", "ResendMessage", "ChangeMessages"})
+
+
+class Admission:
+    """Belongs to one event loop. `shed_count`: calls since the start."""
+
+    def __init__(
+        self, requests_bytes_max: int = 256_000_000, answers_bytes_max: int = 256_000_000, burst_s: float = 5.0
+    ) -> None:
+        self.calls = FairSemaphore(CALLS_BYTES, burst_s)
+        self.answers = FairSemaphore(max(answers_bytes_max, ANSWERS_BYTES_MIN), burst_s)
+        self.shed_count = 0
+        self._waiting_bytes = 0
+        self._waiting_bytes_max = requests_bytes_max * WAITING_SHARE
+
+    @property
+    def waiting_count(self) -> int:
+        return self.calls.waiting_count + self.answers.waiting_count
+
+    def weigh(self, account: str, action: str, given: Shape, request_bytes: int) -> tuple[Permit, int]:
+        """The call's empty permit, and the size that it must have before the call begins."""
+        target = (
+            getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "") or ""
+        )
+        key = account, action, target[-_NAME_LENGTH_MAX:].rpartition("/")[2]
+        if action in _RECEIVING:
+            return Permit(self.answers, key), 0
+        if action in _PEEKING:
+            return Permit(self.answers, key), PEEK_BYTES
+        entries = getattr(given, "publish_batch_request_entries" if action == "PublishBatch" else "entries", None)
+        count = min(len(entries), limits.BATCH_ENTRIES_MAX) if entries else 1
+        return Permit(self.calls, key), request_bytes + count * ENTRY_BYTES
+
+    async def wait(self, permit: Permit, size: int, request_bytes: int) -> None:
+        """As `Permit.wait`, but raises at once if too many bytes of requests wait. `request_bytes`: those that count
+        towards the memory for requests."""
+        is_full = self._waiting_bytes + request_bytes > self._waiting_bytes_max
+        if request_bytes and is_full and self.calls.has_line(permit.key):
+            raise Overloaded
+        self._waiting_bytes += request_bytes
+        try:
+            await permit.wait(size)
+        finally:
+            self._waiting_bytes -= request_bytes

@@ -1,0 +1,210 @@
+"""Calls beyond a node's capacity wait and are then shed, without an effect and without harm to other calls."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import boto3
+import pytest
+from botocore.config import Config
+
+from cqs.api.admission import CALLS_BYTES, PEEK_BYTES, Admission
+from cqs.limits import MESSAGE_SIZE_MAX
+from cqs.util.coalescer import BYTES_MAX
+from cqs.util.fair_semaphore import FairSemaphore, Permit
+from tests.protocol.test_unread_answers import BOTH_LANES
+from tests.protocol.wire import wire
+from tests.protocol.world import FIFO, STANDARD, eventually, json_request, make_world, read_answer, until_waiting
+
+LARGE = "." * 1_000_000
+RECEIVE_TEN = wire(json_request("ReceiveMessage", b'{"QueueUrl":"/000000000000/orders","MaxNumberOfMessages":10}'))
+
+
+@pytest.fixture
+async def world(monkeypatch):
+    """Sheds only when a test says so."""
+    monkeypatch.setattr(FairSemaphore, "_keep_ticking", lambda _: None)
+    made = await make_world(waits=True)
+    admission = made.dispatcher.admission = Admission(requests_bytes_max=20_000_000, burst_s=0)
+    yield made
+    assert (admission.calls.free, admission.answers.free) == (CALLS_BYTES, admission.answers.capacity)
+
+
+def stall(backend, name, is_affected=lambda _: True):
+    """Calls of the method wait for the returned event; the list gets their arguments."""
+    call, opened, seen = getattr(backend, name), asyncio.Event(), []
+
+    async def stalled(*arguments, **named):
+        if is_affected(arguments[0]):
+            seen.append(arguments)
+            await opened.wait()
+        return await call(*arguments, **named)
+
+    setattr(backend, name, stalled)
+    return opened, seen
+
+
+def occupy(semaphore):
+    permit = Permit(semaphore, "others")
+    permit.resize(semaphore.capacity)
+    return permit
+
+
+def start(world, count, action, **members):
+    return asyncio.gather(*(world.json(action, **{"QueueUrl": STANDARD} | members) for _ in range(count)))
+
+
+def count_messages(replies):
+    return sum(len(json.loads(reply.body).get("Messages", [])) for reply in replies)
+
+
+async def test_flood_of_sends_is_bounded_in_bytes_and_stops_no_other_call(world):
+    admission, handle = world.dispatcher.admission, await world.handle()
+    await world.bench.create("other")
+    opened, appends = stall(world.bench.store, "append", lambda queue: queue.name == "orders")
+    flood = start(world, 40, "SendMessage", MessageBody=LARGE)
+    await eventually(lambda: len(appends) + admission.waiting_count + admission.shed_count == 40)
+
+    assert (len(appends), admission.waiting_count, admission.shed_count) == (23, 14, 3)
+    assert max(sum(one.size for one in messages) for _, messages in appends) <= BYTES_MAX
+    assert (await world.json("SendMessage", QueueUrl="other", MessageBody=LARGE)).status == 200
+    assert (await world.json("ReceiveMessage", QueueUrl=STANDARD)).status == 200
+    assert (await world.json("GetQueueAttributes", QueueUrl=STANDARD)).status == 200
+    assert (await world.json("DeleteMessage", QueueUrl=STANDARD, ReceiptHandle=handle)).status == 200
+    opened.set()
+    assert [reply.status for reply in await flood] == [200] * 37 + [429] * 3
+    assert [one.body == LARGE for one in await world.bench.stored(world.standard)] == [True] * 37
+
+
+async def test_messages_are_settled_on_a_node_without_any_room(world):
+    admission, members = world.dispatcher.admission, {"QueueUrl": STANDARD, "ReceiptHandle": await world.handle()}
+    permits = occupy(admission.calls), occupy(admission.answers)
+
+    assert (await world.json("ChangeMessageVisibility", VisibilityTimeout=9, **members)).status == 200
+    assert (await world.json("DeleteMessage", **members)).status == 200
+    for permit in permits:
+        permit.resize(0)
+
+
+@pytest.mark.parametrize("action", ["ReceiveMessage", "PopMessages"])
+@pytest.mark.parametrize("wait_s", [0, 20])
+async def test_receives_without_room_take_nothing(world, action, wait_s):
+    answers = world.dispatcher.admission.answers
+    await world.bench.send(world.standard, *map(str, range(450)))
+    opened, takes = stall(world.bench.cache, "take")
+    crowd = start(world, 45, action, MaxNumberOfMessages=10, WaitTimeSeconds=wait_s)
+    await eventually(lambda: len(takes) + answers.waiting_count == 45)
+
+    answers.tick()
+    opened.set()
+
+    assert [reply.status for reply in await crowd] == [200] * 12 + [429] * 33
+    assert count_messages(await crowd) * MESSAGE_SIZE_MAX <= answers.capacity / 2
+    assert [one.received.receive_count for one in await world.bench.receive(world.standard, 450)] == [1] * 330
+
+
+async def test_burst_of_receives_is_served_in_full(world):
+    await world.bench.send(world.standard, *map(str, range(450)))
+    world.bench.slow()
+
+    assert count_messages(await start(world, 45, "ReceiveMessage", MaxNumberOfMessages=10)) == 450
+
+
+async def test_fifo_receives_of_small_messages_all_share_a_commit(world):
+    for group in range(45):
+        await world.bench.send(world.fifo, *(f"{group}-{number}" for number in range(10)), group=str(group))
+    opened, leases = stall(world.bench.store, "lease")
+    crowd = start(world, 45, "ReceiveMessage", QueueUrl=FIFO, MaxNumberOfMessages=10)
+
+    await eventually(lambda: len(leases) == 45)
+    opened.set()
+    assert count_messages(await crowd) == 450
+
+
+async def test_long_poll_sleeps_without_room_and_passes_its_wakeup_on_when_shed(world):
+    admission = world.dispatcher.admission
+    polls = start(world, 2, "ReceiveMessage", WaitTimeSeconds=20)
+    await until_waiting(world, 2)
+    assert admission.answers.free == admission.answers.capacity
+    permit = occupy(admission.answers)
+    await world.bench.send(world.standard, "one")
+    await eventually(lambda: admission.waiting_count == 1)
+
+    admission.answers.tick()
+    await eventually(lambda: (admission.shed_count, admission.waiting_count) == (1, 1))
+    permit.resize(0)
+
+    assert ([reply.status for reply in await polls], count_messages(await polls)) == ([429, 200], 1)
+
+
+async def test_peeks_need_room_too(world):
+    answers = world.dispatcher.admission.answers
+    await world.bench.send(world.standard, "one")
+    opened, peeks = stall(world.bench.cache, "peek")
+    crowd = start(world, 20, "PeekMessages")
+    await eventually(lambda: len(peeks) + answers.waiting_count == 20)
+
+    assert len(peeks) == answers.capacity // 2 // PEEK_BYTES
+    opened.set()
+    assert count_messages(await crowd) == 20
+
+
+@BOTH_LANES
+async def test_receive_whose_client_left_while_it_waited_takes_nothing(world, is_fast):
+    admission = world.dispatcher.admission
+    await world.bench.send(world.standard, "one")
+    permit, before = occupy(admission.answers), world.state()
+    async with world.listening(is_fast=is_fast) as door:
+        _, writer = await door.connect()
+        writer.write(RECEIVE_TEN)
+        await eventually(lambda: admission.waiting_count == 1)
+        writer.close()
+        await eventually(lambda: not door.app.connections)
+        permit.resize(0)
+        await eventually(lambda: admission.answers.free == admission.answers.capacity)
+
+    assert world.state() == before
+
+
+@BOTH_LANES
+async def test_clients_that_do_not_read_lose_their_room_and_their_messages_to_one_that_waits(world, is_fast):
+    await world.bench.send(world.standard, *[LARGE] * 130)
+    async with world.listening(is_fast=is_fast) as door:
+        connections, clients = door.app.connections, [await door.connect() for _ in range(13)]
+        for _, writer in clients[:12]:
+            writer.write(RECEIVE_TEN)
+        await eventually(lambda: len(connections.unread._left) == 12)
+        clients[12][1].write(RECEIVE_TEN)
+        await eventually(lambda: world.dispatcher.admission.waiting_count == 1)
+
+        for later_s in (5, 10):
+            connections.unread.sweep(asyncio.get_running_loop().time() + later_s)
+
+        assert count_messages([await read_answer(clients[12][0])]) == 10
+        for _, writer in clients:
+            writer.transport.abort()
+        await eventually(lambda: sum(one[0] == "given_back" for one in world.bench.listener.heard) == 12)
+    assert [one.message.body == LARGE for one in await world.bench.receive(world.standard, 130)] == [True] * 120
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["legacy", "standard"])
+@pytest.mark.parametrize("service", ["sqs", "sns"])
+async def test_boto3_repeats_a_call_that_was_shed(service, mode):
+    world = await make_world()
+    admission = world.dispatcher.admission = Admission(burst_s=0)
+    async with world.listening() as door:
+        client = boto3.client(service, "us-east-1", endpoint_url=f"http://127.0.0.1:{door.port}", aws_access_key_id="a",
+                              aws_secret_access_key="b", config=Config(retries={"mode": mode}))  # fmt: skip
+        if service == "sqs":
+            call = asyncio.to_thread(client.send_message, QueueUrl=STANDARD, MessageBody="one")
+        else:
+            topic = await asyncio.to_thread(client.create_topic, Name="news")
+            call = asyncio.to_thread(client.publish, TopicArn=topic["TopicArn"], Message="one")
+        permit, calling = occupy(admission.calls), asyncio.create_task(call)
+        await eventually(lambda: admission.shed_count == 1)
+        permit.resize(0)
+
+        assert (await calling)["ResponseMetadata"]["RetryAttempts"] == 1
+        client.close()
