@@ -26,9 +26,10 @@ class ApiFailed(Exception):
 
 class ApiNode:
     """`arguments` are passed to `cqs serve` and may be changed between a stop and a start; so may `environment`, which
-    is added to this process's environment."""
+    is added to this process's environment. `module` is run as the `cqs` command."""
 
-    def __init__(self, name: str, folder: Path, port: int, arguments: Sequence[str]) -> None:
+    def __init__(self, name: str, folder: Path, port: int, arguments: Sequence[str], module: str = "cqs") -> None:
+        self.module = module
         self.name = name
         self.folder = folder
         self.port = port
@@ -58,7 +59,7 @@ class ApiNode:
     def launch(self) -> None:
         """Starts the process and returns at once."""
         self.folder.mkdir(parents=True, exist_ok=True)
-        command = [sys.executable, "-m", "cqs", "serve", "--port", str(self.port), "--log-format", "json"]
+        command = [sys.executable, "-m", self.module, "serve", "--port", str(self.port), "--log-format", "json"]
         command += ["--data-dir", str(self.folder), *self.arguments]
         with self.log.open("ab") as log, signals_held():
             self._process = subprocess.Popen(

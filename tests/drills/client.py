@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.crash.raw_client import ConnectionLost, RawClient, Refused
-from tests.drills.history import Call, History, Outcome
+from tests.drills.history import UNSENT, Call, History, Outcome
 
 ANSWER_S_MAX = 10.0
 """Response timeout, in addition to a receive's WaitTimeSeconds."""
@@ -33,7 +33,8 @@ class Answer:
 
 
 class Client:
-    """Serves one task. It calls `ports` before each attempt, so that it follows changes of the nodes."""
+    """Serves one task. It calls `ports` before each attempt, so that it follows changes of the nodes. `failures`
+    counts the attempts that did not succeed."""
 
     def __init__(
         self,
@@ -44,6 +45,7 @@ class Client:
         tries: int = 8,
         producer: str = "",
     ) -> None:
+        self.failures = 0
         self._ports = ports
         self._history = history
         self._rng = rng
@@ -66,7 +68,8 @@ class Client:
             is_done = outcome is Outcome.DONE
             error = "" if is_done else str(content["error"])
             self._history.calls.append(Call(action, started_s, ended_s, is_done, error, queue))
-            unknown += outcome is Outcome.UNKNOWN
+            self.failures += not is_done
+            unknown += outcome is Outcome.UNKNOWN and error != UNSENT
             is_final = is_done or (outcome is Outcome.REFUSED and not _is_throttled(content))
             if is_final or not left:
                 break
@@ -87,7 +90,8 @@ class Client:
             return outcome, {"error": str(refusal)}
         except (ConnectionLost, TimeoutError) as error:
             client.close()
-            return Outcome.UNKNOWN, {"error": repr(error)}
+            is_unsent = isinstance(error.__cause__, ConnectionRefusedError)
+            return Outcome.UNKNOWN, {"error": UNSENT if is_unsent else repr(error)}
 
 
 def _is_throttled(content: dict[str, Any]) -> bool:

@@ -38,6 +38,7 @@ async def traffic_moved(place: Place, run: Run, scale: Scale, rng: random.Random
         async with place.watch(name) as watch, fault(run, f"traffic to {name}"):
             place.turn_to(name)
             await _homes_are(watch, name, len(run.urls))
+            await run.probe(place.ports())
         await asyncio.sleep(STAY_S)
 
 
@@ -64,6 +65,7 @@ def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesi
             place.turn_to(far.name)
             async with place.watch(far.name) as watch:
                 await _homes_are(watch, far.name, len(run.urls.keys() - POPS))
+                await run.probe(place.ports(), sorted(run.urls.keys() - POPS))
                 run.history.told[TAIL] = await _silent(run)
                 await watch.mark()
             await near.start_cassandra()

@@ -58,11 +58,16 @@ class Drill:
             share = max(share, BATCH * max(1, faults_count))
         return share + self.duplicates_each * faults_count
 
+    def hidden_duplicates_max(self, messages: int, faults_count: int) -> int:
+        """How many of those may come while the message is hidden. What is allowed for retried sends is not for them."""
+        most = DATACENTER_SHARE if self.kind is Kind.TWO_DATACENTERS else LEASES_SHARE
+        return replace(self, duplicates_share=min(self.duplicates_share, most)).duplicates_max(messages, faults_count)
+
 
 SHARE_MESSAGES_MIN = 10_000
 """From this many messages, a share is no longer raised to one response per fault."""
-LEASES_SHARE = 0.001
-"""The share of duplicates allowed for leases that were not written yet."""
+LEASES_SHARE, DATACENTER_SHARE = 0.001, 0.01
+"""The share of duplicates allowed for leases that were not written yet, or not copied to the other data centre."""
 _IN_FLIGHT = 8 * BATCH
 """The most messages the readers of a load hold: the most duplicates if a node dies or the store can't take deletes."""
 _CONTENDED = Load(queues=4, readers=16, rate=130, hidden_s=5)

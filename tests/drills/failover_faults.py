@@ -41,6 +41,7 @@ async def one_dead(place: Place, run: Run, scale: Scale, rng: random.Random) -> 
                         await witnesses.probe(spared)
                     await asyncio.wait([moved], timeout=POLL_S)
                 await moved
+            await run.probe(place.ports())
         await witnesses.wait_until(dead, ServerState.OUT)
         after = await _read_epochs(place.servers[other], spared)
         witnesses.expect(after == before, "the other server keeps its queues as they are")
@@ -54,6 +55,7 @@ async def flapping(place: Place, run: Run, scale: Scale, rng: random.Random) -> 
             await _flap(place.servers[name], scale)
             await asyncio.to_thread(place.servers[name].stop)
             await witnesses.wait_until(name, ServerState.OUT)
+            await run.probe(place.ports())
             before = await witnesses.read_list()
             await asyncio.to_thread(place.servers[name].start)
             await _flap(place.servers[name], scale)
@@ -68,6 +70,7 @@ async def cut_from_one(place: Place, run: Run, scale: Scale, rng: random.Random)
             link.cut()
             await asyncio.sleep(max(scale.pause_s, OUTAGE_S))
             await witnesses.probe(witnesses.on(LINKED))
+            await run.probe(place.list_other_ports(place.nodes[place.redis_links.index(link)]))
             link.mend()
         await witnesses.expect_unmoved(before, "for one node's sake")
 
@@ -79,8 +82,10 @@ async def paused_and_back(place: Place, run: Run, scale: Scale, rng: random.Rand
         with slow_readers(run):
             await asyncio.sleep(FLAP_S)
         async with fault(run, "Redis stopped"):
-            with paused(place.servers[name]), _reported(run, FIFO_BACK):
-                await witnesses.probe(witnesses.on(name))
+            with paused(place.servers[name]):
+                with _reported(run, FIFO_BACK):
+                    await witnesses.probe(witnesses.on(name))
+                await run.probe(place.ports())
         await witnesses.wait_until(name, ServerState.OUT)
         with _reported(run, "ms until it was taken back"):
             await witnesses.wait_until(name, ServerState.IN)
@@ -97,6 +102,7 @@ async def all_dead(place: Place, run: Run, scale: Scale, rng: random.Random) -> 
             await asyncio.gather(*(asyncio.to_thread(server.stop) for server in place.servers.values()))
             await asyncio.sleep(max(scale.pause_s, OUTAGE_S))
             await witnesses.probe([one for one in witnesses.all if not one.shard.is_fifo])
+            await run.probe(place.ports(), has_cache=False)
             await asyncio.to_thread(place.servers[back].start)
             with _reported(run, FIFO_BACK):
                 await witnesses.probe(witnesses.all)
@@ -112,6 +118,7 @@ async def one_dead_one_paused(place: Place, run: Run, scale: Scale, rng: random.
             await asyncio.to_thread(place.servers[dead].stop)
             with paused(place.servers[other]):
                 await asyncio.sleep(8)
+                await run.probe(place.ports(), has_cache=False)
             with _reported(run, FIFO_BACK):
                 await witnesses.probe(witnesses.all)
 

@@ -16,6 +16,8 @@ from tests.drills.place import Place
 from tests.drills.refusals import THROTTLED, throttled
 from tests.drills.witnesses import PATIENCE_S, POLL_S
 
+RIDDEN_OUT_SHARE = 0.001
+"""With more drops, a connection lives for less time than it takes to replace it."""
 _MIXED: tuple[Nemesis, ...] = (
     node_faults.node_killed,
     node_faults.node_paused,
@@ -70,6 +72,8 @@ def drops(share: float) -> Nemesis:
             for link in links:
                 link.drop_share = share
             await run.reached(1.0)
+            if share <= RIDDEN_OUT_SHARE:
+                await run.probe(place.ports())
             for link in links:
                 link.drop_share = 0.0
 
@@ -87,6 +91,7 @@ def clients_cut(share: float) -> Nemesis:
             for link in links:
                 link.drop_share = share
             await run.reached(1.0)
+            await run.probe(place.ports())
             for link in links:
                 link.drop_share = 0.0
 
@@ -95,10 +100,12 @@ def clients_cut(share: float) -> Nemesis:
 
 async def overloaded(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """The writers alone are the fault: they send more than the nodes accept. Afterwards the readers have less to do
-    than that."""
+    than that. No probe would get through without an error, so the load itself must move meanwhile."""
     async with fault(run, "overload"):
         await run.reached(1.0)
         run.history.told[THROTTLED] = throttled(run.history)
+        if 2 * sum(bool(send.message_id) for send in run.history.sends) < run.load.messages or not run.history.deletes:
+            run.history.unmet.append("not true: under overload, most messages are accepted and some are delivered")
 
 
 async def mixed(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:

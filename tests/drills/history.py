@@ -18,6 +18,8 @@ BATCH = 10
 POPS = {"single": "ReceiveMessage", "popped": "PopMessages"}
 """The queues whose messages are popped, with the action that does it; the first has the tag `cqs:delivery`. A pop is
 recorded as a receive, and a delete at its end."""
+UNSENT = "connection refused"
+"""The error of an attempt that reached no node, and so had no effect."""
 
 
 class Outcome(StrEnum):
@@ -109,6 +111,27 @@ class Fault:
     ended_s: float
 
 
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """A demand that one node serve one queue (`Run.probe`). `rounds`: how many succeeded in a row at its end."""
+
+    queue: str
+    port: int
+    must_deliver: bool
+    started_s: float
+    ended_s: float
+    rounds: int
+
+
+@dataclass(frozen=True, slots=True)
+class Withheld:
+    """A node has logged that a pop deleted this message, and could not tell whether it was the only one."""
+
+    queue: str
+    message_id: str
+    at_s: float
+
+
 @dataclass
 class History:
     """Append-only. `closed`: when no send could be stored. `left`: rows that the store still had for each queue after
@@ -122,6 +145,8 @@ class History:
     calls: list[Call] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     closed: list[Fault] = field(default_factory=list)
+    probes: list[Probe] = field(default_factory=list)
+    withheld: list[Withheld] = field(default_factory=list)
     left: dict[str, int] = field(default_factory=dict)
     told: dict[str, int] = field(default_factory=dict)
     unmet: list[str] = field(default_factory=list)
@@ -135,7 +160,7 @@ class History:
     def write(self, path: Path) -> None:
         """Writes one JSON object per line, ordered by the time of its end."""
         records: list[Any] = [*self.sends, *self.receives, *self.empties, *self.deletes, *self.let_go, *self.calls]
-        records += self.faults
+        records += [*self.faults, *self.probes, *self.withheld]
         rows = [{"kind": type(record).__name__, **asdict(record)} for record in records]
         rows.sort(key=lambda row: float(row.get("ended_s") or row.get("at_s") or 0))
         rows.append({"kind": "left", "rows": self.left})

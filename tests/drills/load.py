@@ -4,6 +4,7 @@ writers   each is a producer with its own FIFO group, sends batches of 1 or 10, 
 readers   choose any queue with messages left, receive up to 10, process and delete them; some quit before the delete;
           the queues of POPS need no delete
 shards    the count of the queue SHARDED changes as the sends go on, and some of its messages are delayed
+probes    during a fault and after it, each node is asked to serve each queue; readers leave that queue alone meanwhile
 drain     readers continue until all acknowledged messages are deleted; once the last lease has expired, each queue is
           polled until it is empty, which reveals messages that were forgotten or that reappear
 """
@@ -19,14 +20,29 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from tests.drills.client import Answer, Client
-from tests.drills.history import BATCH, POPS, Delete, Empty, History, LetGo, Outcome, Receive, Send, body_of, number_of
+from tests.drills.client import PAUSE_MAX_S, Answer, Client
+from tests.drills.history import (
+    BATCH,
+    POPS,
+    Delete,
+    Empty,
+    History,
+    LetGo,
+    Outcome,
+    Probe,
+    Receive,
+    Send,
+    body_of,
+    number_of,
+)
 
 IDLE_S = 0.02
 SHARDED = "sharded"
 DELAY_S, DELAYED_SHARE = 1, 0.2
 _HANDLE_UID = slice(16, 22)
 RESHARDED = "changes of the shard count"
+PROBE_ROUNDS, PROBE_S_MAX = 3, 60.0
+"""Only a node that does not serve takes this long."""
 
 
 @dataclass(frozen=True)
@@ -65,6 +81,14 @@ class Load:
         standard = [special.get(number) or f"q{number}" for number in range(self.queues - self.fifo_queues)]
         return [*standard, *(f"q{number}.fifo" for number in range(len(standard), self.queues - 1)), "last.fifo"]
 
+    def describe_queue(self, name: str) -> tuple[dict[str, str], dict[str, str]]:
+        """Its attributes and tags."""
+        attributes = {"FifoQueue": "true"} if name.endswith(".fifo") else {}
+        return attributes, {"cqs:delivery": "single"} if POPS.get(name) == "ReceiveMessage" else {}
+
+    def get_hidden_s(self, name: str) -> int:
+        return self.hidden_s
+
     def larger(self, messages: int) -> Load:
         """The long version, with the processing time of the CQS paper; a million messages at three times the rate."""
         load = replace(self, rate=3 * self.rate, readers=3 * self.readers) if messages >= 1_000_000 else self
@@ -91,6 +115,7 @@ class Run:
         self._answers = 0
         self._waiting: dict[str, set[str]] = {}
         self._seen_off: set[str] = set()
+        self._avoided: Counter[str] = Counter()
         self._is_enough = self._is_over = False
         self._started_s = 0.0
 
@@ -109,9 +134,8 @@ class Run:
         """Creates the queues."""
         client = self._client()
         for name in self.load.list_names():
-            fifo = {"FifoQueue": "true"} if name.endswith(".fifo") else {}
-            tags = {"cqs:delivery": "single"} if POPS.get(name) == "ReceiveMessage" else {}
-            answer = await client.call("CreateQueue", QueueName=name, Attributes=attributes | fifo, tags=tags)
+            own, tags = self.load.describe_queue(name)
+            answer = await client.call("CreateQueue", QueueName=name, Attributes=attributes | own, tags=tags)
             assert answer.outcome is Outcome.DONE, answer.content
             self.urls[name] = str(answer.content["QueueUrl"])
             self._waiting[name] = set()
@@ -134,7 +158,17 @@ class Run:
         """Receives and deletes until `finish` ends the drain."""
         async with asyncio.TaskGroup() as tasks:
             for _ in range(self.load.readers):
-                tasks.create_task(self._read())
+                tasks.create_task(self._read(list(self.urls)))
+
+    async def probe(self, ports: Sequence[int], names: Sequence[str] = (), *, has_cache: bool = True) -> None:
+        """Returns when each of these nodes has served each queue (of `names`, if given), or failed to for PROBE_S_MAX.
+        To serve is to send, deliver and delete PROBE_ROUNDS times in a row without an error. Without a cache, FIFO
+        queues and pops deliver nothing, and only their sends must succeed."""
+        for port in ports:
+            async with asyncio.TaskGroup() as tasks:
+                for name in names or self.urls:
+                    needs_cache = name in POPS or name.endswith(".fifo")
+                    tasks.create_task(self._probe(name, port, must_deliver=has_cache or not needs_cache))
 
     async def finish(self) -> None:
         """Drains the queues: readers continue for at most `drain_s_max`, then each queue is polled until empty."""
@@ -157,6 +191,23 @@ class Run:
         rng = random.Random(self._rng.random())
         return Client(self.ports, self.history, rng, tries=self.load.tries, producer=producer)
 
+    async def _probe(self, name: str, port: int, *, must_deliver: bool) -> None:
+        client = Client(lambda: [port], self.history, random.Random(self._rng.random()))
+        group = f"probe{self._numbers[name]}" if name.endswith(".fifo") else ""
+        started_s, rounds = time.monotonic(), 0
+        self._avoided[name] += 1
+        while rounds < PROBE_ROUNDS and time.monotonic() < started_s + PROBE_S_MAX:
+            failures = client.failures
+            is_served = await self._send(client, name, group, 1, 0)
+            if must_deliver:
+                messages = await self._receive(client, name, 1)
+                is_served &= bool(messages) and (name in POPS or await self._delete(client, name, messages))
+            rounds = rounds + 1 if is_served and client.failures == failures else 0
+            await asyncio.sleep(IDLE_S if client.failures == failures else self._rng.uniform(0, PAUSE_MAX_S))
+        self._avoided[name] -= 1
+        self.history.probes.append(Probe(name, port, must_deliver, started_s, time.monotonic(), rounds))
+        client.close()
+
     async def _reshard(self) -> None:
         """Each change has a new connection: one kept that long may have been closed, which would count as a failure."""
         told = self.history.told
@@ -167,13 +218,15 @@ class Run:
             told[RESHARDED] = told.get(RESHARDED, 0) + (answer.outcome is Outcome.DONE)
             client.close()
 
-    async def _reveal(self, name: str) -> None:
-        """A pop that was interrupted before its delete hides its messages for 30 s; this spares the wait."""
+    async def _reveal(self, name: str) -> list[str]:
+        """A pop that was interrupted before its delete hides its messages for 30 s; this spares the wait. Returns their
+        ids."""
         client, url = self._client(), self.urls[name]
         answer = await client.call("PeekMessages", QueueUrl=url, State="in_flight", MaxResults=100)
         if hidden := [message["MessageId"] for message in answer.content.get("Messages", [])]:
             await client.call("ChangeMessages", QueueUrl=url, MessageIds=hidden, Change="reveal")
         client.close()
+        return hidden
 
     async def _write(self, group: str, share: int) -> None:
         client, rng = self._client(producer=group), random.Random(self._rng.random())
@@ -194,8 +247,9 @@ class Run:
             due_s = self._started_s + self._sent / self.load.rate
             await asyncio.sleep(max(0.0, due_s - time.monotonic()))
 
-    async def _send(self, client: Client, name: str, group: str, size: int, delay_s: int) -> None:
-        """Sends a batch. Retries entries that failed individually, which SDKs leave to their users."""
+    async def _send(self, client: Client, name: str, group: str, size: int, delay_s: int) -> bool:
+        """Sends a batch, and returns whether all of it was acknowledged. Retries entries that failed individually,
+        which SDKs leave to their users."""
         first = self._numbers[name]
         self._numbers[name] += size
         started_s, wire, unknown = time.monotonic(), self._wire(name, group, range(first, first + size), delay_s), 0
@@ -214,6 +268,7 @@ class Run:
             self.history.sends.append(Send(name, number, group, started_s, ended_s, message_id, unknown, delay_s))
             if message_id and not delay_s and message_id not in self._seen_off:
                 self._waiting[name].add(message_id)
+        return not wire
 
     def _wire(self, name: str, group: str, numbers: range, delay_s: int) -> list[dict[str, Any]]:
         wire: list[dict[str, Any]] = []
@@ -225,10 +280,13 @@ class Run:
             )
         return wire
 
-    async def _read(self) -> None:
+    async def _read(self, queues: Sequence[str]) -> None:
         client, rng = self._client(), random.Random(self._rng.random())
         while not self._is_over:
-            name = rng.choice([name for name, waiting in self._waiting.items() if waiting] or list(self.urls))
+            if not (names := [name for name in queues if not self._avoided[name]]):
+                await asyncio.sleep(IDLE_S)
+                continue
+            name = rng.choice([name for name in names if self._waiting[name]] or names)
             messages = await self._receive(client, name, 1)
             if not messages or name in POPS:
                 continue
@@ -249,7 +307,7 @@ class Run:
             MaxNumberOfMessages=BATCH,
             WaitTimeSeconds=wait_s,
             MessageSystemAttributeNames=["ApproximateReceiveCount"],
-            **({"VisibilityTimeout": self.load.hidden_s} if action == "ReceiveMessage" else {}),
+            **({"VisibilityTimeout": self.load.get_hidden_s(name)} if action == "ReceiveMessage" else {}),
         )
         messages: list[dict[str, Any]] = answer.content.get("Messages", [])
         self._answers += 1
@@ -273,12 +331,13 @@ class Run:
             int(message["Attributes"]["ApproximateReceiveCount"]),
             answer.started_s,
             answer.ended_s,
-            self.load.hidden_s,
+            self.load.get_hidden_s(name),
             self._answers,
             place,
         )
 
-    async def _delete(self, client: Client, name: str, messages: list[dict[str, Any]]) -> None:
+    async def _delete(self, client: Client, name: str, messages: list[dict[str, Any]]) -> bool:
+        """Returns whether all deletes were acknowledged."""
         started_s = time.monotonic()
         wire = [{"Id": str(place), "ReceiptHandle": one["ReceiptHandle"]} for place, one in enumerate(messages)]
         answer = await client.call("DeleteMessageBatch", QueueUrl=self.urls[name], Entries=wire)
@@ -290,6 +349,7 @@ class Run:
             if failed.get(place) and not answer.unknown:
                 outcome = Outcome.REFUSED
             self._record(Delete(name, message["MessageId"], started_s, ended_s, outcome))
+        return len(done) == len(messages)
 
     def _record(self, delete: Delete) -> None:
         self.history.deletes.append(delete)

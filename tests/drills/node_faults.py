@@ -21,11 +21,13 @@ FAKETIME = Path("/usr/lib") / f"{platform.machine()}-linux-gnu" / "faketime" / "
 
 
 async def node_killed(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
-    """Repeatedly kills a random API node with SIGKILL and restarts it at once."""
-    async for _ in rounds(run, scale):
+    """Repeatedly kills a random API node with SIGKILL and restarts it."""
+    async for number in rounds(run, scale):
         node = rng.choice(place.nodes)
         async with fault(run, "API node killed"):
             await asyncio.to_thread(node.kill)
+            if number == scale.rounds - 1:
+                await run.probe(place.list_other_ports(node))
             await asyncio.to_thread(node.start)
 
 
@@ -85,6 +87,7 @@ async def node_paused(place: Place, run: Run, scale: Scale, rng: random.Random) 
     async with fault(run, "API node paused"):
         node.pause()
         await asyncio.sleep(scale.pause_s)
+        await run.probe(place.list_other_ports(node))
         node.resume()
 
 
@@ -94,6 +97,7 @@ async def rolling_restart(place: Place, run: Run, scale: Scale, rng: random.Rand
     for node in place.nodes:
         async with fault(run, "API node restarted"):
             await asyncio.to_thread(node.stop)
+            await run.probe(place.list_other_ports(node))
             await asyncio.to_thread(node.start)
 
 
@@ -109,6 +113,7 @@ def clock_off(by: str) -> Nemesis:
             with contextlib.suppress(ApiFailed):
                 await asyncio.to_thread(node.start)
             await run.reached(0.8)
+            await run.probe(place.list_other_ports(node))
             await asyncio.to_thread(node.stop)
             node.environment.clear()
             await asyncio.to_thread(node.start)

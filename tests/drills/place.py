@@ -61,6 +61,8 @@ class Place:
     """Use it with `async with`. All drills of a run share `ring`, and each has its own keyspace in it. Two drills with
     the same seed must not share one: the second's FIFO sends would be dropped as duplicates of the first's."""
 
+    module = "cqs"
+
     def __init__(
         self,
         kind: Kind,
@@ -106,6 +108,9 @@ class Place:
         ports = [link.near.port for link in self.client_links] or [node.port for node in self.nodes]
         self._turn += self._is_balanced
         return [ports[(self._turn + place) % len(ports)] for place in range(len(ports))]
+
+    def list_other_ports(self, node: ApiNode) -> list[int]:
+        return [other.port for other in self.nodes if other is not node]
 
     async def __aenter__(self) -> Place:
         try:
@@ -193,7 +198,7 @@ class Place:
                 await self._mount(folder)
             else:
                 folder.mkdir()
-            node = ApiNode(folder.name, folder, port, await self._flags(folder))
+            node = ApiNode(folder.name, folder, port, await self._flags(folder), self.module)
             self.nodes.append(node)
             self._stack.callback(node.kill)
             await asyncio.to_thread(node.launch)

@@ -11,6 +11,7 @@ from tests.drills.faulting import Scale, fault, rounds, slow_readers
 from tests.drills.link import End
 from tests.drills.load import Run
 from tests.drills.memory import watched
+from tests.drills.node_faults import standard_queues
 from tests.drills.place import Place
 from tests.drills.redis_talk import copy_keys, redis_says
 
@@ -26,10 +27,12 @@ OLDER_S = 1.0
 async def redis_killed(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
     """Redis is killed and restarts empty."""
     assert place.redis is not None
-    async for _ in rounds(run, scale):
+    async for number in rounds(run, scale):
         async with fault(run, "Redis killed"):
             await asyncio.to_thread(place.redis.stop)
             await asyncio.sleep(REDIS_DOWN_S)
+            if number == scale.rounds - 1:
+                await run.probe(place.ports(), has_cache=False)
             await asyncio.to_thread(place.redis.start)
 
 
@@ -50,6 +53,7 @@ async def redis_paused(place: Place, run: Run, scale: Scale, rng: random.Random)
         async with fault(run, "Redis stopped"):
             os.kill(place.redis.pid, signal.SIGSTOP)
             await asyncio.sleep(scale.pause_s)
+            await run.probe(place.ports(), has_cache=False)
             os.kill(place.redis.pid, signal.SIGCONT)
         await asyncio.sleep(AFTER_S)
 
@@ -61,6 +65,7 @@ async def redis_cut(place: Place, run: Run, scale: Scale, rng: random.Random) ->
         for link in place.redis_links:
             link.cut()
         await asyncio.sleep(scale.pause_s)
+        await run.probe(place.ports(), has_cache=False)
         for link in place.redis_links:
             link.mend()
 
@@ -71,6 +76,7 @@ async def redis_cut_from_one(place: Place, run: Run, scale: Scale, rng: random.R
     async with fault(run, "Redis cut off from one node"):
         place.redis_links[0].cut()
         await asyncio.sleep(scale.pause_s)
+        await run.probe(place.list_other_ports(place.nodes[0]))
         place.redis_links[0].mend()
 
 
@@ -88,6 +94,7 @@ async def redis_replaced(place: Place, run: Run, scale: Scale, rng: random.Rando
                 await asyncio.sleep(max(scale.pause_s, FILLED_S))
             async with fault(run, "API node restarted"):
                 await asyncio.to_thread(node.stop)
+                await run.probe(place.list_other_ports(node))
                 await asyncio.to_thread(node.start)
 
 
@@ -114,4 +121,5 @@ async def redis_full(place: Place, run: Run, scale: Scale, rng: random.Random) -
     async with fault(run, "Redis full"):
         await redis_says(place.redis, "CONFIG", "SET", "maxmemory", "100kb")
         await asyncio.sleep(scale.pause_s)
+        await run.probe(place.ports(), standard_queues(run), has_cache=False)
         await redis_says(place.redis, "CONFIG", "SET", "maxmemory", "0")

@@ -31,13 +31,19 @@ A drill fails if an acknowledged message is lost, stuck, out of FIFO order or re
 or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone. Where a Redis
 server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
 
-No popped message may come twice, so [an interrupted pop can lose its messages](extensions.md#popmessages). That is
-allowed only if the pop failed, or ran during a fault or the 5 s after it. The drill prints their ids; they count as
-**lost in pops**, not as **lost**.
+A drill also fails if messages do not move. A fault that CQS [rides out](operations.md#failures) lasts until each node
+that should serve has sent, delivered and deleted on each queue three times in a row without an error; it has 60 s for
+that. Without Redis, FIFO queues and pops need only accept sends. After the faults, every node must do the same from the
+cache. Outside a fault and the 15 s after it, every send must be acknowledged, and at most 1 % of the attempts may fail.
 
-Duplicates come from retried sends, deletes of unknown outcome, and lost or expired leases. Where leases can be lost,
-0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls time out,
-each unanswered attempt may add one.
+No popped message may come twice, so [an interrupted pop can lose its messages](extensions.md#popmessages). That is
+allowed only if a pop reached a node and failed, or if a node logged that very message as withheld during a fault or the
+5 s after it. The drill prints their ids; they count as **lost in pops**, not as **lost**.
+
+Each duplicate needs its own cause: a retried send, a delete of unknown outcome, an expired lease, or a lease of a
+standard queue that was under a second old when it met a fault or, during one, another receive. Where leases can be
+lost, 0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls
+time out, each unanswered attempt may add one.
 
 Topics have their own drill, `pytest tests/drills/test_topics.py`: a node and Redis are killed while publishes fan out
 to 24 queues. Each must get exactly the messages that match, a FIFO queue once and in order.
@@ -99,7 +105,7 @@ def row_of(result: Result, commit: str) -> Row:
     """`commit`: of the tested tree, read when the drill began."""
     verdict, drill = result.verdict, result.drill
     p50_ms, p99_ms = result.percentiles_ms()
-    long = f" --long --messages {verdict.attempted}" if result.is_long else ""
+    long = f" --long --messages {result.run.load.messages}" if result.is_long else ""
     return Row(
         name=drill.name,
         place=str(drill.kind) + (f", {drill.nodes} API nodes" if drill.nodes > 1 else ""),

@@ -16,9 +16,11 @@ from tests.drills.datacenters import TwoDatacenters
 from tests.drills.drills import Drill
 from tests.drills.faulting import LONG, SHORT
 from tests.drills.history import POPS, Call, History
-from tests.drills.load import Run
+from tests.drills.load import PROBE_S_MAX, Run
 from tests.drills.memory import GROWN, GROWN_MAX
+from tests.drills.node_reports import count_from_store, read_withheld
 from tests.drills.place import Kind, Place
+from tests.drills.progress import find_stalls
 from tests.drills.refusals import REFUSED_S_MAX, faulty
 from tests.drills.verdict import Cause, Verdict, judge, recovery_s
 
@@ -45,6 +47,10 @@ class Result:
     @property
     def duplicates_max(self) -> int:
         return self.drill.duplicates_max(self.verdict.attempted, len(self.history.faults))
+
+    @property
+    def _hidden_duplicates_max(self) -> int:
+        return self.drill.hidden_duplicates_max(self.verdict.attempted, len(self.history.faults))
 
     @property
     def _bounded(self) -> int:
@@ -76,13 +82,14 @@ class Result:
             "out of order": (verdict.out_of_order, 0),
             "groups shared": (verdict.shared_groups, 0),
             "duplicated": (self._bounded, self.duplicates_max),
+            "duplicated while hidden": (verdict.causes[Cause.FAULT], self._hidden_duplicates_max),
             "duplicated and not explained": (verdict.causes[Cause.UNEXPLAINED], 0),
             GROWN: (self.history.told.get(GROWN, 0), GROWN_MAX),
             **{name: (count, 0) for name, count in faulty(self.history, refused_s_max).items()},
             TAIL: (self.history.told.get(TAIL, 0), verdict.attempted if self.drill.is_replica_lost else 0),
         }
         exceeded = [f"{count} {name}, at most {most}" for name, (count, most) in bounds.items() if count > most]
-        return exceeded + self.history.unmet
+        return exceeded + find_stalls(self.history) + self.history.unmet
 
     @property
     def wrong(self) -> list[str]:
@@ -160,13 +167,15 @@ async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages
         reading = asyncio.ensure_future(run.read())
         try:
             await asyncio.gather(run.write(), drill.nemesis(place, run, scale, rng))
+            await demand_full_service(place, run)
             await run.finish()
             await reading
         finally:
             reading.cancel()
         if place.ring is not None and not run.outstanding:
-            await _find_the_rest(place, run)
+            await find_the_rest(place, run, list(run.urls))
         await place.stop_nodes()
+        run.history.withheld += read_withheld(place.nodes)
         run.history.left = await place.rows_left(list(run.urls))
     verdict = judge(run.history, drill.settle_s, drill.fifo_copies)
     if POPS.keys() & run.urls:
@@ -175,12 +184,23 @@ async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages
     return Result(drill, bool(messages), seed, run, verdict, time.monotonic() - started_s)
 
 
-async def _find_the_rest(place: Place, run: Run) -> None:
+async def demand_full_service(place: Place, run: Run) -> None:
+    """Returns when every node that has traffic has served every queue while none delivered from the store."""
+    give_up_s = time.monotonic() + PROBE_S_MAX
+    while time.monotonic() < give_up_s:
+        before = await asyncio.to_thread(count_from_store, place.nodes)
+        await run.probe(place.ports())
+        if await asyncio.to_thread(count_from_store, place.nodes) == before:
+            return
+    run.history.unmet.append("not true: the cache serves again after the fault")
+
+
+async def find_the_rest(place: Place, run: Run, names: list[str]) -> None:
     """Polls for messages the store still has, until it has none or SWEEP_S have passed. All acknowledged messages were
     deleted before, so these are sends without a response: a node was killed between store and Redis, or only a minority
     of the replicas has them until hints are delivered. Only the sweep finds them: soon after a node was killed,
     otherwise when it sees them a second time, 60 s after a pass that may have just missed them (docs/operations.md)."""
-    names, began_s = list(run.urls), time.monotonic()
+    began_s = time.monotonic()
     while time.monotonic() - began_s < SWEEP_S and any((await place.rows_left(names)).values()):
         await run.ask_all()
         run.history.told[REST] = round(time.monotonic() - began_s)

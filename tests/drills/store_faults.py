@@ -59,6 +59,7 @@ async def cassandra_cut_from_one(place: Place, run: Run, scale: Scale, rng: rand
     async with fault(run, "Cassandra cut off from one node"):
         place.cassandra_links[0].cut()
         await asyncio.sleep(max(scale.pause_s, CUT_S_MIN))
+        await run.probe(place.list_other_ports(place.nodes[0]))
         place.cassandra_links[0].mend()
 
 
@@ -67,8 +68,8 @@ async def tombstones_met(place: Place, run: Run, scale: Scale, rng: random.Rando
     not have. Then Redis is flushed, so that refilling has to read past the tombstones."""
     assert place.ring is not None and place.redis is not None
     await run.reached(0.3)
-    bodies = unanswered(run, standard_queues(run)[:1], run.load.messages)
     async with fault(run, "FLUSHALL before a row of tombstones"):
+        bodies = unanswered(run, standard_queues(run)[:1], run.load.messages)
         await place.append(bodies, tombstones=place.ring.tuning.tombstones_max * 101 // 100)
         await redis_says(place.redis, "FLUSHALL")
 
@@ -86,6 +87,7 @@ async def cassandra_hangs(place: Place, run: Run, scale: Scale, rng: random.Rand
     async with fault(run, "Cassandra paused, 1 of 3"):
         node.pause()
         await asyncio.sleep(HANG_S)
+        await run.probe(place.ports())
         node.resume()
 
 
@@ -109,6 +111,8 @@ async def _killed(place: Place, run: Run, scale: Scale, count: int) -> None:
             await _a_send_refused(run, started_s)
             run.history.told[REFUSED] = refused(run.history, started_s)
             run.history.closed.append(Fault("no quorum", started_s, time.monotonic()))
+        else:
+            await run.probe(place.ports())
         for node in nodes:
             node.launch(place.ring.tuning)
         for node in nodes:

@@ -8,7 +8,10 @@ from typing import Any
 
 import pytest
 
+from cqs.cache.interface import Taken
 from cqs.cache.memory.cache import MemoryCache
+from cqs.clock import SystemClock
+from cqs.errors import StoreUnavailable
 from cqs.receipt import Receipts
 from cqs.store.memory import MemoryStore
 from tests.drills.load import Load, Run
@@ -26,6 +29,7 @@ from tests.drills.planted import (
     Ungrouped,
     serving,
 )
+from tests.drills.progress import find_stalls
 from tests.drills.verdict import Cause, Verdict, judge
 
 pytestmark = pytest.mark.slow
@@ -103,3 +107,27 @@ async def test_planted_bug_is_found(parts: dict[str, Any], load: Load, words: se
 
     assert words <= found(verdict), vars(verdict)
     assert verdict.problems
+
+
+class Refusing(MemoryStore):
+    async def append(self, *_: Any) -> None:
+        raise StoreUnavailable("planted")
+
+
+class Silent(MemoryCache):
+    async def take(self, *_: Any) -> Taken:
+        return Taken(received=[])
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("store", "cache"), [(Refusing, MemoryCache), (MemoryStore, Silent)])
+async def test_probes_find_a_server_that_accepts_or_delivers_nothing(
+    store: type[MemoryStore], cache: type[MemoryCache], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tests.drills.load.PROBE_S_MAX", 5.0)
+    async with serving(store(SystemClock()), cache, Receipts) as server:
+        run = Run(PLAIN, lambda: [server.port], seed=1)
+        await run.create()
+        await run.probe([server.port])
+
+    assert {f"{name} was not served while there was no fault" for name in run.urls} <= set(find_stalls(run.history))

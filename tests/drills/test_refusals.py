@@ -29,7 +29,7 @@ def broken(*calls: Call, told: dict[str, int] | None = None, is_closed: bool = T
     drill = Drill("no quorum", Kind.RING, nothing)
     run = Run(drill.load, lambda: [1], 7)
     closed = [Fault("no quorum", 10.0, 20.0)] if is_closed else []
-    run.history = History(calls=list(calls), closed=closed, told=told or {})
+    run.history = History(calls=list(calls), faults=closed, closed=closed, told=told or {})
     return Result(drill, is_long, 7, run, judge(run.history), 1.0).broken
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from tests.drills.history import (
     POPS,
+    UNSENT,
     Call,
     Delete,
     Empty,
@@ -15,6 +16,7 @@ from tests.drills.history import (
     Outcome,
     Receive,
     Send,
+    Withheld,
 )
 from tests.drills.verdict import Cause, Verdict, judge, recovery_s
 
@@ -51,6 +53,10 @@ class Story:
     def pop(self, at_s: float, *numbers: int, error: str = "") -> Story:
         self.history.calls.append(Call(POPS[self.queue], at_s, at_s + 0.1, not error, error, self.queue))
         return self.receive(at_s, *numbers).delete(at_s + 0.1, *numbers)
+
+    def withhold(self, at_s: float, number: int) -> Story:
+        self.history.withheld.append(Withheld(self.queue, f"m{number}", at_s))
+        return self
 
     def let_go(self, at_s: float, number: int, *, is_given_back: bool = False) -> Story:
         self.history.let_go.append(LetGo(self.queue, f"m{number}", at_s, is_given_back))
@@ -137,12 +143,25 @@ def test_received_before_its_lease_is_over_is_hidden_too_short() -> None:
     assert story.judge().causes == {Cause.UNEXPLAINED: 1}
 
 
-@pytest.mark.parametrize(("fault_s", "is_explained"), [(3, True), (0.5, True), (0, False), (7, False)])
-def test_fault_between_two_receives_explains_a_short_lease(fault_s: float, is_explained: bool) -> None:
-    verdict = Story().send(1).receive(2, 1).fault(fault_s, fault_s + 0.5).receive(5, 1, count=2).delete(6, 1).judge(1)
+@pytest.mark.parametrize(("fault_s", "is_explained"), [(2.2, True), (4, False), (0.5, False), (0, False), (7, False)])
+def test_fault_right_after_a_receive_explains_a_short_lease(fault_s: float, is_explained: bool) -> None:
+    verdict = Story().send(1).receive(2, 1).fault(fault_s, fault_s + 0.5).receive(5, 1).delete(6, 1).judge(1)
 
     assert verdict.hidden_too_short == (not is_explained)
     assert verdict.causes == {Cause.FAULT if is_explained else Cause.UNEXPLAINED: 1}
+
+
+@pytest.mark.parametrize(
+    ("queue", "count", "cause"), [("q", 1, Cause.FAULT), ("q", 2, Cause.UNEXPLAINED), ("q.fifo", 1, Cause.UNEXPLAINED)]
+)
+def test_receives_race_only_on_a_standard_queue_and_unaware_of_each_other(queue: str, count: int, cause: Cause) -> None:
+    assert Story(queue).send(1).fault(0, 9).receive(2, 1).receive(2.05, 1, count=count).judge().causes == {cause: 1}
+
+
+def test_a_copy_does_not_cover_up_another_duplicate() -> None:
+    story = Story().send(1, unknown=1).receive(1, 1).receive(2, 1, message_id="other").receive(3, 1, count=2)
+
+    assert story.judge().causes == {Cause.COPY: 1, Cause.UNEXPLAINED: 1}
 
 
 def test_what_was_given_back_may_come_at_once_and_what_was_quit_after_its_lease() -> None:
@@ -230,7 +249,7 @@ def test_no_fault_excuses_a_second_pop_even_at_the_same_time(queue: str) -> None
 
 @pytest.mark.parametrize("queue", POPS)
 def test_message_that_an_interrupted_pop_may_have_deleted_is_named(queue: str) -> None:
-    for story in (Story(queue).pop(1, error="ConnectionLost"), Story(queue).pop(1).fault(1.05, 2)):
+    for story in (Story(queue).pop(1, error="ConnectionLost"), Story(queue).pop(1).fault(1.05, 2).withhold(1.1, 1)):
         verdict = story.send(1, 2).pop(3, 2).judge()
 
         assert (verdict.lost, verdict.lost_in_pops) == (0, [f"{queue} 1 (m1)"])
@@ -244,6 +263,9 @@ def test_missing_message_is_lost_unless_a_pop_of_its_queue_was_interrupted_after
     elsewhere.history.calls.append(Call("ReceiveMessage", 1, 2, False, "503", "q"))
 
     assert lost(elsewhere) == 1
+    assert lost(Story("single").pop(1).fault(0, 3).withhold(1, 2)) == 1
+    assert lost(Story("single").pop(1).fault(2, 3).withhold(1, 1)) == 1
+    assert lost(Story("single").pop(1, error=UNSENT).fault(0, 3)) == 1
     assert lost(Story("single").pop(1).fault(2, 3)) == 1
     assert lost(Story("single").pop(1, error="400 RequestThrottled").fault(0, 3)) == 1
     assert lost(Story("single").pop(-1, error="503")) == 1

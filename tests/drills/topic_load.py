@@ -46,7 +46,7 @@ class Listener:
 
 
 class TopicRun:
-    """Has what faults need of a `tests.drills.load.Run`: `history` and `reached`."""
+    """Has what faults need of a `tests.drills.load.Run`: `history`, `reached` and `probe`."""
 
     def __init__(self, ports: Callable[[], Sequence[int]], rng: random.Random) -> None:
         self.history = History()
@@ -74,6 +74,11 @@ class TopicRun:
         """Returns when the fastest publisher of the running `publish` has come so far: all are still at work."""
         async with self._progress:
             await self._progress.wait_for(lambda: self._acknowledged >= share * MESSAGES)
+
+    async def probe(self, ports: Sequence[int], *, has_cache: bool = True) -> None:
+        """If any node is left, publishes go on during the fault, with or without a cache."""
+        if ports:
+            await self.reached(1.0)
 
     async def check(self) -> None:
         """Empties the queues. Raises AssertionError unless each has delivered what matches and nothing else, a FIFO

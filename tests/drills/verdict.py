@@ -13,16 +13,19 @@ Its terms are those of Jepsen's total-queue, per message id where one is known:
 A popped message has two more, of which no fault excuses the first:
 
     repeated      delivered again
-    lost in a pop acknowledged and never received, but a pop that failed, or ran during a fault, may have deleted it.
-                  Each such pop accounts for one batch of what was sent before its end; any further message is lost
+    lost in a pop acknowledged and never received, but its node logged it as withheld during a fault, or a pop that
+                  got no answer or a 5xx may have deleted it. Each such pop accounts for one batch of what was sent
+                  before its end; any further message is lost
 
-Causes of duplicates. SQS allows all but the last, which is a bug in any drill:
+Each duplicate needs a cause of its own. The last is a bug in any drill:
 
     copy          the send was retried because its outcome was unknown: two messages, two ids
     late          the lease had expired before the delete began
     delete        the outcome of the delete is unknown, so the message was redelivered after its lease
-    fault         redelivered before its lease expired, across a fault (from its start to `settle_s` after its end)
-    unexplained   redelivered before its lease expired, without a fault
+    fault         redelivered before its lease expired, which a fault kept from being known (`_Facts.may_miss_lease`)
+    unexplained   redelivered before its lease expired in any other way
+
+Whether anything moved is judged by `tests.drills.progress`.
 """
 
 from __future__ import annotations
@@ -35,11 +38,13 @@ from itertools import pairwise
 from typing import TypeVar
 
 from tests.drills.fifo_order import disorders
-from tests.drills.history import BATCH, POPS, Delete, Fault, History, LetGo, Outcome, Receive, Send
+from tests.drills.history import BATCH, POPS, UNSENT, Delete, Fault, History, LetGo, Outcome, Receive, Send
 from tests.drills.lateness import overdue
 
 CLOCK_STEP_S = 0.005
 """Tolerance for servers, which truncate times to whole milliseconds."""
+LEASE_S = 1.0
+"""How long after its response a standard receive's lease may be missing from the store: 20 ms on an idle machine."""
 PROBLEMS_MAX = 20
 
 _Id = tuple[str, str]
@@ -94,9 +99,9 @@ def judge(history: History, settle_s: float = 0.0, fifo_copies: int = 1) -> Verd
     _judge_losses(facts, verdict)
     for number, receives in facts.received.items():
         _judge_copies(facts, number, receives, fifo_copies, verdict)
+    for message, receives in facts.received_by_id.items():
         for before, receive in pairwise(receives):
             _judge_again(facts, before, receive, verdict)
-    for message, receives in facts.received_by_id.items():
         _judge_leases(facts, message, receives, verdict)
         if message[0] in POPS and len(receives) > 1:
             verdict.repeated += len(receives) - 1
@@ -126,13 +131,30 @@ class _Facts:
                 self.received_by_id[receive.queue, receive.message_id].append(receive)
         self.deletes: dict[_Id, list[Delete]] = _by_id(history.deletes)
         self.let_go: dict[_Id, list[LetGo]] = _by_id(history.let_go)
-        self._pops = [one for one in history.calls if POPS.get(one.queue) == one.action and one.error[:1] != "4"]
+        self.withheld = {
+            (one.queue, one.message_id) for one in history.withheld if self.is_across_fault(one.at_s, one.at_s)
+        }
+        self._failed_pops = [one for one in history.calls if POPS.get(one.queue) == one.action and not one.is_done]
+        self._edges_s = [at_s for fault in history.faults for at_s in (fault.started_s, fault.ended_s)]
 
     def list_interrupted_pops(self, queue: str) -> list[float]:
-        """When the pops ended that failed or ran during a fault, the last one first. A 4xx deletes nothing."""
-        pops = [one for one in self._pops if one.queue == queue]
-        hit = [one for one in pops if not one.is_done or self.is_across_fault(one.started_s, one.ended_s)]
-        return sorted((one.ended_s for one in hit), reverse=True)
+        """When the pops ended that reached a node and failed, the last one first. A 4xx deletes nothing."""
+        pops = [one for one in self._failed_pops if one.queue == queue and one.error[:1] != "4" and one.error != UNSENT]
+        return sorted((one.ended_s for one in pops), reverse=True)
+
+    def may_miss_lease(self, before: Receive, receive: Receive) -> bool:
+        """Whether `receive` may not have known of the lease of `before`: on a standard queue and across a fault, that
+        lease was not stored yet when `receive` began, or when the fault began or ended. A receive that counts the
+        earlier one did know."""
+        if before.queue.endswith(".fifo") or not self.is_across_fault(before.started_s, receive.ended_s):
+            return False
+        is_unstored = any(
+            before.started_s <= at_s <= before.ended_s + LEASE_S for at_s in (receive.started_s, *self._edges_s)
+        )
+        is_unaware = (
+            receive.count <= before.count if receive.started_s > before.ended_s else receive.count == before.count
+        )
+        return is_unstored and is_unaware
 
     def is_across_fault(self, started_s: float, ended_s: float) -> bool:
         return any(started_s <= until_s and ended_s >= since_s for since_s, until_s in self._windows)
@@ -159,15 +181,16 @@ def _by_id(records: Iterable[_Record]) -> dict[_Id, list[_Record]]:
 
 
 def _find_lost_in_pops(facts: _Facts, queue: str) -> list[Send]:
-    """Matches missing messages with interrupted pops, the latest with the latest."""
+    """Those that were withheld. The other missing ones are matched with interrupted pops, latest with latest."""
     sent = [send for send in facts.sends.values() if send.queue == queue and send.message_id]
     missing = [send for send in sent if not facts.is_seen_off((queue, send.message_id))]
     ends_s = facts.list_interrupted_pops(queue)
     found: list[Send] = []
-    for send in sorted(missing, key=lambda one: one.started_s, reverse=True):
+    withheld = {send for send in missing if (queue, send.message_id) in facts.withheld}
+    for send in sorted(set(missing) - withheld, key=lambda one: one.started_s, reverse=True):
         if len(found) < BATCH * len(ends_s) and send.started_s <= ends_s[len(found) // BATCH]:
             found.append(send)
-    return found
+    return [*withheld, *found]
 
 
 def _judge_losses(facts: _Facts, verdict: Verdict) -> None:
@@ -193,6 +216,7 @@ def _judge_copies(
 ) -> None:
     """A message has one id. It may have more only if its send was retried without a deduplication id, or that id was
     lost."""
+    verdict.causes += Counter({Cause.COPY: len({receive.message_id for receive in receives}) - 1})
     send = facts.sends.get(number)
     if send is None:
         return
@@ -207,15 +231,17 @@ def _judge_copies(
 def _judge_again(facts: _Facts, before: Receive, receive: Receive, verdict: Verdict) -> None:
     """Classifies a repeated delivery of a message by its cause."""
     message = receive.queue, receive.message_id
-    if before.message_id != receive.message_id:
-        verdict.causes[Cause.COPY] += 1
-        return
-    if any(before.started_s <= let.at_s <= receive.ended_s for let in facts.let_go.get(message, ())):
+    is_hidden = receive.ended_s < before.started_s + before.hidden_s - CLOCK_STEP_S
+    if is_hidden and not _is_given_back(facts, message, before, receive):
+        if facts.may_miss_lease(before, receive):
+            verdict.causes[Cause.FAULT] += 1
+        else:
+            verdict.causes[Cause.UNEXPLAINED] += 1
+            verdict.hidden_too_short += 1
+            early_s = before.started_s + before.hidden_s - receive.ended_s
+            verdict.note(f"{message[0]} {receive.number} ({message[1]}) came {early_s:.3f} s before its lease was over")
+    elif any(before.started_s <= let.at_s <= receive.ended_s for let in facts.let_go.get(message, ())):
         verdict.redelivered += 1
-        return
-    if receive.ended_s < before.started_s + before.hidden_s - CLOCK_STEP_S:
-        is_explained = facts.is_across_fault(before.started_s, receive.ended_s)
-        verdict.causes[Cause.FAULT if is_explained else Cause.UNEXPLAINED] += 1
     elif any(before.ended_s <= one.started_s <= receive.ended_s for one in facts.deletes.get(message, ())):
         verdict.causes[Cause.DELETE] += 1
     else:
@@ -223,25 +249,22 @@ def _judge_again(facts: _Facts, before: Receive, receive: Receive, verdict: Verd
 
 
 def _judge_leases(facts: _Facts, message: _Id, receives: Sequence[Receive], verdict: Verdict) -> None:
-    """A message is delivered neither before its lease expires nor after its delete, and its receives are counted."""
+    """A message is not delivered after its delete, and its receives are counted."""
     deleted_s = facts.deleted_s(message)
-    hidden_until_s, last = 0.0, None
+    last = None
     for receive in receives:
         what = f"{message[0]} {receive.number} ({message[1]})"
         if deleted_s is not None and receive.started_s > deleted_s:
             verdict.resurrected += 1
             verdict.note(f"{what} came {receive.started_s - deleted_s:.3f} s after its delete was acknowledged")
         if last is not None and not facts.is_across_fault(last.started_s, receive.ended_s):
-            if receive.ended_s < hidden_until_s and not _is_given_back(facts, message, last, receive):
-                verdict.hidden_too_short += 1
-                verdict.note(f"{what} came {hidden_until_s - receive.ended_s:.3f} s before its lease was over")
             is_counted = receive.count == last.count + 1
             if facts.is_unanswered(last.started_s, receive.ended_s):
                 is_counted = receive.count > last.count
             if receive.started_s > last.ended_s and not is_counted:
                 verdict.miscounted += 1
                 verdict.note(f"{what} was received {last.count}, then {receive.count} times")
-        hidden_until_s, last = receive.started_s + receive.hidden_s - CLOCK_STEP_S, receive
+        last = receive
 
 
 def _is_given_back(facts: _Facts, message: _Id, before: Receive, receive: Receive) -> bool:

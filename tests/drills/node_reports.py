@@ -1,0 +1,34 @@
+"""What API nodes say of themselves, in their metrics and logs."""
+
+from __future__ import annotations
+
+import json
+import re
+import time
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from urllib.request import urlopen
+
+from deploy.cluster.api_node import ApiNode
+from tests.drills.history import Withheld
+
+
+def count_from_store(nodes: Sequence[ApiNode]) -> int:
+    """How many messages the nodes have delivered without a cache. They must run."""
+    count = 0.0
+    for node in nodes:
+        with urlopen(f"{node.endpoint}/metrics", timeout=60) as answer:
+            text = answer.read().decode()
+        count += sum(map(float, re.findall(r"^cqs_messages_from_store_total\S* (\S+)", text, re.MULTILINE)))
+    return round(count)
+
+
+def read_withheld(nodes: Sequence[ApiNode]) -> Iterator[Withheld]:
+    """From the logs of all their runs, with times on the history's clock."""
+    offset_s = time.monotonic() - time.time()
+    for node in nodes:
+        for line in node.log.read_text(errors="replace").splitlines():
+            if '"popped_messages_withheld"' in line:
+                event = json.loads(line)
+                at_s = datetime.fromisoformat(event["ts"]).timestamp() + offset_s
+                yield from (Withheld(event["queue"], message_id, at_s) for message_id in event["ids"])
