@@ -7,7 +7,7 @@ PIP_INSTALL := -m pip install --quiet --disable-pip-version-check
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help run cluster cluster-2dc check test test-all simulate lint docs drills bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
+.PHONY: help run cluster cluster-2dc check test test-all simulate lint docs drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' Makefile
@@ -27,9 +27,9 @@ check: lint ## lint, types, layers and the quick tests; no services
 test: lint test-env provision ## what CI runs: also tests with a real Redis, Cassandra, Spark, browser and boto3
 	@$(PY) -m tests
 
-test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centres, all drills, other SDKs, long fuzzing
+test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills ...)
 	@.ci/provision --all
-	@$(PY) -m tests --all
+	@$(PY) -m tests --all $(if $(PART),--part=$(PART))
 
 simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500; SIMULATE="--help")
 	@$(PY) -m tests.simulation $(or $(SEED),1-100) $(SIMULATE)
@@ -40,6 +40,9 @@ docs: $(VENV)/.serve ## write the generated pages docs/configuration.md and docs
 
 drills: $(VENV)/.dev ## run the long fault-injection drills and write docs/drills.md (DRILLS="--help")
 	$(PY) -m tests.drills --long $(DRILLS)
+
+soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audited by Spark (needs java, mvn, redis-server; SOAK="--help")
+	@$(PY) -m tests.soak $(SOAK)
 
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks

@@ -28,7 +28,7 @@ from hypothesis import settings
 
 from cqs.store.cassandra import Options, schema
 from cqs.store.sqlite import disk_reserve
-from tests import cassandra_server, needs
+from tests import cassandra_server, needs, parts
 
 _OURS = ("CQS_QUERY_PYTHON", "CQS_AWSCLI", "CQS_CELERY_PYTHON")
 """Paths of other interpreters for the tests; not settings of the server."""
@@ -39,6 +39,7 @@ _SHARED = ("spark", "cassandra_ring", "chromium")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, help="seed of drills, crash tests and property-based tests (default: fixed)")
+    parser.addoption("--part", choices=list(parts.PARTS), help="run only this part of the tests (tests/parts.py)")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -56,8 +57,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Groups the tests, and starts the long groups first, so that the processes finish together."""
+    if part := config.getoption("part"):
+        items[:] = [item for item in items if parts.find_part(item.nodeid) == part]
     for item in items:
         item.add_marker(pytest.mark.xdist_group(_find_shared(item) or item.nodeid.partition("::")[0]))
     items.sort(key=lambda item: (not _find_shared(item), not item.get_closest_marker("extended")))

@@ -8,31 +8,34 @@ from typing import NamedTuple
 
 _WIDTH, _LEFT, _RIGHT, _PANEL, _TITLE = 720, 56, 16, 150, 34
 _COLOURS = ("#1f6feb", "#d1242f")
-_TICK_S = 20
 
 
 class Panel(NamedTuple):
-    """Up to two lines by name, with a value for each second; 0 is left out."""
+    """Up to two lines by name, with a value for each step; 0 is left out."""
 
     title: str
     lines: Mapping[str, Sequence[float]]
     is_logarithmic: bool = False
 
 
-def draw(panels: Sequence[Panel]) -> str:
-    seconds = max(len(values) for panel in panels for values in panel.lines.values())
+def draw(panels: Sequence[Panel], step_s: int = 1, tick_s: int = 20) -> str:
+    seconds = step_s * max(len(values) for panel in panels for values in panel.lines.values())
     step, height = (_WIDTH - _LEFT - _RIGHT) / seconds, len(panels) * _PANEL + 28
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {_WIDTH} {height}" style="font:12px sans-serif">',
         f'<rect width="{_WIDTH}" height="{height}" fill="white"/>',
-        *(part for number, panel in enumerate(panels) for part in _draw_panel(panel, (number + 1) * _PANEL, step)),
-        *(_write(_LEFT + at * step, height - 10, f"{at} s", "middle") for at in range(0, seconds, _TICK_S)),
+        *(
+            part
+            for number, panel in enumerate(panels)
+            for part in _draw_panel(panel, (number + 1) * _PANEL, step * step_s)
+        ),
+        *(_write(_LEFT + at * step, height - 10, f"{at} s", "middle") for at in range(0, seconds, tick_s)),
     ]
     return "\n".join([*parts, "</svg>\n"])
 
 
 def _draw_panel(panel: Panel, bottom: int, step: float) -> Iterator[str]:
-    highest = max(max(values) for values in panel.lines.values())
+    highest = max(2, *(max(values) for values in panel.lines.values()))
     if panel.is_logarithmic:
         ticks = [10**power for power in range(math.ceil(math.log10(highest)) + 1)]
     else:

@@ -10,7 +10,7 @@ from typing import Any, Self
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
-SNS_ACTIONS = ("CreateTopic", "Subscribe", "Publish")
+SNS_ACTIONS = ("CreateTopic", "Subscribe", "Unsubscribe", "Publish")
 FORM = "application/x-www-form-urlencoded"
 
 

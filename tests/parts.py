@@ -1,0 +1,24 @@
+"""The parts of `make test-all PART=…`. A test belongs to the first part whose pattern matches its id after `tests/`."""
+
+from __future__ import annotations
+
+import re
+
+PARTS = {
+    "drills-nodes": r"drills/test_drills\.py.*2 nodes",
+    "drills-datacenters": r"drills/test_(datacenters|topics)\.py",
+    "drills-rings": r"drills/test_(rings|overload)\.py",
+    "drills": r"drills/|soak/|crash/",
+    "simulation": r"simulation/",
+    "spark": r"spark/",
+    "sdk-cluster": r"sdk/behaviour/.*[\[-]cluster",
+    "sdk": r"sdk/",
+    "compat": r"compat/",
+    "integration": r"integration/",
+    "backends": r"contract/|property/",
+    "rest": r"",
+}
+
+
+def find_part(test_id: str) -> str:
+    return next(name for name, pattern in PARTS.items() if re.match(pattern, test_id.removeprefix("tests/")))

@@ -1,0 +1,108 @@
+"""`make soak`: a long mixed load with faults on a real cluster, judged as a drill and audited by Spark.
+
+python -m tests.soak --minutes 5 --plot build/soak.svg
+python -m tests.soak -- --redis-memory 64MB          what follows -- goes to each `cqs serve`
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import random
+import shutil
+import sys
+import time
+from pathlib import Path
+
+from benchmarks.running import stop_on_signals
+from benchmarks.shards import plot
+from tests.cassandra_server import Ring
+from tests.drills.drills import Drill
+from tests.drills.faults import nothing
+from tests.drills.history import BATCH
+from tests.drills.place import RING_OF, Kind
+from tests.drills.report import DOCS
+from tests.drills.result import Result
+from tests.drills.verdict import judge
+from tests.soak.figures import build_panels, describe_growth
+from tests.soak.load import SoakLoad, SoakRun
+from tests.soak.soak import Soak, SoakPlace
+
+SAMPLES, TICKS = 180, 9
+OVERTIME_S = 1_200
+"""A cluster that needs so much longer than planned has not kept up."""
+RULES = Drill("soak", Kind.RING, nothing, duplicates_each=8 * BATCH, nodes=2, servers=2, settle_s=60.0)
+"""A Redis server that was taken out is taken back over 30 s after its fault, and its queues then move again."""
+
+
+async def perform(ring: Ring, options: argparse.Namespace) -> list[str]:
+    """Returns what is wrong. The plot, the history and the nodes' logs and journals are kept however the run ends."""
+    rng, seconds, began_s = random.Random(options.seed), 60 * options.minutes, time.monotonic()
+    messages, step_s = options.rate * seconds, max(2, seconds // SAMPLES)
+    load = SoakLoad(messages, rate=options.rate, hidden_s=30, backlog_max=messages, drain_s_max=300, tries=16)
+    place = SoakPlace(
+        RULES.kind, rng, nodes=RULES.nodes, ring=ring, is_balanced=True, servers=RULES.servers, flags=options.settings
+    )
+    async with place:
+        run = SoakRun(load, place.ports, options.seed)
+        soak = Soak(place, run, rng, step_s)
+        try:
+            await asyncio.wait_for(soak.perform(), seconds + OVERTIME_S)
+        finally:
+            journals = _keep_files(place, options.output)
+            run.history.write(options.output / "history.jsonl")
+            if len(soak.samples) > 1:
+                panels = build_panels(soak.samples, run.history)
+                options.plot.write_text(plot.draw(panels, step_s, 60 * max(1, options.minutes // TICKS)))
+                print(*describe_growth(panels), f"plot: {options.plot}", sep="\n")
+    result = Result(RULES, True, options.seed, run, judge(run.history, RULES.settle_s), time.monotonic() - began_s)
+    print(result, flush=True)
+    store = ["--cassandra", f"{ring.contact_points[0]}:{ring.port}", "--keyspace", place.options().keyspace]
+    audit = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", "spark_jobs", *journals, *store, "--all-nodes", "--output", options.output / "audit"
+    )
+    return result.wrong + (["Spark's audit did not prove the run"] if await audit.wait() else [])
+
+
+def _keep_files(place: SoakPlace, output: Path) -> list[Path]:
+    """Replaces those of an earlier run. Returns the folders of the journals."""
+    journals = []
+    for node in place.nodes:
+        node.stop()
+        shutil.copy(node.log, output / f"{node.name}.log")
+        journals.append(output / f"{node.name}-journal")
+        shutil.rmtree(journals[-1], ignore_errors=True)
+        shutil.copytree(node.folder / "journal", journals[-1])
+    return journals
+
+
+def _parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        "python -m tests.soak", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--minutes", type=int, default=45, help="of load (default: 45)")
+    parser.add_argument("--rate", type=int, default=100, help="messages a second (default: 100)")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--plot", type=Path, default=DOCS / "images" / "soak.svg", help="default: docs/images/soak.svg")
+    parser.add_argument("--output", type=Path, default=Path("build/soak"), help="logs and audit (default: build/soak)")
+    parser.add_argument("settings", nargs="*", help="after --: arguments of cqs serve")
+    options = parser.parse_args()
+    if min(options.minutes, options.rate) < 1:
+        parser.error("--minutes and --rate must be at least 1")
+    return options
+
+
+def main() -> int:
+    options = _parse_arguments()
+    for folder in (options.output, options.plot.parent):
+        folder.mkdir(parents=True, exist_ok=True)
+    print("starting three Cassandra nodes, two Redis servers and two API nodes", flush=True)
+    with Ring(RING_OF[RULES.kind]) as ring:
+        wrong = asyncio.run(perform(ring, options))
+    print(*(f"WRONG: {problem}" for problem in wrong), "the soak failed" if wrong else "the soak passed", sep="\n")
+    return int(bool(wrong))
+
+
+if __name__ == "__main__":
+    stop_on_signals()
+    sys.exit(main())
