@@ -68,7 +68,7 @@ class Server(Started):
             "COMPAT_SOURCES": str(self._sources),
             "COMPAT_NOW_MS": str(now_ms),
         }
-        self.endpoint, self.port = self._node.endpoint, self._node.port
+        self.endpoint, self.port, self.log = self._node.endpoint, self._node.port, self._node.log
 
     def start(self) -> None:
         """Returns when the server is ready, and has shown that its processes run the code in `source`."""

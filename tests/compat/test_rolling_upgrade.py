@@ -14,6 +14,7 @@ from tests.compat.server import Rejected, Server, create_keyspace, export
 from tests.drills.failover_faults import OUTAGE_S, paused
 from tests.drills.faulting import fault
 from tests.drills.load import Load, Run
+from tests.drills.node_reports import read_withheld
 from tests.drills.verdict import Cause, judge
 from tests.drills.witnesses import witnessed
 from tests.needs import needs
@@ -77,6 +78,7 @@ class Upgrade:
             await writing
             await run.finish()
 
+        run.history.withheld += read_withheld(node.log for node in (*self._old, *self._new))
         verdict = judge(run.history, SETTLE_S)
         print(verdict)
         assert verdict.acknowledged

@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
+from pathlib import Path
 from urllib.request import urlopen
 
 from deploy.cluster.api_node import ApiNode
@@ -23,11 +24,11 @@ def count_from_store(nodes: Sequence[ApiNode]) -> int:
     return round(count)
 
 
-def read_withheld(nodes: Sequence[ApiNode]) -> Iterator[Withheld]:
-    """From the logs of all their runs, with times on the history's clock."""
+def read_withheld(logs: Iterable[Path]) -> Iterator[Withheld]:
+    """From the logs of nodes, with times on the history's clock."""
     offset_s = time.monotonic() - time.time()
-    for node in nodes:
-        for line in node.log.read_text(errors="replace").splitlines():
+    for log in logs:
+        for line in log.read_text(errors="replace").splitlines():
             if '"popped_messages_withheld"' in line:
                 event = json.loads(line)
                 at_s = datetime.fromisoformat(event["ts"]).timestamp() + offset_s

@@ -175,7 +175,7 @@ async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages
         if place.ring is not None and not run.outstanding:
             await find_the_rest(place, run, list(run.urls))
         await place.stop_nodes()
-        run.history.withheld += read_withheld(place.nodes)
+        run.history.withheld += read_withheld(node.log for node in place.nodes)
         run.history.left = await place.rows_left(list(run.urls))
     verdict = judge(run.history, drill.settle_s, drill.fifo_copies)
     if POPS.keys() & run.urls:

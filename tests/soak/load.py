@@ -35,6 +35,11 @@ class SoakLoad(Load):
 
 
 class SoakRun(Run):
+    @property
+    def backlog(self) -> int:
+        """Unlike `outstanding`, it includes messages for which a pop has asked in vain."""
+        return max(0, len(self.history.sends) - len(self._seen_off))
+
     async def read(self) -> None:
         await asyncio.gather(*(self._read([name]) for name in self.urls for _ in range(READERS_EACH)))
 

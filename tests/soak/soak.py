@@ -80,7 +80,7 @@ class Soak:
             await find_the_rest(place, run, [*run.urls, CHURNING, DEAD])
             failing.cancel()
         await place.stop_nodes()
-        history.withheld += read_withheld(place.nodes)
+        history.withheld += read_withheld(node.log for node in place.nodes)
         history.left = await place.rows_left([*run.urls, CHURNING, DEAD])
         counts = {
             "unsubscribes": topics.unsubscribes,
@@ -102,7 +102,7 @@ class Soak:
                 async with fault(run, "FLUSHALL"):
                     for server in place.servers.values():
                         await redis_says(server, "FLUSHALL")
-            back_s = self._tell(f"Redis is flushed under {run.outstanding:,} messages, and the consumers return")
+            back_s = self._tell(f"Redis is flushed under {run.backlog:,} messages, and the consumers return")
             await demand_full_service(place, run)
         for number, nemesis in enumerate(FAULTS):
             await run.reached(FAULTY[0] + (FAULTY[1] - FAULTY[0]) * number / (len(FAULTS) - 1))
@@ -124,9 +124,7 @@ class Soak:
                 max(resident_bytes(node.pid) for node in nodes),
                 sum(read_row_count(node.folder) for node in nodes),
             )
-            self.samples.append(
-                Sample(time.monotonic(), node_bytes / 1e6, redis_bytes / 1e6, rows, self._run.outstanding)
-            )
+            self.samples.append(Sample(time.monotonic(), node_bytes / 1e6, redis_bytes / 1e6, rows, self._run.backlog))
             gc.collect()
             gc.freeze()  # Or the collector's walks through the growing history would show as latency.
             await asyncio.sleep(self._step_s)
