@@ -50,7 +50,8 @@ class Tuning:
     whether a write is acknowledged after the commit log is synced to disk (batch) or before, which is Cassandra's
     default (periodic). `is_brief`: the node runs for minutes only, so the JVM compiles quickly instead of well: a start
     takes a quarter less CPU. `is_started_once`: a node that ends forgets its schema, since changes of it are not
-    flushed: without those dozens of fsyncs `cqs schema apply` takes a third of the CPU."""
+    flushed: without those dozens of fsyncs `cqs schema apply` takes a third of the CPU. `queued_ms_max`: a
+    request that has waited longer for a thread is dropped (`native_transport_timeout`)."""
 
     tombstones_max: int = 100_000
     heap_min: str = "512m"
@@ -59,6 +60,7 @@ class Tuning:
     paxos: Literal["v1", "v2"] = "v2"
     is_brief: bool = False
     is_started_once: bool = False
+    queued_ms_max: int = 12_000
 
     @property
     def java_options(self) -> list[str]:
@@ -240,6 +242,7 @@ class Ring(Started):
             ssl_port=ssl_port,
             sync=_SYNC[self.tuning.sync],
             paxos=self.tuning.paxos,
+            queued_ms_max=self.tuning.queued_ms_max,
             tombstones_max=self.tuning.tombstones_max,
             tombstones_warn=max(1, self.tuning.tombstones_max // 4),
         )

@@ -45,8 +45,8 @@ async def test_a_write_that_meets_a_bug_leaves_nobody_waiting() -> None:
     writes = [Write(statements.INSERT_LATE, (1,))]
 
     with pytest.raises(TypeError):
-        await partitions.write("a", writes)
-    await partitions.write("a", writes)
+        await partitions.write(("a",), writes)
+    await partitions.write(("a",), writes)
     await partitions.rest()
 
 

@@ -118,12 +118,12 @@ async def test_what_has_waited_too_long_to_be_written_is_given_up() -> None:
     now_s, writer = 0.0, Writer()
     partitions = WriteBatcher(writer.write, lambda: now_s)
     writer.gate.clear()
-    first = asyncio.ensure_future(partitions.write("a", [write(1)]))
+    first = asyncio.ensure_future(partitions.write(("a",), [write(1)]))
     await turns()
-    late = asyncio.ensure_future(partitions.write("a", [write(2)]))
+    late = asyncio.ensure_future(partitions.write(("a",), [write(2)]))
     await turns()
     now_s = WAIT_S_MAX
-    young = asyncio.ensure_future(partitions.write("a", [write(3)]))
+    young = asyncio.ensure_future(partitions.write(("a",), [write(3)]))
     await turns()
 
     writer.gate.set()

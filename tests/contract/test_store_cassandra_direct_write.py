@@ -26,6 +26,7 @@ from cqs.store.cassandra.driver.connect import HEDGE_S
 from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, UNANSWERED_BYTES_MAX
 from cqs.store.cassandra.statements import Write
 from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
 from tests.contract.cassandra_home import SECONDS_MAX, OnCassandra
@@ -191,6 +192,19 @@ class TestOnARealNode(OnCassandra):
 
         assert attempts == [Attempt.UNSENT]
         assert await held(store, queue) == [message.address]
+
+    @pytest.mark.parametrize("size", [SMALL_REQUEST_BYTES + 1, BYTES_MAX])
+    async def test_a_node_with_too_many_unanswered_bytes_is_sent_only_small_writes(
+        self, store: CassandraStore, queue: Queue, make: Maker, size: int
+    ) -> None:
+        (pool,), small = store.session._pools().values(), make.message()
+        pool.get_connections()[0].unanswered_bytes += UNANSWERED_BYTES_MAX
+
+        with pytest.raises(StoreUnavailable, match="Nothing was written"):
+            await store.append(queue, [make.message(body="x" * size)])
+        await store.append(queue, [small])
+
+        assert await held(store, queue) == [small.address]
 
     async def test_a_statement_that_the_node_does_not_know_is_left_to_the_driver(
         self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]

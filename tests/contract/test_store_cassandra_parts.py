@@ -140,7 +140,7 @@ class TestPartitions:
         return WriteBatcher(writer.write)
 
     async def test_a_lone_write_goes_at_once(self, writer: Writer, partitions: WriteBatcher) -> None:
-        await partitions.write("a", [write(1)])
+        await partitions.write(("a",), [write(1)])
 
         assert writer.batches == [[write(1)]]
 
@@ -148,10 +148,10 @@ class TestPartitions:
         self, writer: Writer, partitions: WriteBatcher
     ) -> None:
         writer.gate.clear()
-        first = asyncio.ensure_future(partitions.write("a", [write(1)]))
+        first = asyncio.ensure_future(partitions.write(("a",), [write(1)]))
         await turns()
-        others = [asyncio.ensure_future(partitions.write("a", [write(number)])) for number in (2, 3)]
-        elsewhere = asyncio.ensure_future(partitions.write("b", [write(4)]))
+        others = [asyncio.ensure_future(partitions.write(("a",), [write(number)])) for number in (2, 3)]
+        elsewhere = asyncio.ensure_future(partitions.write(("b",), [write(4)]))
         await turns()
 
         writer.gate.set()
@@ -161,8 +161,8 @@ class TestPartitions:
 
     async def test_batches_are_bounded_in_number_and_in_bytes(self, writer: Writer, partitions: WriteBatcher) -> None:
         many = [write(number) for number in range(BATCH_STATEMENTS_MAX + 1)]
-        await partitions.write("a", many)
-        await partitions.write("b", many[:3], [BATCH_WEIGHT_MAX - 1_000] * 3)
+        await partitions.write(("a",), many)
+        await partitions.write(("b",), many[:3], [BATCH_WEIGHT_MAX - 1_000] * 3)
 
         assert [len(batch) for batch in writer.batches] == [BATCH_STATEMENTS_MAX, 1, 1, 1, 1]
 
@@ -171,9 +171,9 @@ class TestPartitions:
     ) -> None:
         writer.errors = [OutcomeUnknown("cut")]
 
-        calls = [partitions.write("a", [write(number)]) for number in (1, 2)]
+        calls = [partitions.write(("a",), [write(number)]) for number in (1, 2)]
         outcomes = await asyncio.gather(*calls, return_exceptions=True)
-        await partitions.write("a", [write(3)])
+        await partitions.write(("a",), [write(3)])
 
         assert [type(outcome) for outcome in outcomes] == [OutcomeUnknown] * 2
         assert len(writer.batches) == 2
@@ -193,11 +193,11 @@ class TestPartitions:
         writer.errors = errors
 
         with pytest.raises(expected):
-            await partitions.write("a", [write(number) for number in range(BATCH_STATEMENTS_MAX + 1)])
+            await partitions.write(("a",), [write(number) for number in range(BATCH_STATEMENTS_MAX + 1)])
 
     async def test_a_caller_that_goes_away_takes_nobody_with_it(self, writer: Writer, partitions: WriteBatcher) -> None:
-        gone = asyncio.ensure_future(partitions.write("a", [write(1)]))
-        stays = asyncio.ensure_future(partitions.write("a", [write(2)]))
+        gone = asyncio.ensure_future(partitions.write(("a",), [write(1)]))
+        stays = asyncio.ensure_future(partitions.write(("a",), [write(2)]))
         await asyncio.sleep(0)
 
         gone.cancel()

@@ -104,7 +104,7 @@ class TestBatches(OnCassandra):
 
         await store.append(queue, messages)
 
-        assert store.partitions.batches == 3
+        assert store.partitions.batches == 5
         assert await store.read(queue, addresses_of(messages)) == messages
 
     async def test_large_attributes_of_many_senders_are_split_into_several_batches(
@@ -116,7 +116,7 @@ class TestBatches(OnCassandra):
 
         await asyncio.gather(*[store.append(queue, [message]) for message in messages])
 
-        assert store.partitions.batches == 10
+        assert store.partitions.batches == 20
         assert await held(store, queue) == addresses_of(messages)
 
     async def test_rows_are_written_and_read_side_by_side(

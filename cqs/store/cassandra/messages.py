@@ -25,6 +25,7 @@ from cqs.store.cassandra.addresses import (
     split_address,
     write_timestamp,
 )
+from cqs.store.cassandra.body_reader import BodyReader
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
@@ -38,7 +39,6 @@ Page = list[tuple[int, Row]]
 
 LANE_MS = 32
 """Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
-READ_BODIES_MAX = 16
 READ_PLACES_MAX = 100
 _log = structlog.get_logger("cqs.store")
 
@@ -48,6 +48,7 @@ class Messages:
 
     def __init__(self, session: Session, partitions: WriteBatcher, marks: LowWaterMarks, clock: Clock) -> None:
         self._session = session
+        self._bodies = BodyReader(session)
         self._partitions = partitions
         self._marks = marks
         self._clock = clock
@@ -63,7 +64,7 @@ class Messages:
             row = ids.row_of(message.address)
             lane, weight = writes.setdefault(row, []), weights.setdefault(row, [])
             lane.append(_insert(storage_id, row, message, now_ms))
-            weight.append(message.weight)
+            weight.append(cql.count_bytes(lane[-1].values))
             if confirmed_s:
                 place = (storage_id, row, *split_address(message.address))
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
@@ -103,7 +104,7 @@ class Messages:
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
         """The messages that exist, in the requested order."""
-        found = await self._at(cql.READ_MESSAGES, storage_id, addresses, READ_BODIES_MAX, profile)
+        found = await self._bodies.read(storage_id, addresses, profile)
         messages = {address: _decode(storage_id, address, columns) for address, columns in found.items()}
         return [message for address in addresses if (message := messages.get(address)) is not None]
 
@@ -119,14 +120,14 @@ class Messages:
         return await self._at(cql.FIND_STORED, storage_id, addresses, READ_PLACES_MAX)
 
     async def _at(
-        self, statement: Statement, storage_id: int, addresses: Sequence[int], at_once: int, profile: str = PLAIN
+        self, statement: Statement, storage_id: int, addresses: Sequence[int], at_once: int
     ) -> dict[int, Row]:
         asked: list[tuple[int, list[int]]] = []
         for row, some in by_row(set(addresses)).items():
             asked += [(row, some[start : start + at_once]) for start in range(0, len(some), at_once)]
         answers = await asyncio.gather(
             *[
-                self._session.read(statement, (storage_id, row, [split_address(address) for address in some]), profile)
+                self._session.read(statement, (storage_id, row, [split_address(address) for address in some]))
                 for row, some in asked
             ]
         )

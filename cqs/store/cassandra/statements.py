@@ -277,6 +277,11 @@ def whole(rows: Iterable[Row]) -> list[Row]:
     return [row for row in rows if None not in row]
 
 
+def count_bytes(values: Iterable[object]) -> int:
+    """The size of the blobs among a row's or a statement's values."""
+    return sum([len(value) for value in values if type(value) is bytes])
+
+
 class Write(NamedTuple):
     """A statement and its values."""
 

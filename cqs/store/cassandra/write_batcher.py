@@ -9,6 +9,9 @@ There is no timer: a lone write is sent at the end of the event loop iteration i
 that iteration. In a batch of 64, a statement costs the client a twelfth of a single one. Timestamps rather than order
 decide which write wins, so batches may mix inserts and deletes, and lanes need keep no order beyond one batch at a
 time.
+
+Batches wait for a budget of bytes in flight. Writes with a large message have their own lanes and their own budget, so
+small messages, deletes and leases never wait for them here.
 """
 
 from __future__ import annotations
@@ -16,18 +19,34 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
+from typing import NamedTuple
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.cassandra.driver.budget import ByteBudget
 from cqs.store.cassandra.statements import Write
 
 BATCH_STATEMENTS_MAX = 128
-BATCH_WEIGHT_MAX = 2 << 20
+BATCH_WEIGHT_MAX = 1 << 20
 """Approximate bytes; Cassandra refuses a mutation above half a commit log segment (16 MiB)."""
+SMALL_WEIGHT_MAX = 16 << 10
+SMALL_IN_FLIGHT_MAX, LARGE_IN_FLIGHT_MAX = 3 << 20, 6 << 20
+"""Together below `streams.UNANSWERED_BYTES_MAX`."""
 PENDING_WEIGHT_MAX = 128 << 20
+"""A queue's own writes count twice, so it leaves half of this to the others."""
+SMALL_RESERVE = 16 << 20
+"""Small writes may exceed PENDING_WEIGHT_MAX by this much."""
 WAIT_S_MAX = 5.0
 """A write that has waited this long for the batches before it is given up: low-water marks rely on it, and its caller
 has most likely gone."""
 STATEMENT_WEIGHT = 128
+_TOO_SLOW = "Cassandra is too slow. Nothing was written."
+
+
+class _Key(NamedTuple):
+    """Of a lane."""
+
+    partition: tuple[Hashable, ...]
+    is_large: bool
 
 
 class _Entry:
@@ -54,17 +73,24 @@ class WriteBatcher:
         """Number of statements sent so far."""
         self._write = write
         self._now_s = now_s
-        self._lanes: dict[Hashable, list[_Entry]] = {}
+        self._lanes: dict[_Key, list[_Entry]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._pending_weight = 0
+        self._pending_by_queue: dict[Hashable, int] = {}
+        self._budgets = {False: ByteBudget(SMALL_IN_FLIGHT_MAX, now_s), True: ByteBudget(LARGE_IN_FLIGHT_MAX, now_s)}
 
-    async def write(self, partition: Hashable, writes: Sequence[Write], weights: Sequence[int] = ()) -> None:
+    async def write(
+        self, partition: tuple[Hashable, ...], writes: Sequence[Write], weights: Sequence[int] = ()
+    ) -> None:
         """Durable when it returns. `weights`: bytes of each write beyond the usual. Raises StoreUnavailable when none
         was written, too much is waiting already, or it was not begun within WAIT_S_MAX; OutcomeUnknown when some may
-        have been written."""
-        if self._pending_weight > PENDING_WEIGHT_MAX:
+        have been written. `partition` begins with the queue's storage id."""
+        queue, key = partition[0], _Key(partition, max(weights, default=0) > SMALL_WEIGHT_MAX)
+        self._budgets[key.is_large].check(queue)
+        pending_max = PENDING_WEIGHT_MAX if key.is_large else PENDING_WEIGHT_MAX + SMALL_RESERVE
+        if self._pending_weight + self._pending_by_queue.get(queue, 0) > pending_max:
             raise StoreUnavailable("Too many writes are waiting for Cassandra. Nothing was written.")
-        entries = [self._enter(partition, part, weight) for part, weight in _parts(writes, weights)]
+        entries = [self._enter(key, part, weight) for part, weight in _parts(writes, weights)]
         if len(entries) == 1:
             await entries[0].future
         else:
@@ -78,44 +104,61 @@ class WriteBatcher:
             )
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    def _enter(self, partition: Hashable, writes: Sequence[Write], weight: int) -> _Entry:
+    def _enter(self, key: _Key, writes: Sequence[Write], weight: int) -> _Entry:
         loop = asyncio.get_running_loop()
         entry = _Entry(writes, weight, loop.create_future(), self._now_s())
-        self._pending_weight += weight
-        lane = self._lanes.get(partition)
+        self._add_pending(key, weight)
+        lane = self._lanes.get(key)
         if lane is None:
-            self._lanes[partition] = [entry]
-            loop.call_soon(self._start, partition)
+            self._lanes[key] = [entry]
+            loop.call_soon(self._start, key)
         else:
             lane.append(entry)
         return entry
 
-    def _start(self, partition: Hashable) -> None:
-        task = asyncio.ensure_future(self._run(partition))
+    def _start(self, key: _Key) -> None:
+        task = asyncio.ensure_future(self._run(key))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _run(self, partition: Hashable) -> None:
-        lane = self._lanes[partition]
+    async def _run(self, key: _Key) -> None:
+        lane = self._lanes[key]
         while lane:
             late = _late(lane, self._now_s())
-            self._settle(late, StoreUnavailable("Cassandra is too slow. Nothing was written."))
+            self._settle(key, late, StoreUnavailable(_TOO_SLOW))
             batch = _next_batch(lane)
             if not batch:
                 continue
             error: Exception | None = None
             try:
-                await self._write([write for entry in batch for write in entry.writes], batch[0].entered_s)
+                await self._send(key, batch)
             except Exception as failure:  # Even a bug concerns only the calls that wait, not those that come later.
                 error = failure
-            self.batches += 1
-            self.statements += sum(len(entry.writes) for entry in batch)
-            self._settle(batch, error)
-        del self._lanes[partition]
+            self._settle(key, batch, error)
+        del self._lanes[key]
 
-    def _settle(self, entries: Sequence[_Entry], error: Exception | None) -> None:
+    async def _send(self, key: _Key, batch: Sequence[_Entry]) -> None:
+        budget, queue, since_s = self._budgets[key.is_large], key.partition[0], batch[0].entered_s
+        weight = sum(entry.weight for entry in batch) or STATEMENT_WEIGHT
+        writes = [write for entry in batch for write in entry.writes]
+        await budget.acquire(queue, lambda: weight, since_s, since_s + WAIT_S_MAX - self._now_s())
+        try:
+            if self._now_s() - since_s >= WAIT_S_MAX:  # This process may have been paused.
+                raise StoreUnavailable(_TOO_SLOW)
+            self.batches += 1
+            self.statements += len(writes)
+            await self._write(writes, since_s)
+        finally:
+            budget.release(queue, weight)
+
+    def _add_pending(self, key: _Key, weight: int) -> None:
+        self._pending_weight += weight
+        if pending := self._pending_by_queue.pop(key.partition[0], 0) + weight:
+            self._pending_by_queue[key.partition[0]] = pending
+
+    def _settle(self, key: _Key, entries: Sequence[_Entry], error: Exception | None) -> None:
         for entry in entries:
-            self._pending_weight -= entry.weight
+            self._add_pending(key, -entry.weight)
             if entry.future.done():
                 continue
             if error is None:

@@ -24,6 +24,7 @@ native_transport_port: $port
 endpoint_snitch: GossipingPropertyFileSnitch
 auto_snapshot: false
 native_transport_max_threads: 8
+native_transport_timeout: ${queued_ms_max}ms
 concurrent_reads: 8
 concurrent_writes: 8
 concurrent_compactors: 1

@@ -13,7 +13,7 @@ for reads of what a minority of the replicas may have: answered by all of them, 
 
 A silent node is sent a heartbeat after HEARTBEAT_S, and counts as down when it does not answer within as long again;
 the driver's default of 30 s is too long. Until then, each request to it holds one of the connection's 32,768 stream ids
-even if a second node has answered, and a request that finds none free blocks its thread: our loop.
+even if a second node has answered (`streams`).
 
 The driver resolves the host names once, and learns of new addresses only from a node that it still reaches. So when it
 reaches none and a name has an address that it does not know, it is replaced by a new one.
@@ -47,7 +47,7 @@ from cassandra.policies import (
     NoSpeculativeExecutionPolicy,
     RoundRobinPolicy,
 )
-from cassandra.query import dict_factory, tuple_factory
+from cassandra.query import SimpleStatement, dict_factory, tuple_factory
 
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.errors import reason_of_node, translate_error
@@ -73,8 +73,7 @@ RECONNECT_S_MIN, RECONNECT_S_MAX = 0.5, 4.0
 HEARTBEAT_S = 5.0
 RESOLVE_S = 2.0
 WAITING_MAX = 8_000
-"""Maximum number of outstanding requests. A connection has 32,768 streams, of which abandoned requests may hold three
-quarters; when none is free, the driver waits for one, up to 2 s, in the event loop."""
+"""Maximum number of outstanding requests. Abandoned ones hold streams too, up to `streams.STREAMS_MAX`."""
 
 
 def make_cluster(
@@ -137,11 +136,12 @@ def _profile(
     level: int | None = None,
 ) -> ExecutionProfile:
     quorum = ConsistencyLevel.EACH_QUORUM if is_each else ConsistencyLevel.LOCAL_QUORUM
+    serial = ConsistencyLevel.SERIAL if is_everywhere else ConsistencyLevel.LOCAL_SERIAL
     return ExecutionProfile(
         load_balancing_policy=SuspectsLast(options.datacenter, suspects),
         retry_policy=FallthroughRetryPolicy(),
         consistency_level=quorum if level is None else level,
-        serial_consistency_level=ConsistencyLevel.SERIAL if is_everywhere else ConsistencyLevel.LOCAL_SERIAL,
+        serial_consistency_level=serial if is_decision else None,
         request_timeout=options.request_ms / 1_000,
         row_factory=dict_factory if is_decision else tuple_factory,
         speculative_execution_policy=(
@@ -261,8 +261,9 @@ class ClusterConnection:
     async def ask(self, cql: str, values: Sequence[object] = ()) -> list[tuple[Any, ...]]:
         """Runs CQL that is not prepared: for schema and start-up only."""
         session = self._opened()
+        query = SimpleStatement(cql, serial_consistency_level=ConsistencyLevel.LOCAL_SERIAL)
         try:
-            return list(await asyncio.to_thread(session.execute, cql, tuple(values) or None, 60.0))
+            return list(await asyncio.to_thread(session.execute, query, tuple(values) or None, 60.0))
         except Exception as error:
             raise translate_error(error, Kind.READ, self._place) from error
 

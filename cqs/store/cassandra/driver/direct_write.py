@@ -34,6 +34,7 @@ from cassandra.protocol import ErrorMessage, PreparedQueryNotFound, ResultMessag
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.errors import was_never_sent
 from cqs.store.cassandra.driver.reactor import LoopConnection, send_over, settle
+from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.statements import UNSET, Statement, Write
 
 _EXECUTE, _BATCH = 0x0A, 0x0D
@@ -66,6 +67,7 @@ class Request(NamedTuple):
     body: bytes
     tracing: bool = False
     custom_payload: None = None
+    serial_consistency_level: None = None
 
     def send_body(self, out: BinaryIO, protocol_version: int) -> None:
         out.write(self.body)
@@ -159,6 +161,7 @@ class DirectWriter:
         if (
             pool is None
             or len(request.body) > BYTES_MAX
+            or (len(request.body) > SMALL_REQUEST_BYTES and not has_room(pool))
             or not send_over(pool, request, partial(self._answered, waiter))
         ):
             return Attempt.UNSENT

@@ -1,9 +1,10 @@
 """Keeps requests from waiting for a node that has just died or hangs, which the driver and Cassandra take 10 to 20 s to
 call down.
 
-A node that hangs keeps its connection. So while requests wait, all nodes are pinged, and one that does not answer in
-time while most others do is a suspect until it answers. Suspects are asked last. Their connections stay open, so a
-wrong suspicion costs little. When most nodes are silent, or this process was, there is no better node to ask.
+A node that hangs keeps its connection. So while requests wait, all nodes are pinged, and one that sends nothing in
+time while most others do is a suspect until it sends something. Any bytes count, since on a busy node the ping waits
+behind other requests, or is dropped. Suspects are asked last. Their connections stay open, so a wrong suspicion costs
+little. When most nodes are silent, or this process was, there is no better node to ask.
 
 Other requests are sent to a second node when the first is slow; a conditional write must not be. It is given up
 instead, with an unknown outcome as after a timeout, and its caller finds out what became of it:
@@ -45,7 +46,8 @@ class GivenUp(OperationTimedOut):  # type: ignore[misc]
 
 
 class SuspectsLast(TokenAwarePolicy):  # type: ignore[misc]
-    """The driver's order of coordinators, replicas first, with the suspects moved to its end."""
+    """The driver's order of coordinators, replicas first, with the suspects moved to its end. A query with the
+    attribute `may_ask` skips the hosts for which that function is false when their turn comes."""
 
     def __init__(self, datacenter: str, suspects: Set[Any]) -> None:
         super().__init__(DCAwareRoundRobinPolicy(datacenter))
@@ -53,7 +55,9 @@ class SuspectsLast(TokenAwarePolicy):  # type: ignore[misc]
 
     def make_query_plan(self, working_keyspace: str | None = None, query: Any = None) -> Iterator[Any]:
         plan: Iterator[Any] = super().make_query_plan(working_keyspace, query)
-        return iter(sorted(plan, key=self._suspects.__contains__)) if self._suspects else plan
+        if self._suspects:
+            plan = iter(sorted(plan, key=self._suspects.__contains__))
+        return filter(query.may_ask, plan) if hasattr(query, "may_ask") else plan
 
 
 class _Conditional(NamedTuple):
@@ -134,12 +138,14 @@ class FailureDetector:
             self._give_up()
 
     def _ping(self, pool: Any) -> asyncio.Future[bool]:
-        """True when the node answers, False when its connection ends."""
+        """True when the node sends anything, False when its connection ends."""
         ping: asyncio.Future[bool] = self._reactor.loop.create_future()
 
         def answered(answer: object) -> None:
             self._reactor.tell(not isinstance(answer, ConnectionException), ping)
 
+        for connection in pool.get_connections():
+            connection.heard = ping
         if not send_over(pool, OptionsMessage(), answered):
             ping.set_result(False)
         return ping

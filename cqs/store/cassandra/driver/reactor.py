@@ -24,6 +24,8 @@ from cassandra import AuthenticationFailed
 from cassandra.cluster import NoConnectionsAvailable
 from cassandra.connection import Connection, ConnectionBusy, ConnectionException, ConnectionShutdown, EndPoint
 
+from cqs.store.cassandra.driver.streams import CheckedConnection
+
 READ_BYTES = 1 << 16
 WRITE_BYTES = 1 << 18
 """Bytes joined for one system call, unless one request is longer: with a backlog for a slow node, each call would
@@ -64,7 +66,7 @@ class LoopTimer:
             handle.cancel()
 
 
-class LoopConnection(Connection):  # type: ignore[misc]
+class LoopConnection(CheckedConnection):
     """One socket to one node. `build_connection_class` makes the class for a loop."""
 
     loop: ClassVar[asyncio.AbstractEventLoop]
@@ -77,6 +79,8 @@ class LoopConnection(Connection):  # type: ignore[misc]
     """By address: why the last attempt to connect failed, if a password or a certificate is the reason."""
 
     is_closed: bool
+    heard: asyncio.Future[bool] | None = None
+    """Becomes True when the next bytes arrive."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         """Connects; returns before the node has answered. Raises OSError; ConnectionShutdown: its loop is closed."""
@@ -183,6 +187,9 @@ class LoopConnection(Connection):  # type: ignore[misc]
             self.defunct(error)
             return
         if data:
+            self.msg_received = True  # For the driver's heartbeat: a part of an answer is a sign of life too.
+            if self.heard is not None:
+                settle(self.heard, True)
             self.process_io_buffer()
         else:
             self.close()

@@ -40,6 +40,7 @@ from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.failure_detector import FailureDetector
 from cqs.store.cassandra.driver.reactor import settle
+from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Decision, Kind, Row, Statement, Write
 from cqs.store.group_commit import CLOSED
@@ -148,7 +149,7 @@ class Session(ClusterConnection):
         if attempt is Attempt.DONE:
             self._silence.answered()
             return
-        make = partial(self._joined, writes, is_idempotent=True)
+        make = partial(self._build_write, writes)
         await self._call(Kind.WRITE, make, profile, began_s=began_s, since_s=since_s, was_sent=attempt is Attempt.SENT)
 
     @property
@@ -182,6 +183,13 @@ class Session(ClusterConnection):
     def _bound(self, statement: Statement, values: Sequence[object]) -> Any:
         self._opened()
         return self._prepared[statement].bind(values)
+
+    def _build_write(self, writes: Sequence[Write]) -> Any:
+        query = self._joined(writes, is_idempotent=True)
+        if sum(statements.count_bytes(one.values) for one in writes) > SMALL_REQUEST_BYTES:
+            pools = self._opened()._pools
+            query.may_ask = lambda host: (pool := pools.get(host)) is None or has_room(pool)
+        return query
 
     def _joined(self, writes: Sequence[Write], *, is_idempotent: bool) -> Any:
         if len(writes) == 1:

@@ -27,6 +27,9 @@ class Pool:
         self.is_hanging = False
         self.pings: list[Callable[[object], None]] = []
 
+    def get_connections(self) -> list[Pool]:
+        return [self]
+
     def borrow_connection(self, timeout: float) -> tuple[Pool, int]:
         return self, 1
 
@@ -87,6 +90,16 @@ async def test_a_silent_node_is_a_suspect_until_its_one_ping_ends(ring: Ring, an
     await asyncio.sleep(0)
 
     assert not ring.suspects
+
+
+async def test_a_busy_node_that_sends_other_answers_is_no_suspect(ring: Ring) -> None:
+    waiter = ring.decide("c")
+    asyncio.get_running_loop().call_soon(lambda: ring.pools["c"].heard.set_result(True))
+
+    await ring.check(after_s=1, hanging="c")
+
+    assert not ring.suspects
+    assert not waiter.done()
 
 
 @pytest.mark.parametrize("hanging", ["bc", "abc"])

@@ -1,0 +1,97 @@
+"""Reads messages with their bodies by address, within a budget of bytes in flight.
+
+A message's size is not known before it is read, so it is estimated from the last answers for its queue. The estimate
+begins at the largest size, rises at once and falls slowly. A query is sized when its turn comes, so if a queue's
+messages suddenly grow, only the queries already in flight are too large: 48 messages at most, by ESTIMATE_MIN.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from cqs.limits import MESSAGE_SIZE_MAX
+from cqs.store.cassandra.addresses import by_row, join_address, split_address
+from cqs.store.cassandra.driver.budget import ByteBudget
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.statements import READ_MESSAGES, Row, count_bytes
+
+IN_FLIGHT_BYTES_MAX = 6 << 20
+QUERY_BYTES_MAX = MESSAGE_SIZE_MAX
+QUERY_BODIES_MAX = 16
+QUERIES_AT_ONCE = 16
+"""Of one call."""
+ESTIMATE_MIN = QUERY_BYTES_MAX // QUERY_BODIES_MAX
+DECAY = 0.9
+"""Of the estimate, with each message that is smaller."""
+WAIT_S_MAX = 5.0
+QUEUES_MAX = 20_000
+
+
+class BodyReader:
+    """Belongs to one event loop."""
+
+    def __init__(self, session: Session, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._now_s = now_s
+        self._session = session
+        self._budgets = defaultdict[str, ByteBudget](partial(ByteBudget, IN_FLIGHT_BYTES_MAX, now_s))
+        """By profile: the rare reads of all replicas wait for a node that hangs, and must not hold up the others."""
+        self._estimates: OrderedDict[int, int] = OrderedDict()
+
+    async def read(self, storage_id: int, addresses: Sequence[int], profile: str) -> dict[int, Row]:
+        """The columns of those that exist, by address. Raises StoreUnavailable, at once if the queue's reads are
+        behind. After an error no further query is sent."""
+        if not addresses:
+            return {}
+        self._budgets[profile].check(storage_id)
+        since_s, found = self._now_s(), dict[int, Row]()
+        parts = [
+            (row, some[start : start + QUERY_BODIES_MAX])
+            for row, some in by_row(set(addresses)).items()
+            for start in range(0, len(some), QUERY_BODIES_MAX)
+        ]
+
+        async def read_parts() -> None:
+            while parts:
+                found.update(await self._read_part(storage_id, *parts.pop(), profile, since_s))
+
+        readers = [asyncio.create_task(read_parts()) for _ in parts[:QUERIES_AT_ONCE]]
+        try:
+            await asyncio.gather(*readers)
+        finally:
+            for reader in readers:
+                reader.cancel()
+        return found
+
+    async def _read_part(
+        self, storage_id: int, row: int, unread: list[int], profile: str, since_s: float
+    ) -> dict[int, Row]:
+        found: list[Row] = []
+        while unread:
+            measure = partial(self._measure, storage_id, len(unread))
+            size = await self._budgets[profile].acquire(storage_id, measure, since_s, WAIT_S_MAX)
+            count = max(1, size // self._get_estimate(storage_id))
+            values = (storage_id, row, [split_address(address) for address in unread[:count]])
+            query = asyncio.create_task(self._session.read(READ_MESSAGES, values, profile))
+            query.add_done_callback(partial(self._finish, storage_id, profile, size))
+            found += await asyncio.shield(query)  # Its bytes are in flight even if the caller has gone.
+            unread = unread[count:]
+        return {join_address(row, columns[0], columns[1]): columns for columns in found}
+
+    def _get_estimate(self, storage_id: int) -> int:
+        return self._estimates.get(storage_id, QUERY_BYTES_MAX)
+
+    def _measure(self, storage_id: int, count: int) -> int:
+        return min(QUERY_BYTES_MAX, count * self._get_estimate(storage_id))
+
+    def _finish(self, storage_id: int, profile: str, size: int, query: asyncio.Task[list[Row]]) -> None:
+        if not query.cancelled() and query.exception() is None and (rows := query.result()):
+            decayed = int(self._get_estimate(storage_id) * DECAY ** len(rows))
+            self._estimates[storage_id] = max(ESTIMATE_MIN, decayed, sum(map(count_bytes, rows)) // len(rows))
+            self._estimates.move_to_end(storage_id)
+            if len(self._estimates) > QUEUES_MAX:
+                self._estimates.popitem(last=False)
+        self._budgets[profile].release(storage_id, size)

@@ -1,0 +1,108 @@
+"""A limit on the bytes that are on their way to or from Cassandra, shared fairly between queues.
+
+Cassandra serves requests in the order of their arrival, so all that is in flight delays every other queue, and the
+heartbeats. The excess waits here instead:
+
+    queue a   ████ ████ ████ ████ ─┐   in turns    ┌────────────────────┐
+    queue b   █ ───────────────────┴─────────────► │ ████ ████ █        │ ──► Cassandra
+              the oldest call first                └────────────────────┘
+                                                   at most half for each
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from bisect import insort
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass
+
+from cqs.errors import StoreUnavailable
+
+BEHIND_S = 2.0
+WAITERS_MAX = 2_000
+"""Of one queue."""
+_BEHIND = "Cassandra is behind with this queue's messages. Nothing was written."
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Waiter:
+    since_s: float
+    measure: Callable[[], int]
+    granted: asyncio.Future[int]
+
+
+class ByteBudget:
+    """Belongs to one event loop. Needs no task. A request that exceeds a limit by itself is sent alone."""
+
+    def __init__(self, bytes_max: int, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._bytes_max = bytes_max
+        self._now_s = now_s
+        self._total = 0
+        self._held: dict[Hashable, int] = {}
+        self._waiters: dict[Hashable, list[_Waiter]] = {}
+        """In the order of the queues' turns."""
+
+    def check(self, queue: Hashable) -> None:
+        """For a new call. Raises StoreUnavailable while the queue has too many waiting, or one older than BEHIND_S."""
+        waiters = self._waiters.get(queue)
+        if waiters and (len(waiters) >= WAITERS_MAX or self._now_s() - waiters[0].since_s >= BEHIND_S):
+            raise StoreUnavailable(_BEHIND)
+
+    async def acquire(self, queue: Hashable, measure: Callable[[], int], since_s: float, wait_s: float) -> int:
+        """Returns the bytes that the caller now holds and must release: what `measure` said at its turn, above 0.
+        `since_s`: when its call began. Raises StoreUnavailable after `wait_s`."""
+        if not self._waiters and self._fits_share(queue, size := measure()) and self._fits_total(size):
+            self._add(queue, size)
+            return size
+        waiter = _Waiter(since_s, measure, asyncio.get_running_loop().create_future())
+        insort(self._waiters.setdefault(queue, []), waiter, key=lambda one: one.since_s)
+        self._grant()
+        try:
+            if not waiter.granted.done():
+                await asyncio.wait([waiter.granted], timeout=wait_s)
+            if not waiter.granted.done():
+                raise StoreUnavailable(_BEHIND)
+        except (StoreUnavailable, asyncio.CancelledError):
+            self._withdraw(queue, waiter)
+            raise
+        return waiter.granted.result()
+
+    def release(self, queue: Hashable, size: int) -> None:
+        self._add(queue, -size)
+        self._grant()
+
+    def _withdraw(self, queue: Hashable, waiter: _Waiter) -> None:
+        if waiter.granted.done():
+            self._add(queue, -waiter.granted.result())
+        else:
+            self._waiters[queue].remove(waiter)
+            if not self._waiters[queue]:
+                del self._waiters[queue]
+        self._grant()
+
+    def _grant(self) -> None:
+        """A queue that has its share is passed over. Any other keeps its turn, or small requests could starve it."""
+        while True:
+            for queue, waiters in self._waiters.items():
+                if self._fits_share(queue, size := waiters[0].measure()):
+                    break
+            else:
+                return
+            if not self._fits_total(size):
+                return
+            self._add(queue, size)
+            self._waiters.pop(queue).pop(0).granted.set_result(size)
+            if waiters:
+                self._waiters[queue] = waiters
+
+    def _fits_share(self, queue: Hashable, size: int) -> bool:
+        return queue not in self._held or self._held[queue] + size <= self._bytes_max // 2
+
+    def _fits_total(self, size: int) -> bool:
+        return not self._total or self._total + size <= self._bytes_max
+
+    def _add(self, queue: Hashable, size: int) -> None:
+        self._total += size
+        if held := self._held.pop(queue, 0) + size:
+            self._held[queue] = held

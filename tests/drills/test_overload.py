@@ -1,0 +1,198 @@
+"""Drills with more work than Cassandra can do: from another application, and from one queue's large messages.
+
+Run them with `-s` to see the deliveries and the longest silence of each queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
+from itertools import count, pairwise
+
+import pytest
+
+from cqs.client import AsyncClient, CallFailed
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.queue import Queue
+from cqs.store.cassandra import CassandraStore, Options
+from cqs.store.cassandra.driver.session import Session
+from cqs.testing.clock import ManualClock
+from deploy.cluster.cluster import Cluster, Share
+from tests.cassandra_server import Tuning
+from tests.contract.store_home import Maker
+from tests.needs import needs
+
+pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]
+
+FLOOD_CLIENTS, FLOOD_S = 96, 25
+PAUSE_S = 0.05
+BACK_OFF_S = 0.5
+DRAIN_S_MAX = 150
+
+Step = Callable[[], Awaitable[object]]
+
+
+class Traffic:
+    """The numbered messages of one queue."""
+
+    def __init__(self, url: str, size: int) -> None:
+        self._url, self._size, self._numbers = url, size, count()
+        self.acknowledged: set[int] = set()
+        self.delivered_s: dict[int, float] = {}
+        """When each was first delivered."""
+
+    def _build_body(self, number: int) -> str:
+        return f"{number} {self._url} ".ljust(self._size, "x")
+
+    async def send(self, client: AsyncClient) -> None:
+        number = next(self._numbers)
+        await client.call("SendMessage", QueueUrl=self._url, MessageBody=self._build_body(number))
+        self.acknowledged.add(number)
+
+    async def receive(self, client: AsyncClient) -> None:
+        answer = await client.call("ReceiveMessage", QueueUrl=self._url, MaxNumberOfMessages=10, WaitTimeSeconds=1)
+        for message in answer.get("Messages", ()):
+            number = int(message["Body"][:20].split()[0])
+            is_intact = message["Body"] == self._build_body(number)
+            assert is_intact, message["Body"][:100]
+            self.delivered_s.setdefault(number, time.monotonic())
+            await client.call("DeleteMessage", QueueUrl=self._url, ReceiptHandle=message["ReceiptHandle"])
+
+    async def drain(self, client: AsyncClient) -> None:
+        """Fails unless every acknowledged message is delivered."""
+        async with repeating([partial(self.receive, client)] * 3):
+            await wait_until(lambda: self.acknowledged <= self.delivered_s.keys())
+
+    def count_delivered(self, start_s: float, end_s: float) -> int:
+        """Also prints it, with the longest time without a delivery."""
+        times = [at_s for at_s in self.delivered_s.values() if start_s <= at_s <= end_s]
+        silence_s = max(after - before for before, after in pairwise([start_s, *times, end_s]))
+        print(f"{self._url}: {len(self.acknowledged)} sent, {len(times)} delivered, silent for {silence_s:.1f} s")
+        return len(times)
+
+
+async def create_traffic(client: AsyncClient, name: str, size: int) -> Traffic:
+    answer = await client.call("CreateQueue", QueueName=name, Attributes={"VisibilityTimeout": "15"})
+    return Traffic(answer["QueueUrl"], size)
+
+
+async def wait_until(is_reached: Callable[[], bool]) -> None:
+    for _ in range(int(DRAIN_S_MAX / PAUSE_S)):
+        if is_reached():
+            return
+        await asyncio.sleep(PAUSE_S)
+    pytest.fail("It did not happen.")
+
+
+@asynccontextmanager
+async def repeating(steps: Sequence[Step], *, may_fail: bool = True) -> AsyncIterator[None]:
+    """Repeats each step while the block runs. `may_fail`: with errors that a client would retry."""
+    is_over = False
+
+    async def repeat(step: Step) -> None:
+        while not is_over:
+            try:
+                await step()
+            except CallFailed as error:
+                if not may_fail or error.status == 500 or not error.is_transient:
+                    raise
+                await asyncio.sleep(BACK_OFF_S)
+            await asyncio.sleep(PAUSE_S)
+
+    async with asyncio.TaskGroup() as tasks:
+        for step in steps:
+            tasks.create_task(repeat(step))
+        yield
+        is_over = True
+
+
+def connect(endpoint: str) -> AsyncClient:
+    return AsyncClient(endpoint, attempts=1, zero_hop=False, environ={})
+
+
+def check_nodes(cluster: Cluster) -> None:
+    for node in cluster.apis:
+        assert node.exit_code is None, node.end_of_log()
+        assert "damaged_message" not in node.log.read_text()
+    assert all(node.exit_code is None for node in cluster.ring.nodes)
+
+
+async def overload(options: Options) -> None:
+    """Another application asks for far more than the node can do, three times for some seconds."""
+    other = Session(options)
+    await other.connect()
+    try:
+        for _ in range(3):
+            for _ in range(80):
+                for _ in range(80):
+                    other._opened().execute_async("SELECT COUNT(*) FROM system_schema.columns")
+                await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(4)
+    finally:
+        await other.close()
+
+
+async def read_back(store: CassandraStore, queue: Queue, make: Maker, outcomes: Counter[str]) -> None:
+    """Writes a message, and counts whether the answer to a read is that message."""
+    message = make.message()
+    with suppress(StoreUnavailable, OutcomeUnknown):
+        await store.append(queue, [message])
+        outcomes["right" if await store.read(queue, [message.address]) == [message] else "wrong"] += 1
+
+
+async def test_a_cassandra_that_drops_requests_gives_nobody_the_answer_of_another() -> None:
+    tuning = Tuning(is_brief=True, is_started_once=True, queued_ms_max=1_000)
+    async with AsyncExitStack() as stack:
+        cluster = await asyncio.to_thread(stack.enter_context, Cluster({"dc1": Share(1, 1, 1)}, tuning))
+        client = await stack.enter_async_context(connect(cluster.apis[0].endpoint))
+        options, clock, outcomes = Options(port=cluster.ring.port), ManualClock(), Counter[str]()
+        store, make = CassandraStore(options, clock), Maker(clock)
+        await store.open()
+        stack.push_async_callback(store.close)
+        queues = [await create_traffic(client, f"queue-{number}", 20_000) for number in range(8)]
+        steps: list[Step] = [partial(step, client) for one in queues for step in (one.send, one.receive)]
+        steps += [partial(read_back, store, make.queue(), make, outcomes) for _ in range(100)]
+
+        async with repeating(steps):
+            await overload(options)
+
+        print(outcomes)
+        assert outcomes.keys() == {"right"}
+        check_nodes(cluster)
+        assert "store_overloaded" in cluster.apis[0].log.read_text(), "Cassandra dropped none of the node's requests"
+        (pool,) = store.session._pools().values()
+        await wait_until(lambda: not any(one.in_flight for one in pool.get_connections() if not one.is_closed))
+        before = [len(one.acknowledged) for one in queues]
+        async with repeating(steps):
+            await wait_until(lambda: all(len(one.acknowledged) > n + 10 for one, n in zip(queues, before, strict=True)))
+        await asyncio.gather(*(one.drain(client) for one in queues))
+        (connection,) = pool.get_connections()
+        await wait_until(lambda: sorted(connection.request_ids) == list(range(1, connection.highest_request_id + 1)))
+        assert outcomes.keys() == {"right"}
+        check_nodes(cluster)
+
+
+async def test_a_flood_of_large_messages_is_delivered_and_so_is_a_small_queue_beside_it() -> None:
+    async with AsyncExitStack() as stack:
+        cluster = await asyncio.to_thread(stack.enter_context, Cluster())
+        clients = [await stack.enter_async_context(connect(node.endpoint)) for node in cluster.apis]
+        flood = await create_traffic(clients[0], "flood", 1_000_000)
+        small = await create_traffic(clients[0], "small", 100)
+        flooding = [partial(step, client) for client in clients for step in (flood.send, flood.receive)]
+        beside = [partial(step, client) for client in clients for step in (small.send, small.receive)]
+
+        async with repeating(beside, may_fail=False):
+            await wait_until(lambda: len(small.delivered_s) >= 100)
+            start_s = time.monotonic()
+            async with repeating(flooding * (FLOOD_CLIENTS // len(flooding))):
+                await asyncio.sleep(FLOOD_S)
+
+        delivered = [one.count_delivered(start_s, start_s + FLOOD_S) for one in (flood, small)]
+        check_nodes(cluster)
+        assert min(delivered) >= 25
+        await asyncio.gather(flood.drain(clients[0]), small.drain(clients[1]))
+        check_nodes(cluster)
