@@ -2,7 +2,7 @@
 
 The peak is the best throughput of 16, 64 and 256 clients that each send, receive and delete. Then senders offer a
 multiple of it on a schedule, each with its own connection, while consumers receive and delete. A refused send is not
-repeated. "offered" falls short of the schedule when all senders wait for an answer. One more client uses another queue.
+repeated. "answered" falls short of the schedule when all senders are waiting. One more client uses another queue.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from benchmarks.running import Running, running, stop_on_signals
 from deploy.cluster.ring import Ring
 
 PEAK_CLIENTS = (16, 64, 256)
-SETTLE_S = 15
-"""Until the server sheds, and the senders have caught up with their schedule."""
+SETTLE_S = 10
+"""Until the server has begun to shed."""
 
 
 def run_window(server: Running, **flags: object) -> Load:
@@ -47,7 +47,8 @@ def measure(server: Running, options: argparse.Namespace) -> table.Row:
     accepted = flood.calls["send"].messages_per_s if "send" in flood.calls else 0.0
     return {
         "peak/s": round(peak),
-        "offered/s": round(accepted + flood.errors * options.batch / flood.seconds),
+        "scheduled/s": round(options.factor * peak),
+        "answered/s": round(accepted + flood.errors * options.batch / flood.seconds),
         "accepted/s": round(accepted),
         "delivered/s": round(flood.messages_per_s),
         "% of peak": round(100 * flood.messages_per_s / peak),

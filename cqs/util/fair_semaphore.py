@@ -16,12 +16,16 @@ import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Hashable
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import NamedTuple
 
 from cqs.errors import Overloaded
 
 TICK_S = 0.1
 WAIT_S = 1.0
+SHEDS_PER_TICK = 40
+"""A refused client calls again, and a refusal costs half as much as a send. Without this limit, thousands of clients
+would keep the process busy with refusals; a client that waits costs nothing."""
 
 
 class _Waiter(NamedTuple):
@@ -60,9 +64,10 @@ class FairSemaphore:
     def tick(self) -> None:
         """Counts TICK_S, and sheds those that have waited too long."""
         self._ticks += 1
+        share = max(1, SHEDS_PER_TICK // max(1, len(self._lines)))
         for key, line in list(self._lines.items()):
             if self._ticks - line.since_tick > self._burst_ticks:
-                for waiter in line.waiters:
+                for waiter in islice(line.waiters, share):
                     if self._ticks - waiter.since_tick <= self._wait_ticks:
                         break
                     if not waiter.is_granted.done():

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from cqs.errors import Overloaded
-from cqs.util.fair_semaphore import FairSemaphore, Permit
+from cqs.util.fair_semaphore import SHEDS_PER_TICK, FairSemaphore, Permit
 
 
 @pytest.fixture
@@ -72,6 +72,16 @@ async def test_a_burst_may_wait_and_a_standing_line_is_shed_after_a_second(semap
     _, of_a_new_burst = await enqueue(semaphore, "a", 10)
     await tick(semaphore, 50)
     assert of_a_new_burst.cancel()
+
+
+async def test_a_crowd_is_shed_at_a_limited_rate(semaphore):
+    fill(semaphore, "a", 10)
+    tasks = [(await enqueue(semaphore, "a", 10))[1] for _ in range(2 * SHEDS_PER_TICK)]
+
+    await tick(semaphore, 51)
+    assert semaphore.waiting_count == SHEDS_PER_TICK
+    await tick(semaphore, 1)
+    assert {type(task.exception()) for task in tasks} == {Overloaded}
 
 
 @pytest.mark.parametrize("seed", range(20))
