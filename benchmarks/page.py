@@ -64,6 +64,14 @@ Resident memory with waiting messages (runs `memory`, `memory-million`; `-256m`:
 
 {memory}
 
+### Overload
+
+Senders are scheduled to offer three times the embedded server's peak, in batches of ten, beside 128 consumers. Each row
+is one round, in messages. A sender has one call open at a time, and [waits](operations.md#overload) for its turn or its
+refusal, so fewer messages are answered than scheduled.
+
+{overload}
+
 ## Cluster
 
 `make cluster` (three Cassandra nodes, two Redis servers and two API nodes, all on the two cores) against an embedded
@@ -199,6 +207,7 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         comparison=comparison(runs, against),
         configurations=_throughputs(runs.get("all"), without=("elasticmq", "goaws")),
         memory=_memory(runs.values()),
+        overload=_stored("overload"),
         calls=_stored("calls"),
         nodes=_throughputs(runs.get("nodes")),
         paper=_paper([sample for run in runs.values() for sample in run.samples]),
