@@ -27,7 +27,7 @@ from cqs.receipt import Receipts
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
-from cqs.store.interface import Lease
+from cqs.store.interface import Lease, Stored
 from cqs.store.memory import MemoryStore
 
 WAY_MS = (0.2, 1.5)
@@ -50,10 +50,11 @@ class FarStore(MemoryStore):
         await self._way()
         return found
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
         """Like the memory store's `head`, but without sorting: the messages were appended in order."""
         await self._way()
-        found = list(islice(self._messages.get(queue.storage_id, {}).values(), limit))
+        held = self._messages.get(queue.storage_id, {}).values()
+        found = list(islice((Stored.from_message(one) for one in held if one.address >= start), limit))
         await self._way()
         return found
 

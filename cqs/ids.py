@@ -23,6 +23,8 @@ from itertools import pairwise
 from cqs.clock import Clock
 
 COUNTER_BITS, ROW_BITS, INCARNATION_BITS = 20, 10, 50
+END = 1 << 122
+"""Above every address."""
 ROW_MS = 8
 """How long a process keeps a random row: about the time of a commit in a cluster. Receivers without a cache to
 coordinate them collide where a short queue fills few rows: with 100, 3.4 % of the messages were duplicated without

@@ -66,7 +66,8 @@ class Entry(msgspec.Struct, gc=False, kw_only=True):
     sequence: int = 0
     # ---- changed by the cache
     message: Message | None = None
-    """The content, if it fits the cache's byte budget; otherwise only the store has it."""
+    """The content, if it fits the cache's byte budget; otherwise only the store has it. Only a take is sure to
+    return it."""
     visible_ms: int = 0
     """When a delayed or in-flight message becomes visible; 0 when ready."""
     receive_count: int = 0
@@ -285,10 +286,10 @@ class QueueCache(Protocol):
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         """Messages in one state with addresses above `after`, in address order; changes and counts nothing."""
 
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
+    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         """Like `peek`, but in Redis its cost does not grow with the shard: looks at up to `limit` positions, any of
         which may be empty, roughly in delivery order. Messages that move to the front meanwhile may be seen twice.
-        `after` must come from an earlier page. `is_bare`: contents may be left out."""
+        `after` must come from an earlier page."""
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         """What the cache holds for each message, in any state; None = not here. Do not modify the entries."""

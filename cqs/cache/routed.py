@@ -101,9 +101,9 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.peek(shard, state, after, limit)
 
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
+    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         server, shard, _ = self._route(shard)
-        return await server.cache.browse(shard, state, after, limit, is_bare)
+        return await server.cache.browse(shard, state, after, limit)
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         server, shard, _ = self._route(shard)

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from typing import Protocol
 
 import msgspec
 
+from cqs import ids
 from cqs.cache.router import Router
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.announcements import Announcements
@@ -28,12 +30,15 @@ from cqs.store.interface import Stored
 _LEADER, _BOOTSTRAP, _MAINTENANCE = "cluster", "opening", "caches"
 """Names of leases in the store; nodes of other versions use them."""
 
-DeepScan = Callable[[Queue], AsyncIterator[list[Stored]]]
 FilterConfirmed = Callable[[Queue, Sequence[int]], Awaitable[set[int]]]
 ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
 
 
-async def _scan_nothing(_: Queue) -> AsyncIterator[list[Stored]]:
+class DeepScan(Protocol):
+    def __call__(self, queue: Queue, /, *, end: int = ids.END) -> AsyncIterator[list[Stored]]: ...
+
+
+async def _scan_nothing(_: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
     pages: list[list[Stored]] = []
     for page in pages:
         yield page

@@ -75,7 +75,7 @@ class Coherence:
             on_queue_gone=on_queue_gone,
         )
         self.entries = Entries(clock=clock, store=store, registry=registry)
-        self.epochs = Epochs(clock=clock, store=store, cache=cache, entries=self.entries)
+        self.epochs = Epochs(clock=clock, cache=cache, entries=self.entries)
         self.idle = IdleQueues(
             clock=clock, cache=cache, registry=registry, activity=self.activity, epochs=self.epochs, dirty=self.dirty
         )
@@ -125,7 +125,6 @@ class Coherence:
         )
         self.repair = Repair(
             clock=clock,
-            store=store,
             cache=cache,
             cluster=cluster,
             registry=registry,
@@ -153,6 +152,7 @@ class Coherence:
             registry=registry,
             metrics=metrics,
             activity=self.activity,
+            entries=self.entries,
             dirty=self.dirty,
             expiry=self.expiry,
             filler=self.filler,
@@ -160,7 +160,6 @@ class Coherence:
         )
         self.cross_dc = CrossDatacenter(
             clock=clock,
-            store=store,
             cache=cache,
             cluster=cluster,
             registry=registry,

@@ -32,7 +32,6 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, Sto
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
-from cqs.store.interface import Store
 from cqs.util.tasks import report_failure
 
 SENT = "addresses sent"
@@ -46,7 +45,6 @@ class CrossDatacenter:
     """Does nothing where the store has one data centre."""
 
     clock: Clock
-    store: Store
     cache: QueueCache
     cluster: Cluster
     registry: Registry
@@ -131,8 +129,8 @@ class CrossDatacenter:
         except CacheUnavailable:
             return
         wanted = list(awaited)[:BATCH]
-        stored = await self.store.read(queue, wanted)
-        addresses, entries = [message.address for message in stored], await self.entries.load(queue, stored)
+        entries = await self.entries.load(queue, wanted)
+        addresses = [entry.address for entry in entries]
         if self.epochs.validate(observed) != observed.epoch:
             return
         if entries:

@@ -16,12 +16,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from cqs.cache.interface import Entry, Received, State
 from cqs.clock import Clock
 from cqs.coherence.registry import Registry
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.store.interface import Lease, Store, Stored
+from cqs.store.interface import READ_AT_ONCE, Lease, Store, Stored
 
 
 @dataclass(eq=False, kw_only=True)
@@ -44,20 +46,20 @@ class Entries:
             entries.append(entry)
         return entries
 
-    async def load(self, queue: Queue, messages: Sequence[Message]) -> list[Entry]:
-        """The entries of messages that were just read from the store, with their contents and stored leases. Raises
+    async def load(self, queue: Queue, addresses: Sequence[int]) -> list[Entry]:
+        """The entries of those messages that the store has, with their leases and without contents. Raises
         StoreUnavailable."""
-        if not messages:
-            return []
-        leases = await self.store.leases(queue, [message.address for message in messages])
+        found = await self.store.describe(queue, addresses) if addresses else []
+        leases = await self.store.leases(queue, [one.address for one in found]) if found else []
         newest, now_ms = self.registry.get_newest(queue), self.clock.now_ms()
-        entries = []
-        for one, lease in zip(messages, leases, strict=True):
-            stored = Stored(one.address, one.sent_ms, one.visible_ms, one.group, one.sequence, lease)
-            entry = to_entry(newest, stored, now_ms)
-            entry.message = one
-            entries.append(entry)
-        return entries
+        return [to_entry(newest, replace(one, lease=lease), now_ms) for one, lease in zip(found, leases, strict=True)]
+
+    async def filter_intact(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
+        """Those that the store has undamaged. That takes reading their contents. Raises StoreUnavailable."""
+        intact: list[int] = []
+        for start in range(0, len(addresses), READ_AT_ONCE):
+            intact += [one.address for one in await self.store.read(queue, addresses[start : start + READ_AT_ONCE])]
+        return intact
 
 
 def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:

@@ -31,7 +31,6 @@ from cqs.coherence.entries import Entries
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
-from cqs.store.interface import Store
 
 UNKNOWN = 0
 """No shard has this epoch."""
@@ -53,7 +52,6 @@ class Epochs:
     """The last epoch of each shard that this node has seen."""
 
     clock: Clock
-    store: Store
     cache: QueueCache
     entries: Entries
 
@@ -99,8 +97,7 @@ class Epochs:
                     return Residency.ABSENT
                 continue  # If its home is elsewhere, the put announces the messages there.
             observed = self.record(shard, state.epoch)
-            stored = await self.store.read(queue, [one.address for one in entries])
-            entries = await self.entries.load(queue, stored)
+            entries = await self.entries.load(queue, [one.address for one in entries])
             if not entries:
                 return state.residency
         raise CacheUnavailable(f"The shard of {queue.name} keeps being dropped.")

@@ -29,8 +29,6 @@ from cqs.store.interface import Store
 from cqs.util.tasks import Background
 
 DELETED_AT_ONCE = 500
-READ_AT_ONCE = 20
-"""Messages read per step; they come with their bodies."""
 RETRY_MS = 10_000
 SKEW_MS_MAX = 2 * AHEAD_MS_MAX
 """The most that two acceptable clocks may differ by."""
@@ -97,8 +95,8 @@ class Expiry:
         oldest_ms, recent_ms = min(clocks_ms) - kept_ms, max(clocks_ms) - kept_ms
         expired = [address for address in addresses if ids.ms_of(address) <= oldest_ms]
         recent = [address for address in addresses if ids.ms_of(address) > oldest_ms]
-        for start in range(0, len(recent), READ_AT_ONCE):
-            stored = await self.store.read(queue, recent[start : start + READ_AT_ONCE])
+        if recent:
+            stored = await self.store.describe(queue, recent)
             expired += [message.address for message in stored if message.sent_ms <= oldest_ms]
             early = [message.address for message in stored if message.sent_ms > recent_ms]
             if early:

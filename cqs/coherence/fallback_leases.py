@@ -19,6 +19,8 @@ class FallbackLeases:
 
     def __init__(self) -> None:
         self._by_shard: dict[Shard, dict[int, Lease]] = {}
+        self._first_end_ms: dict[Shard, int] = {}
+        """No lease of the shard ends earlier."""
         self._number = 0
 
     def next_number(self, now_ms: int, rng: random.Random, last: int = 0) -> int:
@@ -35,10 +37,12 @@ class FallbackLeases:
         held = self._by_shard.get(shard)
         if held is None:
             return {}
-        for address in [address for address, lease in held.items() if lease.hidden_until_ms <= now_ms]:
-            del held[address]
+        if self._first_end_ms[shard] <= now_ms:
+            for address in [address for address, lease in held.items() if lease.hidden_until_ms <= now_ms]:
+                del held[address]
+            self._first_end_ms[shard] = min((lease.hidden_until_ms for lease in held.values()), default=0)
         if not held:
-            del self._by_shard[shard]
+            del self._by_shard[shard], self._first_end_ms[shard]
         return held
 
     def expire(self, now_ms: int) -> None:
@@ -48,6 +52,7 @@ class FallbackLeases:
 
     def add(self, shard: Shard, lease: Lease) -> None:
         self._by_shard.setdefault(shard, {})[lease.address] = lease
+        self._first_end_ms[shard] = min(self._first_end_ms.get(shard, 0), lease.hidden_until_ms)
 
     def discard(self, shard: Shard, addresses: Sequence[int]) -> None:
         held = self._by_shard.get(shard)

@@ -124,8 +124,8 @@ class HomeCache:
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         return await self._cache.peek(shard, state, after, limit)
 
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
-        return await self._cache.browse(shard, state, after, limit, is_bare)
+    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
+        return await self._cache.browse(shard, state, after, limit)
 
     async def counts(self, shard: Shard) -> Counts:
         return await self._cache.counts(shard)

@@ -112,7 +112,7 @@ class ReadPath:
             return []
         if not await self.registry_sync.is_current(queue):
             return []
-        return [received for _, received in await self.fallback.take(queue, request.count_max, request.visibility_ms)]
+        return await self.fallback.take(queue, request.count_max, request.visibility_ms)
 
     async def lease(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
         """Returns those of the messages just taken that may be delivered, with their contents. On an error all are
@@ -199,7 +199,7 @@ class ReadPath:
     async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
         """The addresses that the store does not have, and the leases that it has."""
         addresses = [one.address for one in taken]
-        stored = {message.address for message in await self.store.read(queue, addresses)}
+        stored = await self.store.filter_stored(queue, addresses)
         leases = await self.store.leases(queue, addresses)
         return set(addresses) - stored, {lease.address: lease for lease in leases if lease is not None}
 

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from cqs.cache.interface import Outcome, QueueCache, Residency, State, Ticket
+from cqs.cache.interface import Entry, Outcome, QueueCache, Residency, State, Ticket
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
@@ -33,10 +33,8 @@ from cqs.coherence.entries import Entries, to_changed_lease
 from cqs.coherence.epochs import Epochs, ObservedEpoch
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable, CqsError
-from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
-from cqs.store.interface import Store
 from cqs.util.tasks import report_failure
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
@@ -50,7 +48,6 @@ class Repair:
     """Empties the dirty set."""
 
     clock: Clock
-    store: Store
     cache: QueueCache
     cluster: Cluster
     registry: Registry
@@ -130,10 +127,10 @@ class Repair:
         StoreUnavailable."""
         shard = shard_of(queue)
         observed = self.epochs.record(shard, (await self.cache.state(shard)).epoch)
-        stored = {message.address: message for message in await self.store.read(queue, addresses)}
+        stored = {entry.address: entry for entry in await self.entries.load(queue, addresses)}
         if queue.settings.is_fifo:
             confirmed = await self.cluster.filter_confirmed(queue, list(stored))
-            stored = {address: message for address, message in stored.items() if address in confirmed}
+            stored = {address: entry for address, entry in stored.items() if address in confirmed}
         gone = [address for address in addresses if address not in stored]
         if stored and not await self._put(queue, shard, list(stored.values()), observed):
             await self.cache.drop(shard)
@@ -142,20 +139,19 @@ class Repair:
         if gone:
             await self.cache.remove(shard, gone)
 
-    async def _put(self, queue: Queue, shard: Shard, messages: Sequence[Message], observed: ObservedEpoch) -> bool:
+    async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
         """Puts the messages with their stored leases, and extends those that were extended in the store. False: one was
         delivered from the store while the cache had it ready or under an older lease, or the cache has ended its lease;
         or a FIFO message is kept out by a tombstone. Only a refill corrects these.
 
             append m … no response      repair: the store has no m, so it is removed      a late replica has m after all
         """
-        entries = await self.entries.load(queue, messages)
         held = [to_changed_lease(entry, entry.visible_ms) for entry in entries if entry.state is State.IN_FLIGHT]
         if self.epochs.validate(observed) != observed.epoch:
             raise CacheUnavailable("The store was read too long ago.")
         residency = await self.cache.put(shard, entries, observed.epoch)
         self.waiters.wake(queue.uid, len(entries), queue.shard)
-        if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, messages):
+        if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, entries):
             return False
         cached = await self.cache.lookup(shard, [lease.address for lease in held]) if held else []
         for entry, lease in zip(cached, held, strict=True):
@@ -165,7 +161,7 @@ class Repair:
                     return False
         return True
 
-    async def _is_any_kept_out(self, queue: Queue, messages: Sequence[Message]) -> bool:
-        cached = await self.cache.lookup(shard_of(queue), [message.address for message in messages])
-        missing = [message.address for message, entry in zip(messages, cached, strict=True) if entry is None]
-        return bool(missing and await self.store.read(queue, missing))
+    async def _is_any_kept_out(self, queue: Queue, entries: Sequence[Entry]) -> bool:
+        cached = await self.cache.lookup(shard_of(queue), [entry.address for entry in entries])
+        missing = [entry.address for entry, found in zip(entries, cached, strict=True) if found is None]
+        return bool(await self.entries.filter_intact(queue, missing))

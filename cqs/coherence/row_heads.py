@@ -7,6 +7,9 @@ their maximum receive count are left to the cache: the next receive from it move
              ─────► age          only messages older than the first | are certain to be the oldest: row 7 is read on
 
 A row is read further until enough messages are certain, or HEAD_MAX have been read: then it holds up no other row.
+
+A head without a free message, such as one of scheduled jobs, is skipped, and later reads begin behind it. They go back
+to the row's beginning after a pause that grows with what was skipped, so that skipping takes only part of the time.
 """
 
 from __future__ import annotations
@@ -16,14 +19,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
+from cachetools import LRUCache
+from msgspec.structs import replace
+
+from cqs import ids
 from cqs.clock import Clock
 from cqs.coherence.fallback_leases import FallbackLeases
 from cqs.coherence.registry import Registry
-from cqs.message import Message
 from cqs.pool import tenant_of
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Lease, Store
+from cqs.store.interface import Store, Stored
 from cqs.util.aio import run_concurrently
 
 READ_AHEAD = 20
@@ -31,19 +37,29 @@ READ_AHEAD = 20
 HEAD_MAX = 1_000
 _ROWS_AT_ONCE = 10
 _FURTHER = 4
+SKIPPED_MAX = 200_000
+"""How many messages one receive skips, in all rows together; the next one goes on from there."""
+PAUSE_S_MIN, PAUSE_S_PER_MESSAGE = 1.0, 0.0001
+_REMEMBERED_MAX = 10_000
 
-Free = tuple[Message, Lease | None]
-"""A message that nobody holds, and its last lease."""
+
+@dataclass(slots=True)
+class _Skipped:
+    """So many messages of a row, those below the address `start`. The pause begins when a read has got past them."""
+
+    start: int = 0
+    count: int = 0
+    until_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Head:
     """The beginning of a row. `end` = the address up to which everything is known; None = up to the row's end, or as
-    far as rows are read. A head slightly shorter than `limit` need not be the end: damaged messages are left out."""
+    far as rows are read. `free` are the messages that nobody holds, with their last leases."""
 
     row: int
     limit: int
-    free: list[Free]
+    free: list[Stored]
     end: int | None
 
 
@@ -56,27 +72,53 @@ class RowHeads:
     registry: Registry
     leases: FallbackLeases
 
+    def __post_init__(self) -> None:
+        self._skipped: LRUCache[tuple[int, int], _Skipped] = LRUCache(_REMEMBERED_MAX)
+        self._unreadable: LRUCache[int, None] = LRUCache(_REMEMBERED_MAX)
+
+    def pass_over(self, addresses: Sequence[int]) -> None:
+        """These messages could not be read. They are deleted or damaged, and no longer count as free."""
+        self._unreadable.update(dict.fromkeys(addresses))
+
     async def read(self, queue: Queue, row: int, limit: int) -> Head:
-        """The free ones among the row's `limit` oldest messages, in order. This node's own leases are checked last, and
-        may have grown when the caller resumes after other awaits."""
+        """The row's first `limit` messages that include a free one. This node's own leases are checked last, and may
+        have grown when the caller resumes after other awaits."""
+        key, rows = (queue.storage_id, row), self.store.rows
+        skipped = self._skipped.get(key) or _Skipped()
+        if skipped.until_s is not None and skipped.until_s <= self.clock.monotonic_s():
+            del self._skipped[key]
+            skipped = _Skipped()
+        for _ in range(1 + SKIPPED_MAX // rows // HEAD_MAX):
+            head = await self.store.head(queue, row, limit, skipped.start)
+            free, is_last = await self._filter_free(queue, head), len(head) < limit
+            passed = [one for one in head if skipped.start <= one.address < (free[0].address if free else ids.END)]
+            if passed and (skipped.count or len(passed) == limit):
+                skipped.start, skipped.count = passed[-1].address + 1, skipped.count + len(passed)
+                self._skipped[key] = skipped
+            if free or is_last:
+                pause_s = max(PAUSE_S_MIN, skipped.count * rows * PAUSE_S_PER_MESSAGE)
+                skipped.until_s = skipped.until_s or self.clock.monotonic_s() + pause_s
+                return Head(row, limit, free, None if is_last or limit >= HEAD_MAX else head[-1].address)
+            limit = HEAD_MAX
+        return Head(row, limit, [], None)
+
+    async def _filter_free(self, queue: Queue, head: Sequence[Stored]) -> list[Stored]:
         now_ms, retention_ms = self.clock.now_ms(), queue.settings.retention_ms
-        head = await self.store.head(queue, row, limit)
         due = [one for one in head if one.visible_ms <= now_ms < one.sent_ms + retention_ms]
         if (pool := queue.pool) is not None:
             due = [one for one in due if not pool.get_limits(tenant_of(one.group)).is_paused]
         stored = await self.store.leases(queue, [one.address for one in due]) if due else []
         ours = self.leases.get_active(shard_of(queue), now_ms)
         receives_max = self.registry.get_receives_max(queue) or sys.maxsize
-        free = [
-            (message, lease)
-            for message, lease in zip(due, stored, strict=True)
-            if message.address not in ours
+        return [
+            replace(one, lease=lease)
+            for one, lease in zip(due, stored, strict=True)
+            if one.address not in ours
+            and one.address not in self._unreadable
             and (lease is None or (lease.hidden_until_ms <= now_ms and lease.receive_count < receives_max))
         ]
-        is_whole = limit >= HEAD_MAX or len(head) <= limit // 2
-        return Head(row, limit, free, None if is_whole else head[-1].address)
 
-    async def read_oldest(self, queue: Queue, rows: Sequence[int], wanted: int) -> list[Free]:
+    async def read_oldest(self, queue: Queue, rows: Sequence[int], wanted: int) -> list[Stored]:
         """The `wanted` oldest free messages or a few more, oldest first; fewer if there are no more, or if they lie
         behind HEAD_MAX others in their row."""
         if not rows:
@@ -92,17 +134,17 @@ class RowHeads:
         return merge_heads(list(heads.values()))
 
 
-def merge_heads(heads: Sequence[Head]) -> list[Free]:
+def merge_heads(heads: Sequence[Head]) -> list[Stored]:
     """The messages that are certain to be the oldest, oldest first."""
     ends = [head.end for head in heads if head.end is not None]
-    free = sorted((one for head in heads for one in head.free), key=lambda one: one[0].address)
-    return [one for one in free if one[0].address <= min(ends)] if ends else free
+    free = sorted((one for head in heads for one in head.free), key=lambda one: one.address)
+    return [one for one in free if one.address <= min(ends)] if ends else free
 
 
 def find_too_short(heads: Sequence[Head], wanted: int) -> list[Head]:
     """Heads that must be read further to make the `wanted` oldest certain."""
     if len(merge_heads(heads)) >= wanted:
         return []
-    addresses = sorted(message.address for head in heads for message, _ in head.free)
+    addresses = sorted(message.address for head in heads for message in head.free)
     last = addresses[wanted - 1] if len(addresses) >= wanted else None
     return [head for head in heads if head.end is not None and (last is None or head.end < last)]

@@ -41,6 +41,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.dirty_set import DirtySet
+from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.fill import Filler
 from cqs.coherence.registry import Registry
@@ -59,7 +60,7 @@ QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
 PAGE, PAGE_PAUSE_MS = 1_000, 50
 """Messages checked between two pauses, and the pause."""
 RECHECK_BATCH = 500
-"""Messages checked again per step; they are read with their bodies."""
+"""Messages checked again per step."""
 MISSING_MAX = 100_000
 """Missing messages of a queue that are remembered; the rest are found by the next pass."""
 _log = structlog.get_logger("cqs.sweep")
@@ -77,6 +78,7 @@ class Sweep:
     registry: Registry
     metrics: NodeMetrics
     activity: Activity
+    entries: Entries
     dirty: DirtySet
     expiry: Expiry
     filler: Filler
@@ -222,7 +224,7 @@ class Sweep:
                 if shard in self.dirty or (await self.cache.state(shard)).residency is not Residency.READY:
                     return
                 missing = await self._filter_uncached(queue, addresses[start : start + RECHECK_BATCH])
-                due = [message.address for message in await self.store.read(queue, missing)]
+                due = await self.entries.filter_intact(queue, missing)
                 if due:
                     await self._put_back(queue, due)
         except Exception as error:
@@ -230,7 +232,7 @@ class Sweep:
 
     async def _put_back(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self.repair.reconcile(queue, addresses)
-        stored = {message.address for message in await self.store.read(queue, addresses)}
+        stored = await self.store.filter_stored(queue, addresses)
         gone = [address for address in addresses if address not in stored]
         if gone:
             await self.cache.remove(shard_of(queue), gone)

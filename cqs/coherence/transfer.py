@@ -24,7 +24,7 @@ source. A message moved to an old generation of the target would be lost:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -48,10 +48,12 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.routing import find_shard
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Move, Store, Wanted
+from cqs.store.interface import READ_AT_ONCE, Move, Store, Wanted
 from cqs.util.retry import retry_forever
 
 IN_FLIGHT_AT_ONCE = 1_000
+PART_BYTES = 1 << 20
+MOVERS_MAX = 4
 
 
 class _Moved(NamedTuple):
@@ -79,6 +81,10 @@ class Transfer:
     write_path: WritePath
     idle: IdleQueues
 
+    def __post_init__(self) -> None:
+        self.movers = asyncio.Semaphore(MOVERS_MAX)
+        """Held while contents are read and moved, which bounds their memory."""
+
     async def take(self, source: Queue, request: TakeRequest) -> Taken:
         """Takes messages to be moved, only from a ready cache and without storing their leases. Expired ones are being
         deleted."""
@@ -100,8 +106,19 @@ class Transfer:
             count = await self.cache.give_back(shard_of(source), [one.ticket for one in received])
             self.waiters.wake(source.uid, count, source.shard)
 
-    async def read_contents(self, source: Queue, received: Sequence[Received]) -> list[Message]:
-        """The messages of a take, in its order. Those that are no longer in the store are removed from the cache."""
+    async def read_contents(self, source: Queue, received: Sequence[Received]) -> AsyncIterator[list[Message]]:
+        """The messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no longer
+        in the store are removed from the cache."""
+        part: list[Message] = []
+        for start in range(0, len(received), READ_AT_ONCE):
+            part += await self._read_contents(source, received[start : start + READ_AT_ONCE])
+            if sum(message.weight for message in part) >= PART_BYTES:
+                yield part
+                part = []
+        if part:
+            yield part
+
+    async def _read_contents(self, source: Queue, received: Sequence[Received]) -> list[Message]:
         known = {one.address: one.message for one in received if one.message is not None}
         wanted = [one.address for one in received if one.message is None]
         if wanted:
@@ -150,7 +167,7 @@ class Transfer:
 
     async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> set[int]:
         """Returns the addresses that the store has, and removes the others from the cache."""
-        stored = {message.address for message in await self.store.read(source, addresses)} if addresses else set[int]()
+        stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
         await self.write_path.remove_from_cache(source, [address for address in addresses if address not in stored])
         return stored
 

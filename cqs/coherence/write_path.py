@@ -191,7 +191,7 @@ class WritePath:
             raise
         except OutcomeUnknown:
             self._record_in_doubt(queue, addresses)
-            stored = [message.address for message in await self.store.read(queue, addresses)]
+            stored = sorted(await self.store.filter_stored(queue, addresses))
             if len(await self.cluster.filter_confirmed(queue, stored)) < len(addresses):
                 await self.store.release(queue, addresses)
                 raise
@@ -207,20 +207,17 @@ class WritePath:
             return
         await self._check_not_purged(queue)
         epoch = self.epochs.observe(shard_of(queue))
-        stored = await self.store.read(queue, addresses)
-        if len(stored) < len(addresses):
-            found = {message.address for message in stored}
-            missing = [address for address in addresses if address not in found]
-            stored += await self.cluster.read_underreplicated(queue, missing)
-        if stored and not self.store.reads_confirm:
+        stored = sorted(await self.store.filter_stored(queue, addresses))
+        if missing := [address for address in addresses if address not in stored]:
+            stored += [message.address for message in await self.cluster.read_underreplicated(queue, missing)]
+        if stored and not self.store.reads_confirm and (messages := await self.store.read(queue, stored)):
             await self.activity.mark(queue)
-            await self.store.append(queue, stored)
-        cached = await self._look_up(queue, [message.address for message in stored]) if stored else []
-        uncached = [message for message, entry in zip(stored, cached, strict=True) if entry is None]
-        if uncached and await self.put_in_cache(queue, await self.entries.load(queue, uncached), epoch):
-            wanted = [message.address for message in uncached]
-            if queue.settings.is_fifo and None in await self._look_up(queue, wanted):  # See `Repair._put`.
-                await self.marks.record_unconfirmed(shard_of(queue), wanted)
+            await self.store.append(queue, messages)
+        cached = await self._look_up(queue, stored) if stored else []
+        uncached = [address for address, entry in zip(stored, cached, strict=True) if entry is None]
+        is_put = bool(uncached) and await self.put_in_cache(queue, await self.entries.load(queue, uncached), epoch)
+        if is_put and queue.settings.is_fifo and None in await self._look_up(queue, uncached):  # See `Repair._put`.
+            await self.marks.record_unconfirmed(shard_of(queue), uncached)
 
     def _record_in_doubt(self, queue: Queue, addresses: Sequence[int]) -> None:
         self.idle.mark_written(shard_of(queue))

@@ -194,26 +194,37 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
     """Moves the messages taken from the shard `source`, and counts them in the table. Returns why the task must fail,
     or "". Messages without a target queue become ready again. Raises CqsError if the store or cache failed; what was
     not moved then becomes ready again, too."""
-    pending = {one.address: one for one in received}
+    transfer, pending = engine.coherence.transfer, {one.address: one for one in received}
+    failure = ""
+    try:
+        async with transfer.movers:
+            async for messages in transfer.read_contents(source, received):
+                failure = await _move_part(engine, source, task, messages, pending) or failure
+    except CqsError:
+        await transfer.release(source, pending.values())
+        raise
+    await transfer.release(source, pending.values())
+    return failure
+
+
+async def _move_part(
+    engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, Received]
+) -> str:
+    """Removes what it has moved from `pending`. Returns as `move_batch`."""
     failure = ""
     batches: dict[int, tuple[Queue, list[Move]]] = {}
-    try:
-        for message in await engine.coherence.transfer.read_contents(source, received):
-            target, reason = _target(engine, task, source, message)
-            if target is None:
-                failure = reason
-                continue
-            batch = batches.setdefault(target.uid, (target, []))[1]
-            batch.append(Move(message.address, _as_new_message(engine, target, message)))
-        for target, moves in batches.values():
-            arrived = await engine.coherence.transfer.move(source, target, moves)
-            engine.moves.count(task.handle, len(arrived))
-            for move in moves:
-                del pending[move.old_address]
-    except CqsError:
-        await engine.coherence.transfer.release(source, pending.values())
-        raise
-    await engine.coherence.transfer.release(source, pending.values())
+    for message in messages:
+        target, reason = _target(engine, task, source, message)
+        if target is None:
+            failure = reason
+            continue
+        batch = batches.setdefault(target.uid, (target, []))[1]
+        batch.append(Move(message.address, _as_new_message(engine, target, message)))
+    for target, moves in batches.values():
+        arrived = await engine.coherence.transfer.move(source, target, moves)
+        engine.moves.count(task.handle, len(arrived))
+        for move in moves:
+            del pending[move.old_address]
     return failure
 
 

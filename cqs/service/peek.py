@@ -26,6 +26,7 @@ from cqs.service import shard_pages, zones
 from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
+from cqs.store.interface import READ_AT_ONCE
 from cqs.util.search import compose, contains
 
 COUNT_DEFAULT, COUNT_MAX = 10, 100
@@ -33,7 +34,6 @@ SCAN_DEFAULT, SCAN_MAX = 1_000, 10_000
 PAGE_BYTES_MAX = 8_000_000
 TURN_BYTES = 500_000
 """Bytes of bodies scanned before other tasks get a turn."""
-BODIES_A_READ = 16
 BROWSES_MAX = 40
 SEARCH_PAGE = 1_000
 
@@ -129,8 +129,8 @@ async def peek(
     placed = list(zip(page.entries, shards, strict=True))
     found: list[Peeked] = []
     scanned = size = 0
-    for start in range(0, len(page.entries), BODIES_A_READ):
-        batch = placed[start : start + BODIES_A_READ]
+    for start in range(0, len(page.entries), READ_AT_ONCE):
+        batch = placed[start : start + READ_AT_ONCE]
         loaded = await _load(engine, queue, [(entry, number) for entry, number in batch if wanted.admits(entry)])
         for entry, _ in batch:
             scanned += 1
@@ -138,8 +138,8 @@ async def peek(
             if peeked is None:
                 continue
             message = peeked.message
-            size += len(message.body)
-            if size // TURN_BYTES > (size - len(message.body)) // TURN_BYTES:
+            size += message.weight
+            if size // TURN_BYTES > (size - message.weight) // TURN_BYTES:
                 await asyncio.sleep(0)
             if wanted.matches(message):
                 found.append(peeked)
@@ -160,10 +160,10 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
     for _ in range(BROWSES_MAX):
         page, shards = await shard_pages.browse(engine.cache, queue, state, after, count - len(found))
         placed = list(zip(page.entries, shards, strict=True))
-        for start in range(0, len(placed), BODIES_A_READ):
-            loaded = (await _load(engine, queue, placed[start : start + BODIES_A_READ])).values()
+        for start in range(0, len(placed), READ_AT_ONCE):
+            loaded = (await _load(engine, queue, placed[start : start + READ_AT_ONCE])).values()
             found += loaded
-            size += sum(len(one.message.body) for one in loaded)
+            size += sum(one.message.weight for one in loaded)
             if size >= PAGE_BYTES_MAX:
                 return found, True
         after = page.after

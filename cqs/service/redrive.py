@@ -36,12 +36,13 @@ async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) ->
 
 
 async def _move(engine: Engine, queue: Queue, target: Queue, dead: Sequence[Received]) -> None:
+    transfer, last = engine.coherence.transfer, {one.address: one for one in dead}
     try:
-        now_ms = engine.clock.now_ms()
-        messages = await engine.coherence.transfer.read_contents(queue, dead)
-        last = {one.address: one for one in dead}
-        moves = [_build_move(engine, queue, target, one, last[one.address], now_ms) for one in messages]
-        await engine.coherence.transfer.move(queue, target, moves)
+        async with transfer.movers:
+            async for messages in transfer.read_contents(queue, dead):
+                now_ms = engine.clock.now_ms()
+                moves = [_build_move(engine, queue, target, one, last[one.address], now_ms) for one in messages]
+                await transfer.move(queue, target, moves)
     except CqsError as error:
         _log.warning("redrive_failed", queue=queue.name, count=len(dead), reason=str(error))
 
@@ -49,13 +50,13 @@ async def _move(engine: Engine, queue: Queue, target: Queue, dead: Sequence[Rece
 async def reject(engine: Engine, queue: Queue, target: Queue, reasons: Mapping[int, str]) -> None:
     """Moves the messages with these addresses, whose leases the caller holds and has stored, each with its reason as an
     attribute. Raises as `Transfer.move`."""
-    messages = await engine.store.read(queue, list(reasons)) if reasons else []
+    last = {entry.address: entry for entry in await engine.coherence.entries.load(queue, list(reasons))}
     moves = []
-    for message, last in zip(messages, await engine.coherence.entries.load(queue, messages), strict=True):
+    for message in await engine.store.read(queue, list(last)) if last else []:
         reason = Attribute(pool_rules.REASON, "String", (reasons[message.address] or "none given").encode())
         attributes = (*(one for one in message.attributes if one.name != reason.name), reason)
         rejected = msgspec.structs.replace(message, attributes=attributes)
-        moves.append(_build_move(engine, queue, target, rejected, last, engine.clock.now_ms()))
+        moves.append(_build_move(engine, queue, target, rejected, last[message.address], engine.clock.now_ms()))
     if moves:
         await engine.coherence.transfer.move(queue, target, moves)
 

@@ -75,7 +75,7 @@ async def _is_at_home(engine: Engine, shard: Queue) -> bool:
 
 
 async def _is_stored(engine: Engine, shard: Queue) -> bool:
-    async for page in engine.store.scan(shard):
+    async for page in engine.store.scan(shard, has_leases=False):
         if page:
             return True
     return False

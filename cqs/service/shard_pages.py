@@ -44,12 +44,10 @@ def _merge(one: Listing, other: Listing, limit: int) -> Listing:
     return Listing(Page([entry for entry, _ in found], end), [number for _, number in found])
 
 
-async def browse(
-    cache: QueueCache, queue: Queue, state: State, after: int | None, limit: int, is_bare: bool = False
-) -> Listing:
+async def browse(cache: QueueCache, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
     """As `QueueCache.browse`."""
     if queue.layout is None:
-        return Listing.of_shard(queue, await cache.browse(shard_of(queue), state, after, limit, is_bare))
+        return Listing.of_shard(queue, await cache.browse(shard_of(queue), state, after, limit))
     within, start = divmod(after or 0, SHARDS_MAX)
     entries: list[Entry] = []
     afters: list[int] = []
@@ -59,7 +57,7 @@ async def browse(
         if len(shards) >= limit:
             end = shard.shard
             break
-        page = await cache.browse(shard_of(shard), state, within or None, limit - len(shards), is_bare)
+        page = await cache.browse(shard_of(shard), state, within or None, limit - len(shards))
         entries += page.entries
         afters += [page.after_entry(place) * SHARDS_MAX + shard.shard for place in range(len(page.entries))]
         shards += [shard.shard] * len(page.entries)

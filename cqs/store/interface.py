@@ -13,6 +13,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from cqs import ids
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
@@ -59,6 +60,10 @@ class Stored(msgspec.Struct, frozen=True, gc=False):
     sequence: int
     lease: Lease | None
 
+    @classmethod
+    def from_message(cls, message: Message, lease: Lease | None = None) -> Stored:
+        return cls(message.address, message.sent_ms, message.visible_ms, message.group, message.sequence, lease)
+
 
 class Wanted(msgspec.Struct, frozen=True):
     """A send's request to be the first with its deduplication id. `scope` is "" or, per group, the group id."""
@@ -94,7 +99,8 @@ class MessageStore(Protocol):
         """Grants one address and sequence per (scope, deduplication id) for `window_ms` from the first send. Sequences
         grow in the order of the claims, within the queue and across restarts; a claim with dedup_id "" only requests a
         sequence. Waits for a claim whose append is under way elsewhere: if confirmed it is the answer, if released it
-        is taken over. Repeats within one call get the answer of the first, without waiting."""
+        is taken over. Repeats within one call get the answer of the first, without waiting. In a
+        store that several nodes share, the time in a sequence is never before that in its message's address."""
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Confirms new claims as `append` would, without storing messages: those of a topic. Durable when it
@@ -113,19 +119,26 @@ class MessageStore(Protocol):
         target has been purged or deleted since it was looked up."""
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        """The messages that exist, in the requested order; damaged ones (checksum) are left out and logged."""
+        """The messages that exist, in the requested order; damaged ones (checksum) are left out and logged. Each may
+        have 1 MiB, so callers ask for READ_AT_ONCE at most."""
+
+    async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
+        """The messages that exist, in the requested order, without contents and leases."""
 
     async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
         """The addresses whose messages exist, found without reading their contents."""
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
-        """The oldest messages of one row, 0 ≤ row < rows: what Return-From-Cassandra serves."""
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
+        """The oldest messages of one row, 0 ≤ row < rows, from the address `start` on, without contents and leases."""
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         """Those of the rows that may hold messages, found by one look at all of them; in the worst case all."""
 
-    def scan(self, queue: Queue) -> AsyncIterator[list[Stored]]:
-        """All messages of the queue in pages, in address order within a row, with their leases."""
+    def scan(
+        self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
+    ) -> AsyncIterator[list[Stored]]:
+        """The messages with start ≤ address < end, in pages and in address order. It reads only a bounded number ahead,
+        so the caller may stop at any page. Unless `has_leases`, leases may be left out."""
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         """Stores leases; durable when it returns (callers of standard receives do not wait). A later receive number
@@ -151,6 +164,7 @@ class MessageStore(Protocol):
 
 
 LEASE_SOON_MS = 15
+READ_AT_ONCE = 16
 
 
 class MoveStatus(StrEnum):

@@ -11,6 +11,7 @@ import os
 from collections.abc import AsyncIterator, Sequence
 from itertools import islice
 
+from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
@@ -130,31 +131,29 @@ class MemoryStore:
         self._check_open()
         return self._messages.get(queue.storage_id, {}).keys() & addresses
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
+    async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         self._check_open()
         held = self._messages.get(queue.storage_id, {})
-        return [held[address] for address in heapq.nsmallest(limit, held)] if row == 0 else []
+        return [Stored.from_message(held[address]) for address in addresses if address in held]
+
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
+        self._check_open()
+        held = self._messages.get(queue.storage_id, {}) if row == 0 else {}
+        oldest = heapq.nsmallest(limit, (address for address in held if address >= start))
+        return [Stored.from_message(held[address]) for address in oldest]
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         self._check_open()
         return [0] if 0 in rows and self._messages.get(queue.storage_id) else []
 
-    async def scan(self, queue: Queue) -> AsyncIterator[list[Stored]]:
+    async def scan(
+        self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
+    ) -> AsyncIterator[list[Stored]]:
         self._check_open()
-        addresses = iter(sorted(self._messages.get(queue.storage_id, {})))
+        addresses = iter(sorted([one for one in self._messages.get(queue.storage_id, {}) if start <= one < end]))
         while page := list(islice(addresses, SCAN_PAGE)):
             held = self._messages.get(queue.storage_id, {})
-            yield [self._stored(held[address]) for address in page if address in held]
-
-    def _stored(self, message: Message) -> Stored:
-        return Stored(
-            message.address,
-            message.sent_ms,
-            message.visible_ms,
-            message.group,
-            message.sequence,
-            self._leases.get(message.address),
-        )
+            yield [Stored.from_message(held[one], self._leases.get(one)) for one in page if one in held]
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()

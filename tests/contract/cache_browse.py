@@ -125,10 +125,10 @@ class BrowseRules:
 
         assert sorted(await all_of(standard, State.READY, 4)) == [*range(31, 61), 102]
 
-    async def test_bare_page_may_leave_contents_out_and_nothing_else(self, bench: CacheBench) -> None:
+    async def test_page_may_leave_contents_out_and_nothing_else(self, bench: CacheBench) -> None:
         await bench.put(1, group="a")
 
-        (entry,) = (await bench.cache.browse(bench.shard, State.READY, None, 10, is_bare=True)).entries
+        (entry,) = (await bench.cache.browse(bench.shard, State.READY, None, 10)).entries
 
         assert (entry.address, entry.group, entry.state) == (1, "a", State.READY)
 

@@ -98,3 +98,8 @@ async def held(store: Store, queue: Queue) -> list[int]:
 
 def addresses_of(messages: list[Message]) -> list[int]:
     return [message.address for message in messages]
+
+
+def described(messages):
+    """The messages as `head` and `describe` return them."""
+    return list(map(Stored.from_message, messages))

@@ -10,7 +10,7 @@ from cqs.errors import StoreUnavailable
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.testing.clock import ManualClock
-from tests.contract.store_home import Home, Maker, Store, addresses_of, held, lease_of, scanned, stored_of
+from tests.contract.store_home import Home, Maker, Store, addresses_of, described, held, lease_of, scanned, stored_of
 
 TEXTS = ["", "x", "a\tb\nc\rd", "é", "日本語", "\U0001f980" * 3, "\ufffd", '{"a": "b"}', "x" * 20_000]
 
@@ -198,8 +198,23 @@ class StoreContract:
         await store.append(queue, messages[2:])
         await store.append(queue, messages[:2])
 
-        assert await store.head(queue, 0, 3) == messages[:3]
-        assert await store.head(queue, 0, 100) == messages
+        assert await store.head(queue, 0, 3) == described(messages[:3])
+        assert await store.head(queue, 0, 100) == described(messages)
+
+    async def test_heads_and_scans_begin_and_end_at_any_address(self, store, queue, make) -> None:
+        messages = make.messages(6)
+        await store.append(queue, messages)
+        start, end = messages[1].address + 1, messages[5].address
+
+        assert await store.head(queue, 0, 2, start) == described(messages[2:4])
+        assert [one async for page in store.scan(queue, start, end) for one in page] == described(messages[2:5])
+
+    async def test_describe_tells_of_the_messages_that_exist(self, store, queue, make) -> None:
+        first, deleted, last = messages = [make.message(group="g", sequence=n, visible_ms=n) for n in (1, 2, 3)]
+        await store.append(queue, messages)
+        await store.delete(queue, [deleted.address])
+
+        assert await store.describe(queue, addresses_of(messages)[::-1]) == described([last, first])
 
     async def test_every_message_is_in_exactly_one_row(self, store: Store, queue: Queue, make: Maker) -> None:
         messages = make.messages(5)
@@ -215,7 +230,7 @@ class StoreContract:
 
         occupied = await store.occupied(queue, range(store.rows))
 
-        assert [await store.head(queue, row, 1) for row in occupied] == [[message]]
+        assert [await store.head(queue, row, 1) for row in occupied] == [described([message])]
         assert await store.occupied(queue, []) == []
 
     async def test_new_addresses_are_above_the_highest_one(

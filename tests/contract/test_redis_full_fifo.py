@@ -9,12 +9,13 @@ import pytest
 import redis
 
 from cqs.errors import ServiceUnavailable
+from cqs.service.delete import delete
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
-BODY_BYTES = 200_000
+BODY_BYTES = 16_000
 BALLAST_BYTES = 16 << 20
 """So large that the memory of a connection is negligible."""
 
@@ -28,18 +29,20 @@ def own() -> Iterator[RedisProcess]:
 async def test_it_makes_room_for_what_a_full_redis_refused_and_hands_all_out_in_order(own: RedisProcess) -> None:
     async with nodes_on(own, count=1) as (node,):
         queue = await node.create("orders.fifo")
-        bodies = [f"{number}".ljust(BODY_BYTES) for number in range(10)]
-        for body in bodies[:9]:
+        bodies = [f"{number}".ljust(BODY_BYTES) for number in range(100)]
+        for body in bodies[:-1]:
             await node.send(queue, body)
         with redis.Redis(unix_socket_path=own.path) as admin:
-            admin.config_set("maxmemory", admin.info("memory")["used_memory"] - BODY_BYTES)
-        await node.send(queue, bodies[9])
+            admin.config_set("maxmemory", admin.info("memory")["used_memory"] - 10 * BODY_BYTES)
+        await node.send(queue, bodies[-1])
 
         got: list[str] = []
         async with asyncio.timeout(PATIENCE_S):
             while len(got) < len(bodies):
                 await node.engine.coherence.repair.step()
-                got += [delivery.message.body for delivery in await node.receive(queue)]
+                for delivery in await node.receive(queue):
+                    got.append(delivery.message.body)
+                    await delete(node.engine, queue, delivery.handle)
                 await node.engine.background.drain()
 
         assert got == bodies

@@ -20,11 +20,12 @@ from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import TRAIL_MS, LowWaterMarks
 from cqs.store.cassandra.messages import Messages
+from cqs.store.cassandra.scan import Scanner
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.write_batcher import WAIT_S_MAX, WriteBatcher
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra
-from tests.contract.store_home import Maker, held, lease_of
+from tests.contract.store_home import Maker, described, held, lease_of
 from tests.contract.test_store_cassandra_parts import Writer, turns, write
 from tests.contract.test_store_cassandra_scan import Cassandra
 from tests.needs import needs
@@ -61,7 +62,7 @@ class TestAhead(OnCassandra):
         await store.append(queue, [message])
 
         for node in (await home.open(), ahead):
-            assert await node.head(queue, 0, 10) == [message]
+            assert await node.head(queue, 0, 10) == described([message])
             assert await held(node, queue) == [message.address]
 
     async def test_it_reads_what_a_short_retention_keeps(
@@ -95,7 +96,7 @@ class Slow(Cassandra):
 
     async def read(self, statement: Statement, values: Sequence[Any], profile: str = PLAIN) -> list[tuple[Any, ...]]:
         found = await super().read(statement, values, profile)
-        if statement is cql.HEAD_MESSAGES:
+        if statement is cql.SCAN_MESSAGES:
             self._clock.advance_ms(2 * MINUTE_MS)
         return found
 
@@ -108,7 +109,7 @@ async def test_a_read_that_takes_long_moves_no_mark_past_what_was_sent_meanwhile
     messages = Messages(session, WriteBatcher(session.write), marks, clock)
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=began_ms - HOUR_MS, modified_ms=1)
 
-    assert await messages.head(queue, 0, 10) == []
+    assert await Scanner(session, messages, marks, clock, 1).read_head(queue, 0, 10, 0) == []
     await marks.rest()
 
     assert marks.floor(queue, 0) == at_of_ms(began_ms - TRAIL_MS)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from cqs.queue import Queue
@@ -40,6 +42,29 @@ class TestLivingLeases(OnCassandra):
 
         assert await scanned(other, queue) == [stored_of(message, lease)]
         assert await other.leases(queue, [message.address, make.address()]) == [lease, None]
+
+    @pytest.mark.parametrize("every", [1, 3, 1_000])
+    async def test_a_scan_reads_leases_in_proportion_to_the_messages_that_are_left(
+        self, store, queue, make, clock, every
+    ) -> None:
+        messages = make.messages(3_000)
+        leases = [lease_of(one, until_ms=clock.now_ms() + 30 * MINUTE_MS) for one in messages]
+        await store.append(queue, messages[::every])
+        await store.lease(queue, leases)
+        rows, read = [], store.session.read
+
+        async def count(*arguments):
+            rows.extend(found := await read(*arguments))
+            return found
+
+        with patch.object(store.session, "read", count):
+            assert await scanned(store, queue) == list(map(stored_of, messages[::every], leases[::every]))
+            assert len(rows) < 100 + 6 * len(messages[::every])
+            await store.delete(queue, [one.address for one in messages[::every]])
+            await store.swept()
+            rows.clear()
+            assert await scanned(store, queue) == []
+            assert len(rows) < 5
 
     async def test_the_newest_receive_counts_however_far_its_end_lies(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock, home: CassandraHome

@@ -15,7 +15,7 @@ from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.low_water import FULL_MINUTES, LATE_KEPT_MS, MINUTE_MS, RELOAD_MS, TRAIL_MS
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra, ask
-from tests.contract.store_home import Maker, addresses_of, held, moved
+from tests.contract.store_home import Maker, addresses_of, described, held, moved
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -47,7 +47,7 @@ class TestTombstones(OnCassandra):
         cold = await home.open()
 
         assert await cold.occupied(queue, [0]) == [0]
-        assert await cold.head(queue, 0, 10) == [first, *last]
+        assert await cold.head(queue, 0, 10) == described([first, *last])
         assert await held(cold, queue) == addresses_of([first, *last])
         assert await cold.occupied(queue, range(100)) == [0]
 
@@ -101,7 +101,7 @@ class TestMarks(OnCassandra):
         await cold.marks.load(queue)
 
         assert cold.marks.floor(queue, 0) == at_of_ms(clock.now_ms() - TRAIL_MS)
-        assert await cold.head(queue, 0, 10) == [kept]
+        assert await cold.head(queue, 0, 10) == described([kept])
 
     async def test_many_deletes_move_the_mark_without_anybody_reading(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
@@ -127,7 +127,7 @@ class TestMarks(OnCassandra):
         await store.marks.advance(queue, 0)
 
         assert store.marks.floor(queue, 0) == ids.key_of(oldest.address)
-        assert await store.head(queue, 0, 10) == [oldest]
+        assert await store.head(queue, 0, 10) == described([oldest])
 
     async def test_a_cold_start_begins_where_retention_ends(
         self, store: CassandraStore, queue: Queue, clock: ManualClock
@@ -156,7 +156,7 @@ class TestLateArrivals(OnCassandra):
         cold = await home.open()
 
         for node in (store, cold):
-            assert await node.head(queue, 0, 10) == [late, young]
+            assert await node.head(queue, 0, 10) == described([late, young])
             assert await held(node, queue) == addresses_of([late, young])
             assert await node.occupied(queue, [0, 1]) == [0]
 
@@ -171,7 +171,7 @@ class TestLateArrivals(OnCassandra):
         await store.append(queue, [late])
         clock.advance_ms(RELOAD_MS)
 
-        assert await other.head(queue, 0, 10) == [late]
+        assert await other.head(queue, 0, 10) == described([late])
 
     async def test_a_moved_message_with_an_old_address_is_found(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
@@ -185,7 +185,7 @@ class TestLateArrivals(OnCassandra):
 
         await store.move(queue, target, [move])
 
-        assert await store.head(target, 0, 10) == [move.message]
+        assert await store.head(target, 0, 10) == described([move.message])
 
     async def test_a_deleted_late_arrival_is_no_longer_looked_for_after_a_while(
         self, store: CassandraStore, queue: Queue, clock: ManualClock, home: CassandraHome, late: Message

@@ -23,7 +23,7 @@ from cqs.store.interface import Wanted
 from cqs.testing.clock import ManualClock
 from tests.collector import collector_off, gone
 from tests.contract.cassandra_home import CassandraHome, OnCassandra, ask
-from tests.contract.store_home import Maker, addresses_of, held, purged
+from tests.contract.store_home import Maker, addresses_of, described, held, purged
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -131,7 +131,11 @@ class TestBatches(OnCassandra):
         assert await store.read(queue, addresses_of(spread)) == spread[:50]
         assert sorted(await held(store, queue)) == addresses_of(spread[:50])
         assert await store.occupied(queue, range(100)) == list(range(50))
-        assert [await store.head(queue, row, 5) for row in (0, 49, 50)] == [[spread[0]], [spread[49]], []]
+        assert [await store.head(queue, row, 5) for row in (0, 49, 50)] == [
+            described(spread[:1]),
+            described(spread[49:50]),
+            [],
+        ]
 
 
 class TestDamageAndPurge(OnCassandra):
@@ -146,9 +150,8 @@ class TestDamageAndPurge(OnCassandra):
 
         with capture_logs() as logs:
             read = await store.read(queue, addresses_of(messages))
-            head = await store.head(queue, 0, 10)
 
-        assert read == head == [first, last]
+        assert read == [first, last]
         assert {log["event"] for log in logs} == {"damaged_message"}
         assert logs[0]["message"] == damaged.message_id
 

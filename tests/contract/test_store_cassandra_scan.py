@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
@@ -10,6 +11,7 @@ from unittest.mock import patch
 
 import pytest
 
+from cqs import ids
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
@@ -21,7 +23,8 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.leases import Leases
 from cqs.store.cassandra.low_water import FULL_MINUTES, MINUTE_MS, LowWaterMarks
 from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.scan import OCCUPIED_AT_ONCE, scan
+from cqs.store.cassandra.range_read import RangeRead
+from cqs.store.cassandra.scan import OCCUPIED_AT_ONCE, Scanner
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
@@ -52,7 +55,8 @@ class Cassandra:
             self.started_at = start_at
             if self.unreadable.intersection(rows):
                 raise TooMuchToRead("tombstones")
-            return [(row,) for row in rows if any(at >= start_at for at in self.messages.get(row, ()))]
+            found = {row: [at for at in self.messages.get(row, ()) if at >= start_at] for row in rows}
+            return [(row, ats[0]) for row, ats in found.items() if ats]
         if statement is cql.SCAN_MESSAGES:
             _, row, at, _, before, limit = values
             found = [one for one in self.messages.get(row, ()) if at < one < before]
@@ -70,7 +74,7 @@ class Cassandra:
 
 
 def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Callable[[], Awaitable[list[int]]]:
-    """One node's scans of a queue; each returns the addresses that it finds, sorted."""
+    """One node's scans of a queue; each returns the addresses that it finds."""
     session = cast(Session, cassandra)
     time = EarlierClock(session, clock)
     marks = LowWaterMarks(session, clock, time)
@@ -79,10 +83,11 @@ def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Calla
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 9_000_000, modified_ms=1)
 
     async def run() -> list[int]:
-        pages = scan(messages, leases, marks, queue, ROWS, is_deep=is_deep)
+        rows = Scanner(session, messages, marks, clock, ROWS)
+        pages = rows.scan_deep(queue, ids.END) if is_deep else leases.join(queue, rows.scan(queue, 0, ids.END))
         found = [one.address async for page in pages for one in page]
         await marks.rest()
-        return sorted(found)
+        return found
 
     return run
 
@@ -104,7 +109,6 @@ async def test_an_empty_queue_costs_a_few_queries_and_no_writes(is_deep: bool) -
     assert cassandra.asked == {
         cql.READ_NOW: 1,
         cql.READ_MARKS: 1,
-        cql.LEASE_MINUTES: 1,
         cql.OCCUPIED_ROWS: ROWS // OCCUPIED_AT_ONCE,
     }
 
@@ -184,7 +188,15 @@ async def test_a_deep_scan_that_fails_leaves_its_range_to_the_next() -> None:
     cassandra = Cassandra(messages)
     deep_scan = scanner(cassandra, clock, is_deep=True)
 
-    with patch.object(Leases, "received", side_effect=StoreUnavailable()), pytest.raises(StoreUnavailable):
+    with patch.object(RangeRead, "next", side_effect=StoreUnavailable()), pytest.raises(StoreUnavailable):
         await deep_scan()
 
     assert await deep_scan() == addresses(messages)
+
+
+async def test_rows_of_any_length_are_merged_in_address_order() -> None:
+    clock, rng = ManualClock(), random.Random(1)
+    times = range(clock.now_ms() - 20_000, clock.now_ms())
+    messages = {row: rng.sample(times, rng.choice((0, 1, 32, 96, 700))) for row in range(ROWS)}
+
+    assert await scanned(Cassandra(messages), clock) == addresses(messages)

@@ -60,9 +60,11 @@ class Replica(MemoryStore):
         self._insert(queue, messages)
         self._confirmed |= {one.address for one in messages} - self.fenced
 
-    async def head(self, queue, row, limit):
+    async def head(self, queue, row, limit, start=0):
         held = self._messages.get(queue.storage_id, {})
-        return [held[address] for address in sorted(held) if ids.row_of(address) == row][:limit]
+        return [Stored.from_message(held[one]) for one in sorted(held) if ids.row_of(one) == row and one >= start][
+            :limit
+        ]
 
     async def occupied(self, queue, rows):
         return sorted({ids.row_of(address) for address in self._messages.get(queue.storage_id, {})} & set(rows))
@@ -79,7 +81,7 @@ class Replica(MemoryStore):
 
     def read_row(self, queue: Queue, row: int, leases: dict[int, Lease]) -> list[Stored]:
         messages = finish(self.head(queue, row, None))
-        return [replace(self._stored(one), lease=leases.get(one.address)) for one in messages]
+        return [replace(one, lease=leases.get(one.address)) for one in messages]
 
     def decide_claims(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, clock: Clock, write):
         """By the caller's clock. None: one of the ids is left to the node that has claimed it."""
@@ -96,7 +98,9 @@ class Replica(MemoryStore):
         for key, wish in zip(keys, wanted, strict=True):
             row = self._claim_rows.get(key) if wish.dedup_id else None
             if row is None or row.expires_ms <= now_ms or row.address in self.fenced:
-                sequence = max(self._sequences[queue.shard_uid] + 1, now_ms << SEQUENCE_MS_SHIFT)
+                sequence = max(
+                    self._sequences[queue.shard_uid] + 1, max(now_ms, ids.ms_of(wish.address)) << SEQUENCE_MS_SHIFT
+                )
                 row = _ClaimRow(now_ms, wish.address, sequence, now_ms + window_ms)
                 write(Replica.put_claim, queue, key, row)
             is_new = row.address == wish.address and row.address not in self._confirmed

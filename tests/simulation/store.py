@@ -11,6 +11,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
@@ -25,7 +26,7 @@ TIMEOUT_S, TORN_S_MAX, POLL_S = 2.0, 8.0, 0.1
 READS = {
     "read", "filter_stored", "head", "occupied", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
     "dropped_ms", "move_tasks", "now_ms", "is_reached", "nodes", "home", "dirty_marks", "read_announcements",
-    "highest_address", "read_server_list", "activity_marks", "home_everywhere",
+    "highest_address", "read_server_list", "activity_marks", "home_everywhere", "describe",
 }  # fmt: skip
 CONDITIONAL = {"claim", "release", "create", "save", "drop", "lead", "resign", "take_home", "replace_server_list"}
 """These take effect before they fail, or never."""
@@ -180,14 +181,15 @@ class SimulatedStore:
                 await self.delete(source, [move.old_address for move in leaving])
         return arrived
 
-    async def scan(self, queue):
+    async def scan(self, queue, start=0, end=ids.END, *, has_leases=True):
         """Reads the leases first, and then row by row."""
-        leases = {}
+        leases, found = {}, []
         await self._call("scan", (queue,), lambda: leases.update(self._replica.copy_leases()))
         for row in await self.occupied(queue, range(self.rows)):
-            found = await self._call("scan", (queue, row), partial(self._replica.read_row, queue, row, leases))
-            for start in range(0, len(found), SCAN_PAGE):
-                yield found[start : start + SCAN_PAGE]
+            found += await self._call("scan", (queue, row), partial(self._replica.read_row, queue, row, leases))
+        found = sorted((one for one in found if start <= one.address < end), key=lambda one: one.address)
+        for first in range(0, len(found), SCAN_PAGE):
+            yield found[first : first + SCAN_PAGE]
 
     async def lease(self, queue, leases) -> None:
         self._buffers.overtake(queue.storage_id, leases)

@@ -145,7 +145,7 @@ class MemoryCache:
         held = self._shards.get(shard)
         return Page([], None) if held is None else await held.peek(state, after, limit)
 
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
+    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         """In address order, like `peek`: scanning memory is fast, and one look at everything beats several."""
         return await self.peek(shard, state, after, limit)
 

@@ -58,6 +58,8 @@ SLOTS = 256
 ENTRIES_MAX, FIFO_MAX = 500, 100
 """Maximum number of messages per script. Larger puts, fills, lookups and (FIFO) reveals are split into several scripts,
 so that none blocks the server for long."""
+CONTENT_BYTES_MAX = 16_384
+"""Larger messages are read from the store, so that the number of messages also bounds a script's bytes."""
 LOOKS_MAX = 100
 _OUTCOME = {b"done": Outcome.DONE, b"gone": Outcome.GONE, b"stale": Outcome.STALE}
 _EPOCH_BITS = 53
@@ -222,8 +224,8 @@ class RedisCache:
 
         return await peek_page(scan, look, state, after, limit)
 
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int, is_bare: bool = False) -> Page:
-        words = (*inspection.decode_cursor(after), min(limit, BROWSED_MAX), int(not is_bare))
+    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
+        words = (*inspection.decode_cursor(after), min(limit, BROWSED_MAX))
         return inspection.decode_page(await self._run(_BROWSE, shard, state, *words))
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
@@ -285,8 +287,9 @@ class RedisCache:
     def _entry_words(self, shard: Shard, entries: Iterable[Entry]) -> list[bytes]:
         words: list[bytes] = []
         for entry in entries:
-            content = b"" if entry.message is None else codec.encode_message(entry.message)
-            if content and not self.server.has_room(len(content)):
+            message = entry.message
+            content = codec.encode_message(message) if message and len(message.body) < CONTENT_BYTES_MAX else b""
+            if content and (len(content) > CONTENT_BYTES_MAX or not self.server.has_room(len(content))):
                 content = b""
             words += codec.encode_entry(entry, is_fifo=shard.is_fifo, content=content)
         return words

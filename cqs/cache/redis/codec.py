@@ -137,7 +137,7 @@ def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
     """An entry, from the answer of `lookup.lua`."""
     if not found:
         return None
-    meta, lease, due, content = found
+    meta, lease, due = found
     assert meta is not None
     sent, sequence, group = meta.split(b" ", 2)
     entry = Entry(
@@ -145,7 +145,6 @@ def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
         sent_ms=int(sent),
         sequence=int(sequence),
         group=group.decode() if group else None,
-        message=decode_message(address, content) if content is not None else None,
     )
     ends = 0
     if lease is not None:

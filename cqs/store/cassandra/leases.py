@@ -25,29 +25,31 @@ and refilled more than a few minutes after those leases expired.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from bisect import bisect_left
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from cqs import ids
 from cqs.clock import Clock
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import INCARNATION_MASK, by_row, join_address, remaining_ttl_s, split_address
+from cqs.store.cassandra.addresses import by_row, join_address, remaining_ttl_s, split_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
-from cqs.store.interface import Lease
+from cqs.store.interface import Lease, Stored
 from cqs.util.aio import run_concurrently
 
 MINUTE_MS = 60_000
 LEASE_KEPT_MS = 600_000
 LOOK_BACK_MINUTES = 3
 PRUNE_EVERY = 16
-READ_ROWS = 5_000
+RANGE_ROWS_MIN = 16
+RANGES_AT_ONCE = 16
 FIND_AT_ONCE = 100
 READS_AT_ONCE = 500
 """Leases of 12 hours are spread over 720 minutes."""
@@ -71,6 +73,32 @@ def keep_newest(newest: Newest, seen: Iterable[Seen]) -> None:
         known = newest.get(one.lease.address)
         if known is None or known[:2] < one[:2]:
             newest[one.lease.address] = one
+
+
+class _LeaseCursor:
+    """Moves along one partition. `read(address, number, limit)` returns its rows after that lease, in order."""
+
+    def __init__(self, read: Callable[[int, int, int], Awaitable[list[Seen]]]) -> None:
+        self._read = read
+        self.next = 0
+        """No lease lies between the addresses collected so far and this one."""
+
+    async def collect(self, addresses: Sequence[int], newest: Newest) -> None:
+        """Adds the leases of these addresses, which are sorted and above all earlier ones. Each read begins at a wanted
+        address, and is longer the more of the last one was wanted."""
+        wanted, number, limit = set(addresses), -1, RANGE_ROWS_MIN
+        while self.next <= addresses[-1]:
+            address = addresses[bisect_left(addresses, self.next)]
+            found = await self._read(address, number if address == self.next else -1, limit)
+            hits = [one for one in found if one.lease.address in wanted and None not in astuple(one.lease)]
+            keep_newest(newest, hits)
+            if beyond := [one.lease.address for one in found if one.lease.address > addresses[-1]]:
+                self.next = beyond[0]
+            elif len(found) < limit:
+                self.next = ids.END
+            else:
+                self.next, number = found[-1].lease.address, found[-1].number
+                limit = RANGE_ROWS_MIN + min(4 * len(hits), len(addresses))
 
 
 class Leases:
@@ -136,30 +164,30 @@ class Leases:
                 lane.append(Write(cql.PRUNE_RECEIVES, (*key, one.receive_number)))
         await together([self._partitions.write((storage_id, row), lane) for row, lane in rows.items()])
 
-    async def living(self, queue: Queue) -> Newest:
-        """The newest leases of all unexpired minutes, including those of deleted messages."""
-        newest: Newest = {}
-        for minute in await self._minutes(queue):
-            after = (-1, -1, -1)
-            while True:
-                values = (queue.storage_id, minute, *after, READ_ROWS)
-                found = await self._session.read(cql.READ_LEASES, values)
-                keep_newest(newest, map(_from_lease, whole(found)))
-                if len(found) < READ_ROWS:
-                    break
-                after = (found[-1][0], found[-1][1], found[-1][2])
-        return newest
+    async def join(self, queue: Queue, pages: AsyncIterator[list[Stored]]) -> AsyncIterator[list[Stored]]:
+        """Adds the newest leases to pages in address order. The rows that it reads are in proportion to the messages,
+        however many leases of deleted messages lie between them."""
+        minutes: list[_LeaseCursor] | None = None
+        rows: dict[int, _LeaseCursor] = {}
+        async for page in pages:
+            if minutes is None:
+                minutes = [_LeaseCursor(partial(self._read_minute, queue, one)) for one in await self._minutes(queue)]
+            addresses, newest = [one.address for one in page], Newest()
+            reads = [partial(minute.collect, addresses, newest) for minute in minutes if minute.next <= addresses[-1]]
+            for row, some in by_row(addresses).items():
+                cursor = rows.setdefault(row, _LeaseCursor(partial(self._read_receives, queue, row)))
+                if cursor.next <= some[-1]:
+                    reads.append(partial(cursor.collect, some, newest))
+            await run_concurrently(reads, RANGES_AT_ONCE)
+            yield [replace(one, lease=newest[one.address].lease) if one.address in newest else one for one in page]
 
-    async def received(self, queue: Queue, row: int, first: int, last: int, newest: Newest) -> None:
-        """Adds the receives of the row's messages from address `first` to `last`."""
-        after = (ids.key_of(first), (first & INCARNATION_MASK) - 1, 0)
-        while True:
-            values = (queue.storage_id, row, *after, ids.key_of(last), READ_ROWS)
-            found = await self._session.read(cql.SCAN_RECEIVES, values)
-            keep_newest(newest, [_from_receive(row, columns) for columns in whole(found)])
-            if len(found) < READ_ROWS:
-                return
-            after = (found[-1][0], found[-1][1], found[-1][2])
+    async def _read_minute(self, queue: Queue, minute: int, address: int, number: int, limit: int) -> list[Seen]:
+        values = (queue.storage_id, minute, ids.key_of(address), ids.tail_of(address), number, limit)
+        return list(map(_from_lease, await self._session.read(cql.READ_LEASES, values)))
+
+    async def _read_receives(self, queue: Queue, row: int, address: int, number: int, limit: int) -> list[Seen]:
+        values = (queue.storage_id, row, *split_address(address), number, limit)
+        return [_from_receive(row, columns) for columns in await self._session.read(cql.SCAN_RECEIVES, values)]
 
     async def find(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         """The newest lease of each, in order."""

@@ -1,4 +1,4 @@
-"""Messages in their rows: added, removed, read by address, read from a row's beginning.
+"""Messages in their rows: added, removed, and read by address.
 
 Reads by address need no mark: each is one seek. A message with a wrong checksum is left out and logged: it is never
 delivered, and its neighbours are not affected.
@@ -7,7 +7,7 @@ delivered, and its neighbours are not affected.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 
 import structlog
 
@@ -15,7 +15,6 @@ from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
-from cqs.queue import Queue
 from cqs.store import rows
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import (
@@ -27,15 +26,11 @@ from cqs.store.cassandra.addresses import (
 )
 from cqs.store.cassandra.body_reader import BodyReader
 from cqs.store.cassandra.driver.connect import PLAIN
-from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import DeepStart, LowWaterMarks
-from cqs.store.cassandra.range_read import RangeRead
+from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
-
-Page = list[tuple[int, Row]]
-"""Addresses and columns."""
+from cqs.store.interface import Stored
 
 LANE_MS = 32
 """Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
@@ -115,9 +110,10 @@ class Messages:
         """Which of them have been stored, even if they have been deleted since."""
         return set(await self._at(cql.FIND_CONFIRMATIONS, storage_id, addresses, READ_PLACES_MAX))
 
-    async def stored(self, storage_id: int, addresses: Sequence[int]) -> dict[int, Row]:
-        """Those that exist, without bodies, as for a scan."""
-        return await self._at(cql.FIND_STORED, storage_id, addresses, READ_PLACES_MAX)
+    async def describe(self, storage_id: int, addresses: Sequence[int]) -> list[Stored]:
+        """Those that exist, in the requested order, without contents and leases."""
+        found = await self._at(cql.FIND_STORED, storage_id, addresses, READ_PLACES_MAX)
+        return [to_stored(address, found[address]) for address in addresses if address in found]
 
     async def _at(
         self, statement: Statement, storage_id: int, addresses: Sequence[int], at_once: int
@@ -137,77 +133,16 @@ class Messages:
             for columns in answer
         }
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
-        """The oldest messages of the row."""
-        await self._marks.load(queue)
-        storage_id = queue.storage_id
-        found = {message.address: message for message in await self._late_messages(queue, row)}
-        walk, limit_at = self._walk(cql.HEAD_MESSAGES, queue, row), self._marks.limit()
-        first_at: int | None = None
-        living = 0
-        while not walk.is_over and living < limit:
-            for columns in await walk.next(limit - living):
-                first_at = columns[0] if first_at is None else first_at
-                address = join_address(row, columns[0], columns[1])
-                message = _decode(storage_id, address, columns)
-                if message is not None:
-                    found[address] = message
-                    living += 1
-        self._marks.learn(queue, row, first_at, limit_at)
-        return [found[address] for address in sorted(found)[:limit]]
-
-    async def _late_messages(self, queue: Queue, row: int) -> list[Message]:
-        late = self._marks.late(queue, row)
-        if not late:
-            return []
-        messages = await self.read(queue.storage_id, late)
-        self._marks.miss_late(queue, row, list(set(late) - {message.address for message in messages}))
-        return messages
-
-    async def pages(self, queue: Queue, row: int, limit: int, deep: DeepStart | None = None) -> AsyncIterator[Page]:
-        """The row's messages without bodies, in order, with their addresses. `deep`: from there, whatever the mark
-        says."""
-        late = await self.stored(queue.storage_id, self._marks.late(queue, row)) if deep is None else {}
-        walk, limit_at = self._walk(cql.SCAN_MESSAGES, queue, row, deep), self._marks.limit()
-        first_at: int | None = None
-        is_first = True
-        while not walk.is_over:
-            columns = await walk.next(limit)
-            if columns and first_at is None:
-                first_at = columns[0][0]
-            page = {join_address(row, one[0], one[1]): one for one in columns}
-            if is_first:
-                page = dict(sorted({**late, **page}.items()))
-                is_first = False
-            if page:
-                yield list(page.items())
-        if deep is None:
-            self._marks.learn(queue, row, first_at, limit_at)
-
-    def _walk(self, statement: Statement, queue: Queue, row: int, deep: DeepStart | None = None) -> RangeRead:
-        start_at = self._marks.floor(queue, row) if deep is None else deep.rows.get(row, deep.at)
-        return RangeRead(self._session, self._clock, statement, queue.storage_id, row, start_at=start_at)
-
-    async def occupied(self, queue: Queue, wanted: Sequence[int], deep: DeepStart | None = None) -> list[int]:
-        """Those of the rows that may hold messages, by one query; in the worst case all. `deep`: see `pages`."""
-        if not wanted:
-            return []
-        await self._marks.load(queue)
-        if deep is None:
-            start_at = min(self._marks.floor(queue, row) for row in wanted)
-            earlier = [row for row in wanted if self._marks.late(queue, row)]
-        else:
-            start_at, earlier = deep.at, [row for row in wanted if row in deep.rows]
-        try:
-            found = await self._session.read(cql.OCCUPIED_ROWS, (queue.storage_id, list(wanted), start_at))
-        except TooMuchToRead:
-            return list(wanted)
-        return sorted({*earlier, *[columns[0] for columns in found]})
-
     async def drop(self, storage_id: int, row: int, stamp: int) -> None:
         """Deletes a whole partition."""
         values = (stamp, storage_id, row)
         await self._session.write([Write(cql.DROP_MESSAGES, values), Write(cql.DROP_RECEIVES, values)])
+
+
+def to_stored(address: int, columns: Row) -> Stored:
+    _, _, sent_ms, visible_ms, group, sequence = columns
+    sent_ms = ids.ms_of(address) if sent_ms is None else sent_ms
+    return Stored(address, sent_ms, visible_ms or 0, group, sequence or 0, None)
 
 
 def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:

@@ -1,79 +1,160 @@
-"""All messages of a queue with their leases, rows in parallel, ids and times only.
+"""Reads a queue's rows in order, without contents: the head of one row, or all rows merged by address.
 
-    100 rows ──25 a query──► those that hold something ──8 at a time──► pages
+    100 rows ──25 a query──► where each begins ──► a page of the 8 that are furthest behind ──► what no row can precede
 
-Most rows of most queues are empty, and with one query per row the first use of an empty queue would cost a hundred.
-SCAN_AT_ONCE rows are read at the same time, a page of each; the pages of a row come in order, rows in any order. Bodies
-are never read here: a fill needs to know what there is, and should not read a megabyte per message to find out.
+Most rows of most queues are empty, and with one query per row the first use of an empty queue would cost a hundred. A
+scan holds at most two pages of each row.
+
+Cassandra passes over the bodies on its disk even if they are not selected. So a row's pages begin small, and grow only
+while they come quickly.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from bisect import bisect_left
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
 
 from cqs import ids
+from cqs.clock import Clock
 from cqs.queue import Queue
-from cqs.store.cassandra.leases import Leases, Newest
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.addresses import join_address
+from cqs.store.cassandra.driver.errors import TooMuchToRead
+from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LowWaterMarks
-from cqs.store.cassandra.messages import Messages, Page
-from cqs.store.cassandra.statements import Row
+from cqs.store.cassandra.messages import Messages, to_stored
+from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.interface import Stored
 
 OCCUPIED_AT_ONCE = 25
 """Rows per query: a query meets the tombstones of all of its rows."""
 SCAN_AT_ONCE = 8
 SCAN_PAGE = 1_000
+ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 256
+QUICK_S = 0.25
+_ADDRESS = attrgetter("address")
 
 
-async def scan(
-    messages: Messages, leases: Leases, marks: LowWaterMarks, queue: Queue, rows: int, *, is_deep: bool = False
-) -> AsyncIterator[list[Stored]]:
-    """Pages of at most about SCAN_PAGE messages, none of them empty. `is_deep`: see low_water.py. Raises
-    StoreUnavailable."""
-    await marks.load(queue, is_fresh=True)
-    deep = marks.deep_start(queue) if is_deep else None
-    firsts: dict[int, int] = {}
-    newest = await leases.living(queue)
-    asked = [range(start, min(start + OCCUPIED_AT_ONCE, rows)) for start in range(0, rows, OCCUPIED_AT_ONCE)]
-    occupied = await asyncio.gather(*(messages.occupied(queue, some, deep) for some in asked))
-    waiting = iter([row for some in occupied for row in some])
-    active: dict[int, AsyncIterator[Page]] = {}
-    while True:
-        while len(active) < SCAN_AT_ONCE and (row := next(waiting, None)) is not None:
-            active[row] = messages.pages(queue, row, SCAN_PAGE, deep)
-        if not active:
-            break
-        pages = await asyncio.gather(*[_next(leases, queue, row, pages, newest) for row, pages in active.items()])
-        for row, page in zip(list(active), pages, strict=True):
-            if page:
-                firsts.setdefault(row, ids.key_of(page[0].address))
-                yield page
-            else:
-                del active[row]
-    if deep is not None:
-        marks.learn_deep(queue, deep, firsts)
+@dataclass(slots=True)
+class _RowCursor:
+    """All of the row's messages below the address `read_to` have been read; `unused` have not been passed on yet."""
+
+    pages: AsyncIterator[tuple[list[Stored], int]]
+    read_to: int
+    unused: list[Stored] = field(default_factory=list)
+
+    async def advance(self) -> None:
+        page, self.read_to = await anext(self.pages)
+        self.unused += page
+        if self.read_to == ids.END:
+            await anext(self.pages, None)
+
+    def pop_below(self, address: int) -> list[Stored]:
+        count = bisect_left(self.unused, address, key=_ADDRESS)
+        below, self.unused = self.unused[:count], self.unused[count:]
+        return below
 
 
-async def _next(leases: Leases, queue: Queue, row: int, pages: AsyncIterator[Page], newest: Newest) -> list[Stored]:
-    page = await anext(pages, None)
-    if not page:
-        return []
-    await leases.received(queue, row, page[0][0], page[-1][0], newest)
-    stored = [_stored(address, columns, newest) for address, columns in page]
-    for address, _ in page:
-        newest.pop(address, None)
-    return stored
+@dataclass(eq=False)
+class Scanner:
+    """With a `start` of 0, rows are read from their low-water marks. Methods raise StoreUnavailable."""
+
+    session: Session
+    messages: Messages
+    marks: LowWaterMarks
+    clock: Clock
+    rows: int
+
+    async def read_head(self, queue: Queue, row: int, limit: int, start: int) -> list[Stored]:
+        await self.marks.load(queue)
+        found: list[Stored] = []
+        async for page, _ in self._read_row(queue, row, start, limit):
+            found += page
+            if len(found) >= limit:
+                break
+        return found[:limit]
+
+    async def list_occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
+        """Those of the rows that may hold messages, by one query; in the worst case all."""
+        await self.marks.load(queue)
+        return sorted(await self._find_beginnings(queue, rows, 0)) if rows else []
+
+    async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
+        """Pages of at most SCAN_PAGE messages, none of them empty."""
+        if not start:
+            await self.marks.load(queue, is_fresh=True)
+        async for page in _merge(list((await self._open_rows(queue, start)).values()), end):
+            yield page
+
+    async def scan_deep(self, queue: Queue, end: int) -> AsyncIterator[list[Stored]]:
+        """As `scan`, from where low_water.py has a deep scan start."""
+        await self.marks.load(queue, is_fresh=True)
+        deep = self.marks.deep_start(queue)
+        cursors = await self._open_rows(queue, ids.pack(deep.at, 0))
+        for row, at in deep.rows.items():
+            cursors[row] = _RowCursor(self._read_row(queue, row, ids.pack(at, 0)), ids.pack(at, 0))
+        firsts: dict[int, int] = {}
+        async for page in _merge(list(cursors.values()), end):
+            for one in page:
+                firsts.setdefault(ids.row_of(one.address), ids.key_of(one.address))
+            yield page
+        unread = dict.fromkeys(range(self.rows), ids.key_of(end)) if end < ids.END else {}
+        self.marks.learn_deep(queue, deep, unread | firsts)
+
+    async def _open_rows(self, queue: Queue, start: int) -> dict[int, _RowCursor]:
+        rows = range(self.rows)
+        parts = [rows[first : first + OCCUPIED_AT_ONCE] for first in rows[::OCCUPIED_AT_ONCE]]
+        found = await asyncio.gather(*(self._find_beginnings(queue, part, start) for part in parts))
+        return {row: _RowCursor(self._read_row(queue, row, start), at) for part in found for row, at in part.items()}
+
+    async def _find_beginnings(self, queue: Queue, rows: Sequence[int], start: int) -> dict[int, int]:
+        """For each row that may hold messages, an address that none of them is below."""
+        start_at = ids.key_of(start) if start else min(self.marks.floor(queue, row) for row in rows)
+        try:
+            found = await self.session.read(cql.OCCUPIED_ROWS, (queue.storage_id, list(rows), start_at))
+        except TooMuchToRead:
+            return dict.fromkeys(rows, start)
+        late = {} if start else {row: 0 for row in rows if self.marks.late(queue, row)}
+        return {row: ids.pack(at, 0) for row, at in found} | late
+
+    async def _read_row(
+        self, queue: Queue, row: int, start: int, page_max: int = ROW_PAGE_MAX
+    ) -> AsyncIterator[tuple[list[Stored], int]]:
+        """Pages, each with the address below which the row has been read; only the last one may be empty."""
+        start_at = ids.key_of(start) if start else self.marks.floor(queue, row)
+        walk = RangeRead(self.session, self.clock, cql.SCAN_MESSAGES, queue.storage_id, row, start_at=start_at)
+        is_at_mark, limit_at, size = not start, self.marks.limit(), ROW_PAGE_MIN
+        if is_at_mark and (late := await self._read_late(queue, row)):
+            yield late, late[-1].address + 1
+        while not walk.is_over:
+            began_s = self.clock.monotonic_s()
+            found = await walk.next(size := min(size, page_max))
+            size = 2 * size if self.clock.monotonic_s() - began_s < QUICK_S else ROW_PAGE_MIN
+            if is_at_mark and (found or walk.is_over):
+                self.marks.learn(queue, row, found[0][0] if found else None, limit_at)
+                is_at_mark = False
+            page = [to_stored(at, one) for one in found if (at := join_address(row, one[0], one[1])) >= start]
+            if page or walk.is_over:
+                yield page, ids.END if walk.is_over else page[-1].address + 1
+
+    async def _read_late(self, queue: Queue, row: int) -> list[Stored]:
+        late = self.marks.late(queue, row)
+        found = await self.messages.describe(queue.storage_id, late) if late else []
+        self.marks.miss_late(queue, row, list(set(late).difference(map(_ADDRESS, found))))
+        return found
 
 
-def _stored(address: int, columns: Row, newest: Newest) -> Stored:
-    _, _, sent_ms, visible_ms, group, sequence = columns
-    seen = newest.get(address)
-    return Stored(
-        address,
-        ids.ms_of(address) if sent_ms is None else sent_ms,
-        visible_ms or 0,
-        group,
-        sequence or 0,
-        seen.lease if seen is not None else None,
-    )
+async def _merge(cursors: list[_RowCursor], end: int) -> AsyncIterator[list[Stored]]:
+    merged: list[Stored] = []
+    while behind := sorted((one for one in cursors if one.read_to < end), key=attrgetter("read_to")):
+        await asyncio.gather(*(one.advance() for one in behind[:SCAN_AT_ONCE] if len(one.unused) < ROW_PAGE_MAX))
+        certain = min(end, *(one.read_to for one in cursors))
+        merged += sorted((stored for one in cursors for stored in one.pop_below(certain)), key=_ADDRESS)
+        while len(merged) >= SCAN_PAGE:
+            yield merged[:SCAN_PAGE]
+            del merged[:SCAN_PAGE]
+    if merged:
+        yield merged

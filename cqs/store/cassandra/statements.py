@@ -64,10 +64,6 @@ FIND_STORED = _read(
     "SELECT at, incarnation, sent_ms, visible_ms, message_group, sequence FROM messages"
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) IN ?"
 )
-HEAD_MESSAGES = _read(
-    "SELECT at, incarnation, sent_ms, visible_ms, message_group, sequence, checksum, meta, body FROM messages"
-    " WHERE queue_id = ? AND row = ? AND (at, incarnation) > (?, ?) AND (at) < (?) LIMIT ?"
-)
 SCAN_MESSAGES = _read(
     "SELECT at, incarnation, sent_ms, visible_ms, message_group, sequence FROM messages"
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) > (?, ?) AND (at) < (?) LIMIT ?"
@@ -76,7 +72,7 @@ FIRST_MESSAGE = _read(
     "SELECT at, incarnation FROM messages"
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) > (?, ?) AND (at) < (?) LIMIT ?"
 )
-OCCUPIED_ROWS = _read("SELECT row FROM messages WHERE queue_id = ? AND row IN ? AND at >= ? PER PARTITION LIMIT 1")
+OCCUPIED_ROWS = _read("SELECT row, at FROM messages WHERE queue_id = ? AND row IN ? AND at >= ? PER PARTITION LIMIT 1")
 DROP_MESSAGES = _write("DELETE FROM messages USING TIMESTAMP ? WHERE queue_id = ? AND row = ?")
 
 INSERT_CONFIRMATION = _write(
@@ -135,7 +131,7 @@ PRUNE_RECEIVES = _write(
 )
 SCAN_RECEIVES = _read(
     "SELECT at, incarnation, number, hidden_until_ms, receive_count, first_receive_ms, WRITETIME(hidden_until_ms)"
-    " FROM receives WHERE queue_id = ? AND row = ? AND (at, incarnation, number) > (?, ?, ?) AND (at) <= (?) LIMIT ?"
+    " FROM receives WHERE queue_id = ? AND row = ? AND (at, incarnation, number) > (?, ?, ?) LIMIT ?"
 )
 FIND_RECEIVES = _read(
     "SELECT at, incarnation, number, hidden_until_ms, receive_count, first_receive_ms, WRITETIME(hidden_until_ms)"

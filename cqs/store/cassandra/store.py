@@ -30,7 +30,7 @@ from cqs.store.cassandra.leases import Leases
 from cqs.store.cassandra.low_water import LowWaterMarks
 from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.scan import scan
+from cqs.store.cassandra.scan import Scanner
 from cqs.store.cassandra.topics import Topics
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.group_commit import CLOSED
@@ -53,6 +53,7 @@ class CassandraStore:
         time = EarlierClock(self.session, clock)
         self.marks = LowWaterMarks(self.session, clock, time)
         self.messages = Messages(self.session, self.partitions, self.marks, clock)
+        self.scanner = Scanner(self.session, self.messages, self.marks, clock, options.rows)
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)
         self._soon = LeaseBuffers(self._write_leases)
@@ -173,23 +174,30 @@ class CassandraStore:
         self._check_open()
         return await self.messages.existing(queue.storage_id, addresses)
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
+    async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         self._check_open()
-        return await self.messages.head(queue, row, limit)
+        return await self.messages.describe(queue.storage_id, addresses)
+
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
+        self._check_open()
+        return await self.scanner.read_head(queue, row, limit, start)
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         self._check_open()
-        return await self.messages.occupied(queue, rows)
+        return await self.scanner.list_occupied(queue, rows)
 
-    def scan(self, queue: Queue) -> AsyncIterator[list[Stored]]:
+    def scan(
+        self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
+    ) -> AsyncIterator[list[Stored]]:
         self._check_open()
-        return scan(self.messages, self._leases, self.marks, queue, self.rows)
+        pages = self.scanner.scan(queue, start, end)
+        return self._leases.join(queue, pages) if has_leases else pages
 
-    def deep_scan(self, queue: Queue) -> AsyncIterator[list[Stored]]:
-        """Like `scan`, for sweeps: when repeated, it also finds what marks hide, such as messages that another data
-        centre replicated late; the later they came, the longer that takes (low_water.py)."""
+    def deep_scan(self, queue: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
+        """Like `scan` without leases, for sweeps: when repeated, it also finds what marks hide, such as messages that
+        another data centre replicated late; the later they came, the longer that takes (low_water.py)."""
         self._check_open()
-        return scan(self.messages, self._leases, self.marks, queue, self.rows, is_deep=True)
+        return self.scanner.scan_deep(queue, end)
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         self._check_open()

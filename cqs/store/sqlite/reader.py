@@ -10,6 +10,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import starmap
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,6 +25,7 @@ from cqs.store.sqlite import sql
 from cqs.store.sqlite.errors import is_damage, translate_error
 
 STEP_ROWS = 4_000
+_WITHOUT_LEASE = "SELECT id, tail, sequence, sent_ms, visible_ms, grp, NULL FROM messages WHERE queue = ?"
 
 _log = structlog.get_logger("cqs.store")
 
@@ -163,16 +165,22 @@ def _stored(
     )
 
 
-def head_step(storage_id: int, after: int, limit: int, connection: sqlite3.Connection) -> tuple[list[int], int | None]:
-    """For a `Query`: up to `limit` oldest addresses of the queue in the next step, and where the step ends."""
+def head_step(storage_id: int, after: int, limit: int, connection: sqlite3.Connection) -> Step:
+    """For a `Query`: up to `limit` of the queue's messages in the next step, without leases."""
     end = end_of_step(connection, after)
     if end is None:
-        return [], None
-    found = connection.execute(
-        "SELECT id, tail FROM messages WHERE id > ? AND id <= ? AND queue = ? ORDER BY id LIMIT ?",
-        (after, end, storage_id, limit),
-    )
-    return [ids.pack(key, tail) for key, tail in found], end
+        return Step([], None)
+    select = f"{_WITHOUT_LEASE} AND id > ? AND id <= ? ORDER BY id LIMIT ?"
+    found = connection.execute(select, (storage_id, after, end, limit)).fetchall()
+    return Step([_stored(*row) for row in found], found[-1][0] if len(found) == limit else end)
+
+
+def describe(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> list[Stored]:
+    """For a `Query`: the messages that exist, without leases."""
+    keys = list(map(ids.key_of, addresses))
+    cursors = sql.over_ids(connection, f"{_WITHOUT_LEASE} AND id IN", keys, first=(storage_id,))
+    found = {one.address: one for cursor in cursors for one in starmap(_stored, cursor)}
+    return [found[address] for address in addresses if address in found]
 
 
 def filter_stored(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> set[int]:

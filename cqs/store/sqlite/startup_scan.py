@@ -11,6 +11,7 @@ the table.
 from __future__ import annotations
 
 import sqlite3
+import sys
 from array import array
 from collections.abc import Collection, Iterator
 
@@ -19,13 +20,25 @@ from cqs.queue import GENERATION_BITS
 from cqs.store.interface import Lease, Stored
 
 PAGE = 1_000
+PART_MAX = 150_000
+"""The messages of a queue beyond these are read from the table again, when they are wanted."""
 _FETCH = 2_000
 
 
 class Part:
     """One queue's messages in address order, as columns."""
 
-    __slots__ = ("_groups", "_keys", "_leases", "_sent", "_sequences", "_tails", "_visible")
+    __slots__ = (
+        "_groups",
+        "_keys",
+        "_leases",
+        "_sent",
+        "_sequences",
+        "_tails",
+        "_visible",
+        "cut_after",
+        "last_sequence",
+    )
 
     def __init__(self) -> None:
         self._keys = array("q")
@@ -35,21 +48,24 @@ class Part:
         self._visible = array("q")
         self._groups: list[str | None] = []
         self._leases: dict[int, tuple[int, int, int, int]] = {}
+        self.last_sequence = 0
+        self.cut_after: int | None = None
+        """The id of the part's last message, if the queue has more."""
 
     def __len__(self) -> int:
         return len(self._keys)
 
-    @property
-    def last_sequence(self) -> int:
-        return max(self._sequences, default=0)
-
     def add(self, key: int, tail: int, sequence: int, sent_ms: int | None, visible_ms: int, group: str | None) -> None:
+        self.last_sequence = max(self.last_sequence, sequence)
+        if len(self._keys) == PART_MAX:
+            self.cut_after = self._keys[-1]
+            return
         self._keys.append(key)
         self._tails.append(tail)
         self._sequences.append(sequence)
         self._sent.append(key >> ids.COUNTER_BITS if sent_ms is None else sent_ms)
         self._visible.append(visible_ms)
-        self._groups.append(group)
+        self._groups.append(group and sys.intern(group))
 
     def add_lease(self, key: int, lease: tuple[int, int, int, int]) -> None:
         self._leases[key] = lease
@@ -86,7 +102,6 @@ def take(connection: sqlite3.Connection, living: Collection[int]) -> Inventory:
     """For a `Query`. Raises sqlite3.Error."""
     inventory = Inventory()
     parts = inventory.parts
-    groups: dict[str, str] = {}
     cursor = connection.execute(
         "SELECT queue, m.id, tail, sequence, sent_ms, visible_ms, grp, hidden_until_ms, receive_count,"
         " first_receive_ms, receive_number FROM messages m LEFT JOIN leases l ON l.id = m.id ORDER BY m.id"
@@ -99,8 +114,8 @@ def take(connection: sqlite3.Connection, living: Collection[int]) -> Inventory:
                     inventory.garbage.add(storage_id)
                     continue
                 part = parts[storage_id] = Part()
-            part.add(key, tail, sequence, sent_ms, visible_ms, groups.setdefault(group, group) if group else group)
-            if lease[0] is not None:
+            part.add(key, tail, sequence, sent_ms, visible_ms, group)
+            if lease[0] is not None and part.cut_after is None:
                 part.add_lease(key, tuple(lease))
     for storage_id, part in parts.items():
         inventory.last_sequences[storage_id >> GENERATION_BITS] = part.last_sequence

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
@@ -178,30 +179,35 @@ class SqliteStore:
     async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
         return await self.executors.read(partial(reader.filter_stored, queue.storage_id, addresses))
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
-        found, after = list[int](), -1 if row == 0 else None
+    async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
+        return await self.executors.read(partial(reader.describe, queue.storage_id, addresses))
+
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
+        found, after = list[Stored](), ids.key_of(start) - 1 if row == 0 else None
         while after is not None and len(found) < limit:
             step = partial(reader.head_step, queue.storage_id, after, limit - len(found))
-            addresses, after = await self.executors.read(step)
-            found += addresses
-        return await self.read(queue, found) if found else []
+            stored, after = await self.executors.read(step)
+            found += [one for one in stored if one.address >= start]
+        return found
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         return [0] if 0 in rows else []
 
-    async def scan(self, queue: Queue) -> AsyncIterator[list[Stored]]:
+    async def scan(
+        self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
+    ) -> AsyncIterator[list[Stored]]:
         executors = self.executors
+        after: int | None = ids.key_of(start) - 1
         part = self._parts.pop(queue.storage_id, None)
-        if part is not None:
+        if part is not None and (start, end) == (0, ids.END):
             for page in part.pages():
                 yield page
                 await asyncio.sleep(0)
-            return
-        after: int | None = -1
-        while after is not None:
+            after = part.cut_after
+        while after is not None and after < ids.key_of(end):
             stored, after = await executors.read(partial(reader.scan_step, queue.storage_id, after))
-            if stored:
-                yield stored
+            if page := [one for one in stored if start <= one.address < end]:
+                yield page
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         return await self.executors.read(partial(reader.read_leases, queue.storage_id, addresses))

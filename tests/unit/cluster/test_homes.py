@@ -113,15 +113,15 @@ async def test_what_is_told_before_it_is_replicated_is_waited_for() -> None:
     town, a, b, queue = await two()
     await b.send(queue, "one")
     await town.beat("b")
-    read = town.store.read
+    read = town.store.describe
 
     async def not_yet(*_: object) -> list[object]:
         return []
 
-    town.store.read = not_yet  # type: ignore[method-assign, assignment]
+    town.store.describe = not_yet  # type: ignore[method-assign, assignment]
     await town.beat("a")
     assert await a.bodies(queue) == []
-    town.store.read = read  # type: ignore[method-assign]
+    town.store.describe = read  # type: ignore[method-assign]
     await town.beat("a")
 
     assert await a.bodies(queue) == ["one"]
@@ -131,7 +131,7 @@ async def test_what_can_t_be_read_when_it_is_told_stops_no_beat_and_is_put_later
     town, a, b, queue = await two()
     await b.send(queue, "one")
     await town.beat("b")
-    town.store.fail("read", StoreUnavailable("its partition has no quorum"))
+    town.store.fail("describe", StoreUnavailable("its partition has no quorum"))
     await town.beat("a")
     assert a.engine.cluster.announcements.inbox == []
     await town.beat("a")

@@ -13,7 +13,6 @@ from cqs.coherence import consistency_hint
 from cqs.coherence.consistency_hint import AUTO, FALL_MS, K_MAX, SPREAD, Spread, compute_k, parse, pick, widen
 from cqs.coherence.row_heads import Head, find_too_short, merge_heads
 from cqs.errors import InvalidParameterValue
-from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import queues, tags
 from cqs.service.engine import Tuning
@@ -108,10 +107,10 @@ class RowStore(FailingStore):
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         return list(range(self.rows))
 
-    async def head(self, queue: Queue, row: int, limit: int) -> list[Message]:
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0):
         self.limits.setdefault(row, []).append(limit)
         every = await super().head(queue, 0, 100_000)
-        return [one for at, one in enumerate(every) if self.row_of(at) == row][:limit]
+        return [one for at, one in enumerate(every) if self.row_of(at) == row and one.address >= start][:limit]
 
     @staticmethod
     def row_of(at: int) -> int:
@@ -168,7 +167,7 @@ async def test_only_the_row_that_holds_the_oldest_is_read_further() -> None:
 
     found = await bench.engine.coherence.fallback.row_heads.read_oldest(queue, range(10), 90)
 
-    assert [message.body for message, _ in found][:90] == BODIES[:90]
+    assert [message.body for message in await store.read(queue, [one.address for one in found[:90]])] == BODIES[:90]
     assert {row for row, limits in store.limits.items() if len(limits) > 1} == {3}
 
 

@@ -104,7 +104,7 @@ async def test_repair_that_read_a_message_before_its_delete_does_not_put_it_into
     (one,) = await bench.receive(queue)
     await bench.cache.drop(shard_of(queue))
     await fill_empty(bench, queue)
-    read = bench.store.read
+    read = bench.store.describe
 
     async def slow(queue: Queue, addresses: Sequence[int]) -> list[Message]:
         found = await read(queue, addresses)
@@ -113,9 +113,9 @@ async def test_repair_that_read_a_message_before_its_delete_does_not_put_it_into
         await fill_empty(bench, queue)
         return found
 
-    bench.store.read = slow  # type: ignore[method-assign]
+    bench.store.describe = slow  # type: ignore[method-assign]
     await bench.engine.coherence.repair.step()
-    bench.store.read = read  # type: ignore[method-assign]
+    bench.store.describe = read  # type: ignore[method-assign]
     await end_all(bench, queue)
 
     assert await bench.bodies(queue) == []
@@ -280,15 +280,15 @@ async def test_what_it_had_read_to_repair_is_not_put_when_it_wakes() -> None:
     stopped = Stopped(bench)
     bench.cache.fail("put", CacheUnavailable("lost"))
     await bench.send(queue, "one")
-    addresses, read = bench.engine.coherence.dirty.list_addresses(shard_of(queue), 10), bench.store.read
+    addresses, read = bench.engine.coherence.dirty.list_addresses(shard_of(queue), 10), bench.store.describe
 
     async def then_stopped(queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        bench.store.read = read  # type: ignore[method-assign]
+        bench.store.describe = read  # type: ignore[method-assign]
         found = await read(queue, addresses)
-        await stopped.stop(queue, found)
+        await stopped.stop(queue, await bench.store.read(queue, addresses))
         return found
 
-    bench.store.read = then_stopped  # type: ignore[method-assign]
+    bench.store.describe = then_stopped  # type: ignore[method-assign]
     try:
         await bench.engine.coherence.repair.reconcile(queue, addresses)
     except CacheUnavailable:

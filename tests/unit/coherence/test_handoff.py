@@ -81,7 +81,7 @@ async def test_news_for_a_node_that_dies_is_told_to_the_next_one() -> None:
 
 async def test_a_message_that_can_t_be_read_now_stops_no_beat_and_is_put_later() -> None:
     town, _, b, _, queue = await cut_off_with_a_message()
-    town.store.fail("read", StoreUnavailable("its partition has no quorum"))
+    town.store.fail("describe", StoreUnavailable("its partition has no quorum"))
     await town.beat("a", "b")
     assert b.engine.cluster.announcements.inbox == []
 

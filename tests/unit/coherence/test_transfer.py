@@ -195,7 +195,7 @@ async def test_what_a_mover_that_was_killed_had_taken_is_moved_before_the_task_e
 ) -> None:
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
-    await kill_mover(town, a, handle, "cqs.coherence.transfer.Transfer.read_contents", monkeypatch)
+    await kill_mover(town, a, handle, "cqs.coherence.transfer.Transfer._read_contents", monkeypatch)
     async with running(b):
         await until(lambda: b.engine.moves.is_loaded)
         while b.engine.moves.active():

@@ -1,12 +1,11 @@
 -- include: common
 -- A page of the messages in one state, at a cost that does not depend on the shard's size: ready messages in line
 -- order, the others by when they become visible. Changes nothing.
--- Keys: state, meta, hidden, due, body; ready: list, late, parked or (FIFO, pool) ages.
+-- Keys: state, meta, hidden, due; ready: list, late, parked or (FIFO, pool) ages.
 -- ARGV: state ready|delayed|in_flight, part of the line (1 = the first), position in it (0 = the front), the item
--- before that position ('' = unknown), how many positions to look at, 1 = with bodies.
+-- before that position ('' = unknown), how many positions to look at.
 -- Returns {part, position, item before it}, where the next page begins (part 0 = this is the last page); then for each
--- message the same triple, where a page begins that follows it, and its address, meta, lease, due time, body (nil =
--- none).
+-- message the same triple, where a page begins that follows it, and its address, meta, lease, due time (nil = none).
 
 local state, part, place, before, size = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7]), ARGV[8], tonumber(ARGV[9])
 
@@ -68,9 +67,8 @@ if #shown == 0 then
 end
 local leases, dues = call('HMGET', HIDDEN, unpack(shown)), call('ZMSCORE', DUE, unpack(shown))
 local metas = call('HMGET', META, unpack(shown))
-local bodies = ARGV[10] == '1' and call('HMGET', BODY, unpack(shown)) or {}
 for i, address in ipairs(shown) do
   local at = places[address]
-  found[i + 1] = { part, from + at, items[at], address, metas[i], leases[i], dues[i], bodies[i] or false }
+  found[i + 1] = { part, from + at, items[at], address, metas[i], leases[i], dues[i] }
 end
 return found

@@ -1,7 +1,7 @@
 -- include: common
 -- What the shard holds for each message. Changes nothing.
--- Keys: state, meta, hidden, due, body.
--- ARGV: addresses. Returns for each {meta, lease or nil, due time or nil, body or nil}, or {} when it is not here;
+-- Keys: state, meta, hidden, due.
+-- ARGV: addresses. Returns for each {meta, lease or nil, due time or nil}, or {} when it is not here;
 -- nothing when absent.
 
 use(KEYS[1])
@@ -11,9 +11,9 @@ if not s then
 end
 local addresses = { unpack(ARGV, 5) }
 local metas, leases = call('HMGET', META, unpack(addresses)), call('HMGET', HIDDEN, unpack(addresses))
-local dues, bodies = call('ZMSCORE', DUE, unpack(addresses)), call('HMGET', BODY, unpack(addresses))
+local dues = call('ZMSCORE', DUE, unpack(addresses))
 local found = {}
 for i, meta in ipairs(metas) do
-  found[i] = meta and { meta, leases[i], dues[i], bodies[i] } or {}
+  found[i] = meta and { meta, leases[i], dues[i] } or {}
 end
 return found

@@ -147,7 +147,7 @@ class Plan:
     def _claim(self, call: Call, wish: Wanted) -> Claim:
         key = (wish.scope, wish.dedup_id)
         if not wish.dedup_id:
-            return Claim(wish.address, self._next(), True)
+            return Claim(wish.address, self._next(wish), True)
         known = self._taken.get(key)
         if known is not None:
             is_new = known.address == wish.address and known.address not in self._confirmed
@@ -155,11 +155,11 @@ class Plan:
         mine = self.takes.get(key)
         if mine is not None:
             return Claim(mine.wish.address, mine.sequence, mine.wish.address == wish.address)
-        one = Take(wish, self._next(), self._now_ms + call.window_ms, self._old.get(key))
+        one = Take(wish, self._next(wish), self._now_ms + call.window_ms, self._old.get(key))
         self.takes[key] = one
         self.writes.append(take(self._queue, one, self._now_ms))
         return Claim(wish.address, one.sequence, True)
 
-    def _next(self) -> int:
-        self.sequence = max(self.sequence + 1, self.first_sequence)
+    def _next(self, wish: Wanted) -> int:
+        self.sequence = max(self.sequence + 1, self.first_sequence, ids.ms_of(wish.address) << SEQUENCE_MS_SHIFT)
         return self.sequence
