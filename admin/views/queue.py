@@ -92,7 +92,7 @@ async def _by_group(context: RequestContext, queue: Queue, state: State) -> Coun
     found: Counter[str] = Counter()
     after = None
     for _ in range(GROUPS_SCANNED_MAX // BROWSED_MAX):
-        page, _ = await shard_pages.browse(context.console.engine.cache, queue, state, after, BROWSED_MAX)
+        page, _ = await shard_pages.browse(context.console.engine, queue, state, after, BROWSED_MAX)
         found.update(entry.group for entry in page.entries if entry.group)
         after = page.after
         if after is None:

@@ -26,6 +26,7 @@ from typing import Protocol
 
 import msgspec
 
+from cqs.cache.overflow import Overflow
 from cqs.message import Message
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard as Shard
@@ -170,6 +171,8 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
     """`in_flight_max` messages are in flight; nothing was taken."""
     is_outdated: bool = False
     """The shard has older settings than `pool_version`, or disagrees on whether it is a pool; nothing was taken."""
+    is_low: bool = False
+    """The shard is partial, and nothing was received or fewer than LOW_WATER messages are ready."""
 
 
 DEAD_LEASE_MS = 30_000
@@ -195,6 +198,8 @@ class Revealed(msgspec.Struct, frozen=True):
     next_ms: int | None
     unblocked: int = 0
     """How many messages of a pool a rate no longer holds back, at most."""
+    is_check_due: bool = False
+    """The shard is partial, and CHECK_MS have passed or a put has just begun its overflow."""
 
 
 class KeyClaim(msgspec.Struct, frozen=True):
@@ -218,6 +223,21 @@ class Backlog(msgspec.Struct, frozen=True):
     oldest_ms: int | None = None
 
 
+class Window(msgspec.Struct, frozen=True):
+    """A partial shard. `capacity`: how many ready messages, and how many hidden ones, a shard should hold while the
+    cache is short of memory; None = it is not."""
+
+    cached: Counts
+    overflow: Overflow
+    capacity: int | None
+
+    def add_overflow(self) -> Counts:
+        """The counts of the whole shard, which never looks empty."""
+        cached, count = self.cached, max(1, self.overflow.count)
+        delayed = min(count, self.overflow.notes.delayed)
+        return msgspec.structs.replace(cached, ready=cached.ready + count - delayed, delayed=cached.delayed + delayed)
+
+
 class Sight(msgspec.Struct, frozen=True):
     """A snapshot of a shard, for people and metrics."""
 
@@ -226,6 +246,19 @@ class Sight(msgspec.Struct, frozen=True):
     stranded: int = 0
     """So many ready messages at least can't be delivered, since they are missing in the shard's ready queue; always 0,
     as far as anybody knows."""
+    window: Window | None = None
+    """None = the shard is not partial. Once it is ready, `counts` include its overflow."""
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether `counts` are of all the shard's messages."""
+        is_uncounted = self.window is not None and self.window.overflow.notes.count_after_ms is not None
+        return self.state.residency is Residency.READY and not is_uncounted
+
+    def with_overflow(self, overflow: Overflow, capacity: int | None) -> Sight:
+        window = Window(self.counts, overflow, capacity)
+        counts = window.add_overflow() if self.state.residency is Residency.READY else self.counts
+        return Sight(self.state, counts, self.stranded, window)
 
 
 class QueueCache(Protocol):
@@ -234,20 +267,36 @@ class QueueCache(Protocol):
     async def state(self, shard: Shard) -> ShardState:
         """Residency and epoch of the shard."""
 
-    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
+    async def begin_fill(
+        self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
+    ) -> int | None:
         """absent → Initializing, with this retention and a new epoch, which is returned; None when another caller is
-        filling or has filled the shard. With `pool` the shard is one until it is dropped."""
+        filling or has filled the shard. With `pool` the shard is one until it is dropped. `is_partial`: the fill may
+        end with a `rest`."""
 
-    async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
+    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
+        """A token that `fill` accepts in place of the epoch, until the last page or the next top-up, and the overflow.
+        None: the shard is not ready or not partial, or another top-up holds its lease."""
+
+    async def fill(
+        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
+    ) -> bool:
         """Adds entries read from the store (ready, delayed or, with a lease, in flight); the last page makes the shard
         ready. Skips addresses that are known or have been removed. False: the epoch is not this fill's, and nothing was
-        done. Entries come in address order (FIFO: any order)."""
+        done. Entries come in address order (FIFO: any order, but in sequence if the shard is partial).
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+        On a partial shard, the last page says what is left: `rest`, or None = nothing. Puts that were skipped meanwhile
+        are added to that, and entries that were loaded are taken off its count, unless its start is ids.END. If nothing
+        is left and few puts were skipped, they are entered and the shard is whole."""
+
+    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         """Adds messages as ready, delayed (`visible_ms` in the future) or, with a lease, in flight; returns the
         residency. Skips known and removed addresses: of two leases of a message the first wins, and later takes get
         higher numbers than both. Works while Initializing. Does nothing on an absent shard (the fill will find the
-        message) or on one with another `epoch` (None = any), where it returns ABSENT."""
+        message) or on one with another `epoch` (None = any), where it returns ABSENT.
+
+        Messages go to the overflow while the shard has `window` ready ones or is at its capacity, or while older ones
+        wait there (`cqs.cache.memory.overflow`). With 0 only the last holds, and they are not counted."""
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """ready → in flight, at most `count_max`; counts and numbers each receive. With `visibility_ms` 0 the messages
@@ -274,6 +323,9 @@ class QueueCache(Protocol):
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         """Removes messages in any state, and leaves a tombstone for TOMBSTONE_MS so that a fill page or a sweep read
         earlier can't bring them back. Returns how many were known."""
+
+    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
+        """Those that a tombstone keeps out of the shard."""
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
         """Due in-flight and delayed messages → ready; drops messages past their retention from the head of the ready
@@ -319,7 +371,7 @@ class QueueCache(Protocol):
     async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
         """Grants each claim (at least one) whose key is free, in order, and returns the address that has each key then;
         0 = none. A key is taken while its message is in the shard, and before that for RESERVATION_MS. None: the shard
-        is not a ready pool."""
+        is not a ready, whole pool."""
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         """Makes a message of a pool delayed until then. With a current lease: that ends, the time of the first receive

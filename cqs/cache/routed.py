@@ -24,6 +24,7 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.overflow import Overflow
 from cqs.cache.router import Router
 from cqs.cache.server import CacheServer
 from cqs.cache.wakeups import ShardWaiters
@@ -46,17 +47,25 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.state(shard)
 
-    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
+    async def begin_fill(
+        self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
+    ) -> int | None:
         server, shard, _ = self._route(shard)
-        return await server.cache.begin_fill(shard, retention_ms, pool)
+        return await server.cache.begin_fill(shard, retention_ms, pool, is_partial)
 
-    async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
+    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
         server, shard, _ = self._route(shard)
-        return await server.cache.fill(shard, epoch, entries, is_last=is_last)
+        return await server.cache.begin_top_up(shard)
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def fill(
+        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
+    ) -> bool:
         server, shard, _ = self._route(shard)
-        return await server.cache.put(shard, entries, epoch)
+        return await server.cache.fill(shard, epoch, entries, is_last=is_last, rest=rest)
+
+    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
+        server, shard, _ = self._route(shard)
+        return await server.cache.put(shard, entries, epoch, window)
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         server, shard, _ = self._route(shard)
@@ -88,6 +97,10 @@ class RoutedCache:
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         server, shard, _ = self._route(shard)
         return await server.cache.remove(shard, addresses)
+
+    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
+        server, shard, _ = self._route(shard)
+        return await server.cache.filter_removed(shard, addresses)
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
         server, shard, _ = self._route(shard)

@@ -3,6 +3,8 @@
     write_path, read_path      all that send, receive, delete and visibility use
     transfer                   moves messages between queues
     fill, fallback             load a shard from the store; serve receives from the store meanwhile
+    windows, top_up            keep only the head of a deep queue in the cache; load more as it drains
+    loader, sequence_order     what a fill and a top-up share
     dirty_set, dirty_marks     what the cache did not confirm: on this node; published to all nodes
     repair, handoff, sweep     correct the cache: after an outage; for a partitioned node; as a last resort
     activity                   which queues are swept, counted and kept in the cache

@@ -22,6 +22,7 @@ from cqs.coherence.fallback_leases import FallbackLeases
 from cqs.coherence.fill import Filler
 from cqs.coherence.handoff import Handoff
 from cqs.coherence.idle import IdleQueues
+from cqs.coherence.loader import Loader
 from cqs.coherence.pools import Pools
 from cqs.coherence.pop_path import PopPath
 from cqs.coherence.read_path import ReadPath
@@ -31,7 +32,9 @@ from cqs.coherence.repair import Repair
 from cqs.coherence.row_heads import RowHeads
 from cqs.coherence.shard_router import ShardRouter
 from cqs.coherence.sweep import Sweep
+from cqs.coherence.top_up import TopUps
 from cqs.coherence.transfer import Transfer
+from cqs.coherence.windows import Windows
 from cqs.coherence.write_path import WritePath
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
@@ -61,6 +64,7 @@ class Coherence:
         on_queue_gone: Callable[[], None],
         is_leases_on: bool,
         is_hint_on: bool,
+        window_size: int,
     ) -> None:
         self.activity = Activity(clock=clock, cluster=cluster, registry=registry)
         self.dirty = DirtySet()
@@ -75,7 +79,8 @@ class Coherence:
             on_queue_gone=on_queue_gone,
         )
         self.entries = Entries(clock=clock, store=store, registry=registry)
-        self.epochs = Epochs(clock=clock, cache=cache, entries=self.entries)
+        self.windows = Windows(clock=clock, cache=cache, cluster=cluster, size=window_size)
+        self.epochs = Epochs(clock=clock, cache=cache, entries=self.entries, windows=self.windows)
         self.idle = IdleQueues(
             clock=clock, cache=cache, registry=registry, activity=self.activity, epochs=self.epochs, dirty=self.dirty
         )
@@ -96,19 +101,41 @@ class Coherence:
             background=background,
             marks=self.marks,
         )
+        loader = Loader(
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry=registry,
+            waiters=waiters,
+            activity=self.activity,
+            expiry=self.expiry,
+            windows=self.windows,
+        )
+        self.top_ups = TopUps(
+            clock=clock,
+            addresses=addresses,
+            store=store,
+            cache=cache,
+            registry=registry,
+            background=background,
+            expiry=self.expiry,
+            windows=self.windows,
+            loader=loader,
+        )
         self.filler = Filler(
             clock=clock,
             store=store,
             cache=cache,
             cluster=cluster,
             registry=registry,
-            waiters=waiters,
             metrics=metrics,
             background=background,
             activity=self.activity,
             registry_sync=self.registry_sync,
             epochs=self.epochs,
-            expiry=self.expiry,
+            windows=self.windows,
+            loader=loader,
+            top_ups=self.top_ups,
             idle=self.idle,
         )
         self.fallback = Fallback(
@@ -131,6 +158,7 @@ class Coherence:
             waiters=waiters,
             entries=self.entries,
             epochs=self.epochs,
+            windows=self.windows,
             dirty=self.dirty,
         )
         self.handoff = Handoff(
@@ -166,6 +194,7 @@ class Coherence:
             waiters=waiters,
             entries=self.entries,
             epochs=self.epochs,
+            windows=self.windows,
             filler=self.filler,
         )
         self.router = ShardRouter(
@@ -215,6 +244,7 @@ class Coherence:
             fallback_leases=self.fallback_leases,
             write_path=self.write_path,
             idle=self.idle,
+            top_ups=self.top_ups,
             is_leases_on=is_leases_on,
         )
         self.pop_path = PopPath(

@@ -28,6 +28,7 @@ from cqs.coherence.entries import Entries
 from cqs.coherence.epochs import Epochs
 from cqs.coherence.fill import Filler
 from cqs.coherence.registry import Registry
+from cqs.coherence.windows import Windows
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
@@ -51,6 +52,7 @@ class CrossDatacenter:
     waiters: Waiters
     entries: Entries
     epochs: Epochs
+    windows: Windows
     filler: Filler
 
     def __post_init__(self) -> None:
@@ -135,7 +137,8 @@ class CrossDatacenter:
             return
         if entries:
             try:
-                await self.cache.put(shard, entries, observed.epoch)
+                window = self.windows.choose_size(queue, bool(entries[0].group))
+                await self.cache.put(shard, entries, observed.epoch, window)
             except CacheUnavailable:
                 return
             self.waiters.wake(queue.uid, len(entries), queue.shard)

@@ -13,7 +13,7 @@ them. Without it, a message in flight would become ready:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -53,6 +53,13 @@ class Entries:
         leases = await self.store.leases(queue, [one.address for one in found]) if found else []
         newest, now_ms = self.registry.get_newest(queue), self.clock.now_ms()
         return [to_entry(newest, replace(one, lease=lease), now_ms) for one, lease in zip(found, leases, strict=True)]
+
+    async def scan(self, queue: Queue, start: int = 0) -> AsyncIterator[list[Entry]]:
+        """The entries of the stored messages from an address on, in its order; expired ones too. Raises
+        StoreUnavailable."""
+        async for page in self.store.scan(queue, start):
+            now_ms = self.clock.now_ms()
+            yield [to_entry(queue, stored, now_ms) for stored in page]
 
     async def filter_intact(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
         """Those that the store has undamaged. That takes reading their contents. Raises StoreUnavailable."""

@@ -28,6 +28,7 @@ import msgspec
 from cqs.cache.interface import TOMBSTONE_MS, Entry, QueueCache, Residency
 from cqs.clock import Clock
 from cqs.coherence.entries import Entries
+from cqs.coherence.windows import Windows
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
@@ -54,6 +55,7 @@ class Epochs:
     clock: Clock
     cache: QueueCache
     entries: Entries
+    windows: Windows
 
     def __post_init__(self) -> None:
         self._by_shard: dict[Shard, int] = {}
@@ -80,15 +82,18 @@ class Epochs:
         """The epoch, or UNKNOWN if it was observed too long ago: this process may have been suspended."""
         return observed.epoch if self.clock.monotonic_s() - observed.at_s < STALE_S else UNKNOWN
 
-    async def put_fenced(self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch) -> Residency:
+    async def put_fenced(
+        self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, is_repeat: bool = False
+    ) -> Residency:
         """Puts messages that were read from or written to the store after `observed`. If the shard's epoch differs,
-        puts what the store has of them now, with their current leases. Idempotent. Raises CacheUnavailable,
-        StoreUnavailable."""
+        puts what the store has of them now, with their current leases. `is_repeat`: they have probably been put before.
+        Idempotent. Raises CacheUnavailable, StoreUnavailable."""
         shard = shard_of(queue)
+        window = 0 if is_repeat else self.windows.choose_size(queue, bool(entries and entries[0].group))
         for tries in range(_TRIES):
             is_put = tries > 0 or observed.epoch != UNKNOWN
             if is_put:
-                residency = await self.cache.put(shard, entries, self.validate(observed))
+                residency = await self.cache.put(shard, entries, self.validate(observed), window)
                 if residency is not Residency.ABSENT:
                     return residency
             state = await self.cache.state(shard)

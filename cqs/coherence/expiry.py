@@ -29,6 +29,7 @@ from cqs.store.interface import Store
 from cqs.util.tasks import Background
 
 DELETED_AT_ONCE = 500
+PENDING_MAX = 100_000
 RETRY_MS = 10_000
 SKEW_MS_MAX = 2 * AHEAD_MS_MAX
 """The most that two acceptable clocks may differ by."""
@@ -65,6 +66,10 @@ class Expiry:
         if addresses:
             self.pending.setdefault(queue.storage_id, (queue, {}))[1].update(dict.fromkeys(addresses))
             self.background.start_in_turn("delete_expired", self._delete_pending)
+
+    def is_behind(self, queue: Queue) -> bool:
+        """Whether so many of its messages wait to be deleted that nobody should look for more."""
+        return len(self.pending.get(queue.storage_id, (queue, ()))[1]) >= PENDING_MAX
 
     def retry(self) -> None:
         """Resumes deleting if the last failure is RETRY_MS ago, or the clock was set back. Cheap; call it often."""

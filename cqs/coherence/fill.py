@@ -8,7 +8,8 @@ A shard is filled at its first use, and unasked only if its queue is active (`cq
 shard that has not been used for an hour, so the shard of an idle, empty queue is normally absent.
 
 A fill reads ids, times and leases, but no bodies: those are read when a message is received. Leases keep messages in
-flight hidden until their own time, with their receive counts.
+flight hidden until their own time, with their receive counts. A deep queue is ready as soon as its head is in, and is
+then topped up (`cqs.coherence.top_up`). A pool is loaded for as long as it fits, since its turns and keys need it all.
 
 Where several data centres share the store, a fill moves a queue's home to its data centre (`cqs.cluster.homes`). It
 misses messages that the other data centre acknowledged but had not replicated when it died. They reappear when that
@@ -17,9 +18,8 @@ data centre returns, and then the sweep finds them.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from time import perf_counter_ns
 
@@ -27,25 +27,26 @@ import msgspec
 import structlog
 
 from cqs.cache.interface import QueueCache, Residency, Taken, TakeRequest
-from cqs.cache.long_poll import Waiters
+from cqs.cache.overflow import Notes, Overflow
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
-from cqs.coherence.entries import to_entry
 from cqs.coherence.epochs import Epochs
-from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues, create_empty_shard
+from cqs.coherence.loader import Load, Loader
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.top_up import TopUps
+from cqs.coherence.windows import UNLIMITED, Windows
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
-from cqs.sharding.shard import Shard, shard_of
-from cqs.store.interface import Store, Stored
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
 from cqs.util.tasks import Background, report_failure
 
-RENEW_S = 3.0
-"""A fill in progress renews its hold on the shard at least this often."""
+HEAD = 2_000
+"""So many ready messages are loaded before a shard serves."""
 REFILL_S_MAX = 4.0
 """How long one call of `fill_lost` keeps starting fills. A stopping server waits for it."""
 FAILURES_MAX = 3
@@ -61,13 +62,14 @@ class Filler:
     cache: QueueCache
     cluster: Cluster
     registry: Registry
-    waiters: Waiters
     metrics: NodeMetrics
     background: Background
     activity: Activity
     registry_sync: RegistrySync
     epochs: Epochs
-    expiry: Expiry
+    windows: Windows
+    loader: Loader
+    top_ups: TopUps
     idle: IdleQueues
 
     def start(self, queue: Queue) -> None:
@@ -76,18 +78,21 @@ class Filler:
         slow to renew their holds, and all would start over repeatedly."""
         self.background.start_in_turn(f"fill {queue.storage_id}", lambda: self.fill(queue))
 
-    async def fill(self, queue: Queue) -> None:
+    async def fill(self, queue: Queue, head: int = HEAD) -> None:
         """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
         CacheUnavailable, StoreUnavailable; the shard is absent then, and the next access starts over."""
         shard = shard_of(queue)
         if shard in self.idle:
             await self.idle.activate(queue)
-        epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms, queue.pool)
+        overflow = Overflow(notes=Notes(count_after_ms=0)) if self.windows.is_on else None
+        epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms, queue.pool, overflow is not None)
         if epoch is None:
             return
         self.epochs.record(shard, epoch)
         try:
-            await self._copy(queue, shard, epoch)
+            await self._copy(
+                Load(queue=queue, token=epoch, overflow=overflow, wanted=UNLIMITED if queue.pool else head)
+            )
         except Exception:
             with contextlib.suppress(CacheUnavailable):
                 if (await self.cache.state(shard)).epoch == epoch:
@@ -139,7 +144,7 @@ class Filler:
         for queue in nonempty:
             try:
                 await self.cache.drop(shard_of(queue))
-                await self.fill(queue)
+                await self.fill(queue, UNLIMITED)
             except CacheUnavailable as error:
                 problem = str(error)
                 self.activity.add(queue)
@@ -196,54 +201,15 @@ class Filler:
             except Exception as error:
                 report_failure(error, queue.name)
 
-    async def _copy(self, queue: Queue, shard: Shard, epoch: int) -> None:
+    async def _copy(self, load: Load) -> None:
         """The queue is read again while the shard is Initializing: a later purge or deletion drops the shard, and an
         earlier one is seen here."""
-        if not await self.registry_sync.is_current(queue):
-            await self.cache.drop(shard)
+        if not await self.registry_sync.is_current(load.queue):
+            await self.cache.drop(shard_of(load.queue))
             return
-        queue = self.registry.of_storage(queue.storage_id) or queue
+        load.queue = self.registry.of_storage(load.queue.storage_id) or load.queue
         started_ns = perf_counter_ns()
-        now_ms = await self.expiry.read_earlier_clock_ms()
-        oldest_ms = now_ms - queue.settings.retention_ms
-        async for page in self._renew_while_reading(shard, epoch, self._scan_confirmed(queue)):
-            self.activity.add(queue)
-            self.expiry.schedule(queue, [stored.address for stored in page if stored.sent_ms <= oldest_ms])
-            entries = [to_entry(queue, stored, now_ms) for stored in page if stored.sent_ms > oldest_ms]
-            if not await self.cache.fill(shard, epoch, entries, is_last=False):
-                return
-        if not await self.cache.fill(shard, epoch, [], is_last=True):
-            return
-        self.metrics.fill_duration.observe(perf_counter_ns() - started_ns)
-        self.waiters.wake_all(queue.uid)
-
-    async def _scan_confirmed(self, queue: Queue) -> AsyncIterator[list[Stored]]:
-        """The pages of the store, without FIFO messages in doubt that do not count as sent."""
-        async for page in self.store.scan(queue):
-            if queue.settings.is_fifo:
-                confirmed = await self.cluster.filter_confirmed(queue, [stored.address for stored in page])
-                yield [stored for stored in page if stored.address in confirmed]
-            else:
-                yield page
-
-    async def _renew_while_reading(
-        self, shard: Shard, epoch: int, pages: AsyncIterator[list[Stored]]
-    ) -> AsyncIterator[list[Stored]]:
-        """Yields the pages for as long as the fill holds its shard, and renews the hold while a page is slow, such as
-        one behind many tombstones. Otherwise this fill would lose the shard, and so would the next one."""
-        while True:
-            reading = asyncio.ensure_future(_read_page(pages))
-            try:
-                while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:
-                    if not await self.cache.fill(shard, epoch, [], is_last=False):
-                        return
-            finally:
-                reading.cancel()
-            page = reading.result()
-            if page is None:
-                return
-            yield page
-
-
-async def _read_page(pages: AsyncIterator[list[Stored]]) -> list[Stored] | None:
-    return await anext(pages, None)
+        if await self.loader.run(load):
+            self.metrics.fill_duration.observe(perf_counter_ns() - started_ns)
+            if load.rest is not None:
+                self.top_ups.start(load.queue)

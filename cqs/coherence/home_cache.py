@@ -37,6 +37,7 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.overflow import Overflow
 from cqs.cluster.homes import Homes
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.pool import Pool, Selection
@@ -55,21 +56,30 @@ class HomeCache:
             return await self._cache.state(shard)
         return ShardState(Residency.ABSENT, 0)
 
-    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
+    async def begin_fill(
+        self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
+    ) -> int | None:
         """Moves the home here if it may move, since this data centre has traffic. Also raises StoreUnavailable,
         OutcomeUnknown."""
         homes = self._homes
         if not await homes.is_here(shard) and await homes.may_take(shard):
             await self._cache.drop(shard)
             await homes.take(shard)
-        return await self._cache.begin_fill(shard, retention_ms, pool) if await homes.is_here(shard) else None
+        return (
+            await self._cache.begin_fill(shard, retention_ms, pool, is_partial) if await homes.is_here(shard) else None
+        )
 
-    async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
-        return await self._is_here(shard) and await self._cache.fill(shard, epoch, entries, is_last=is_last)
+    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
+        return await self._cache.begin_top_up(shard) if await self._is_here(shard) else None
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def fill(
+        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
+    ) -> bool:
+        return await self._is_here(shard) and await self._cache.fill(shard, epoch, entries, is_last=is_last, rest=rest)
+
+    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         if await self._is_here(shard):
-            return await self._cache.put(shard, entries, epoch)
+            return await self._cache.put(shard, entries, epoch, window)
         if shard.is_fifo:
             await self._pass_on(shard)
         else:
@@ -112,6 +122,9 @@ class HomeCache:
         if await self._is_here(shard):
             return await self._cache.lookup(shard, addresses)
         return [None] * len(addresses)
+
+    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
+        return await self._cache.filter_removed(shard, addresses)
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
         return await self._cache.reveal(shard, retention_ms, limit)

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from cqs import ids
-from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Ticket
+from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Residency, Ticket
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.coherence.entries import to_changed_lease, to_requeued_lease
@@ -122,6 +122,11 @@ class Pools:
             with contextlib.suppress(CacheUnavailable):
                 if (owners := await self.cache.reserve_keys(shard_of(queue), claims)) is not None:
                     return owners
+                if await self.is_partial(queue):
+                    raise ServiceUnavailable(
+                        f"{queue.name} does not fit into Redis, so its keys and tenants are not all known. Try again "
+                        "when it has fewer messages, or give Redis more memory."
+                    )
                 if not is_configured:
                     queue, is_configured = await self.filler.reconfigure(queue), True
                 if is_acting:
@@ -131,6 +136,11 @@ class Pools:
             if self.clock.monotonic_s() >= deadline_s:
                 raise ServiceUnavailable(f"The cache of {queue.name} is not ready. Try again.")
             await self.clock.sleep(PAUSE_S)
+
+    async def is_partial(self, queue: Queue) -> bool:
+        """Whether the pool serves with only some of its messages in the cache. Raises CacheUnavailable."""
+        (sight,) = await self.cache.survey([shard_of(queue)])
+        return sight is not None and sight.state.residency is Residency.READY and sight.window is not None
 
     async def wait_until_ready(self, queue: Queue, *, is_acting: bool) -> None:
         """Returns when the cache has the whole pool."""

@@ -31,6 +31,7 @@ from cqs.coherence.fallback_leases import FallbackLeases
 from cqs.coherence.fill import Filler
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.top_up import TopUps
 from cqs.coherence.write_path import WritePath
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.event_listener import EventListener
@@ -63,6 +64,7 @@ class ReadPath:
     marks: DirtyMarks
     expiry: Expiry
     filler: Filler
+    top_ups: TopUps
     fallback: Fallback
     fallback_leases: FallbackLeases
     write_path: WritePath
@@ -89,6 +91,8 @@ class ReadPath:
                         self.waiters.wake(queue.uid, len(taken.received), queue.shard)
                     if taken.expired:
                         self.expiry.schedule(queue, taken.expired)
+                    if taken.is_low:
+                        self.top_ups.start(queue)
                     return taken
                 if taken.residency is Residency.ABSENT and shard not in self.idle:
                     self.filler.start(queue)
@@ -100,6 +104,11 @@ class ReadPath:
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
         return FromStore(await self._take_from_store(queue, request))
+
+    async def wait_for_more(self, queue: Queue, taken: Taken) -> bool:
+        """After an empty take: whether the window has only run dry, so that the take should be repeated now. A client
+        that receives until the first empty response then drains a deep queue."""
+        return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
 
     async def _take_from_store(self, queue: Queue, request: TakeRequest) -> list[Received]:
         """Returns nothing where others may deliver the same messages without checking the store: nodes that still reach

@@ -32,6 +32,7 @@ from cqs.coherence.dirty_set import DirtySet
 from cqs.coherence.entries import Entries, to_changed_lease
 from cqs.coherence.epochs import Epochs, ObservedEpoch
 from cqs.coherence.registry import Registry
+from cqs.coherence.windows import Windows
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
@@ -54,6 +55,7 @@ class Repair:
     waiters: Waiters
     entries: Entries
     epochs: Epochs
+    windows: Windows
     dirty: DirtySet
 
     async def run(self) -> None:
@@ -149,7 +151,8 @@ class Repair:
         held = [to_changed_lease(entry, entry.visible_ms) for entry in entries if entry.state is State.IN_FLIGHT]
         if self.epochs.validate(observed) != observed.epoch:
             raise CacheUnavailable("The store was read too long ago.")
-        residency = await self.cache.put(shard, entries, observed.epoch)
+        window = self.windows.choose_size(queue, bool(entries[0].group))
+        residency = await self.cache.put(shard, entries, observed.epoch, window)
         self.waiters.wake(queue.uid, len(entries), queue.shard)
         if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, entries):
             return False
@@ -162,6 +165,5 @@ class Repair:
         return True
 
     async def _is_any_kept_out(self, queue: Queue, entries: Sequence[Entry]) -> bool:
-        cached = await self.cache.lookup(shard_of(queue), [entry.address for entry in entries])
-        missing = [entry.address for entry, found in zip(entries, cached, strict=True) if found is None]
-        return bool(await self.entries.filter_intact(queue, missing))
+        removed = await self.cache.filter_removed(shard_of(queue), [entry.address for entry in entries])
+        return bool(await self.entries.filter_intact(queue, removed))

@@ -36,7 +36,8 @@ from itertools import takewhile
 
 import structlog
 
-from cqs.cache.interface import QueueCache, Residency
+from cqs import ids
+from cqs.cache.interface import QueueCache, Residency, Sight
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
@@ -186,7 +187,7 @@ class Sweep:
         elif snapshot.state.residency is Residency.ABSENT:
             await self._check_absent(queue)
         else:
-            return await self._find_missing(queue)
+            return await self._find_missing(queue, _find_end(snapshot))
         return []
 
     async def _check_absent(self, queue: Queue) -> None:
@@ -199,12 +200,14 @@ class Sweep:
                 self.filler.start_lost([queue])
                 return
             self.expiry.schedule(queue, [stored.address for stored in page])
+            if self.expiry.is_behind(queue):
+                return
             await self.clock.sleep(PAGE_PAUSE_MS * len(page) / PAGE / 1_000)
 
-    async def _find_missing(self, queue: Queue) -> list[int]:
+    async def _find_missing(self, queue: Queue, end: int) -> list[int]:
         missing: list[int] = []
         count = 0
-        async for page in self.cluster.deep_scan(queue):
+        async for page in self.cluster.deep_scan(queue, end=end):
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             missing += await self._filter_uncached(queue, [one.address for one in page if one.sent_ms > oldest_ms])
             if len(missing) >= MISSING_MAX:
@@ -221,9 +224,11 @@ class Sweep:
         shard = shard_of(queue)
         try:
             for start in range(0, len(addresses), RECHECK_BATCH):
-                if shard in self.dirty or (await self.cache.state(shard)).residency is not Residency.READY:
+                (snapshot,) = await self.cache.survey([shard])
+                if shard in self.dirty or snapshot is None or snapshot.state.residency is not Residency.READY:
                     return
-                missing = await self._filter_uncached(queue, addresses[start : start + RECHECK_BATCH])
+                batch = [one for one in addresses[start : start + RECHECK_BATCH] if one < _find_end(snapshot)]
+                missing = await self._filter_uncached(queue, batch)
                 due = await self.entries.filter_intact(queue, missing)
                 if due:
                     await self._put_back(queue, due)
@@ -242,3 +247,8 @@ class Sweep:
     async def _filter_uncached(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
         cached = await self.cache.lookup(shard_of(queue), addresses)
         return [address for address, entry in zip(addresses, cached, strict=True) if entry is None]
+
+
+def _find_end(snapshot: Sight) -> int:
+    """The address up to which a shard is swept. Top-ups will read the rest, so a deep queue costs only its window."""
+    return ids.END if snapshot.window is None else snapshot.window.overflow.lowest

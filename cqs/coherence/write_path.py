@@ -215,9 +215,18 @@ class WritePath:
             await self.store.append(queue, messages)
         cached = await self._look_up(queue, stored) if stored else []
         uncached = [address for address, entry in zip(stored, cached, strict=True) if entry is None]
-        is_put = bool(uncached) and await self.put_in_cache(queue, await self.entries.load(queue, uncached), epoch)
-        if is_put and queue.settings.is_fifo and None in await self._look_up(queue, uncached):  # See `Repair._put`.
+        entries = await self.entries.load(queue, uncached)
+        if await self.put_in_cache(queue, entries, epoch, is_repeat=True) and await self._is_kept_out(queue, uncached):
             await self.marks.record_unconfirmed(shard_of(queue), uncached)
+
+    async def _is_kept_out(self, queue: Queue, addresses: Sequence[int]) -> bool:
+        """Whether a tombstone may keep one of them out of a FIFO shard; see `Repair._put`."""
+        if not (queue.settings.is_fifo and addresses):
+            return False
+        try:
+            return bool(await self.cache.filter_removed(shard_of(queue), addresses))
+        except CacheUnavailable:
+            return True
 
     def _record_in_doubt(self, queue: Queue, addresses: Sequence[int]) -> None:
         self.idle.mark_written(shard_of(queue))
@@ -340,14 +349,16 @@ class WritePath:
         except CacheUnavailable:
             return [None] * len(addresses)
 
-    async def put_in_cache(self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch) -> bool:
+    async def put_in_cache(
+        self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
+    ) -> bool:
         """Adds stored messages to their shard, or starts its fill. `epoch` was observed before the store was written or
         read. Never raises. False: the shard was not ready or did not confirm, so another node may have purged or
         deleted the queue."""
         if not entries:
             return True
         try:
-            residency = await self.epochs.put_fenced(queue, entries, epoch)
+            residency = await self.epochs.put_fenced(queue, entries, epoch, is_repeat)
         except (CacheUnavailable, StoreUnavailable, OutcomeUnknown):
             self.idle.mark_written(shard_of(queue))
             await self.marks.record_unconfirmed(shard_of(queue), [entry.address for entry in entries])

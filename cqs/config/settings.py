@@ -41,7 +41,7 @@ class Backends:
     redis_memory: int = setting(
         512_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory use above which a Redis server is given no more message bodies.",
+        "Memory use above which a Redis server is given no more message bodies; at most half of its maxmemory.",
     )
     cassandra: tuple[str, ...] = setting(
         (), _HOSTS, "Cassandra nodes that store the messages. Empty: SQLite in data_dir stores them."
@@ -244,6 +244,12 @@ class Storage:
         values.size(0, 1_000_000_000_000),
         "Memory for message bodies, of which one queue takes two thirds at most; the others are read from the store "
         "when they are received.",
+    )
+    cache_window: int = setting(
+        120_000,
+        values.integer(10, 1_000_000_000),
+        "Visible messages of a queue, or of each of its shards, that the cache holds. The others wait in the store. "
+        "Pools and fair queues are limited only by Redis's maxmemory.",
     )
     is_leases: bool = setting(
         True,

@@ -184,7 +184,7 @@ async def survey(engine: Engine, queues: Sequence[Queue]) -> list[Sight | None]:
             continue
         is_lost = any(shard.storage_id in lost for shard in readable)
         found.append(own[0] if len(own) == 1 else _combine(own, is_lost))
-        if is_lost:
+        if is_lost or any(one.state.residency is Residency.INITIALIZING for one in own):
             continue
         if (
             any(shard in engine.coherence.activity for shard in readable)
@@ -213,7 +213,16 @@ async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[
                 coherence.epochs.record(shard_of(shard), sight.state.epoch)
             coherence.activity.record(shard, sight)
     coherence.filler.start_lost(lost)
-    return {shard.storage_id: sight for shard, sight in seen}, {shard.storage_id for shard in lost}
+    return {shard.storage_id: sight and _mark_uncounted(sight) for shard, sight in seen}, {
+        one.storage_id for one in lost
+    }
+
+
+def _mark_uncounted(sight: Sight) -> Sight:
+    """A partial shard is shown as being filled until its overflow is counted."""
+    if sight.window is None or sight.is_counted:
+        return sight
+    return Sight(ShardState(Residency.INITIALIZING, sight.state.epoch), sight.counts)
 
 
 def _combine(shards: Sequence[Sight], is_lost: bool) -> Sight:

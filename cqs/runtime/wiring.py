@@ -209,6 +209,7 @@ def _build_tuning(config: Config) -> Tuning:
         is_purge_wait_on=behaviour.is_purge_wait,
         is_recreate_wait_on=behaviour.is_recreate_wait,
         is_auto_create_on=behaviour.is_auto_create,
+        window_size=config.storage.cache_window,
         is_leases_on=config.storage.is_leases,
         is_strict=behaviour.is_strict,
         is_coalescing_on=config.monitoring.traces == "off",

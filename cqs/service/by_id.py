@@ -32,9 +32,8 @@ from cqs.receipt import Receipt
 from cqs.service import pool_rules, visibility
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
-from cqs.service.peek import Peeked, find
+from cqs.service.peek import Peeked, find, look_up
 from cqs.service.send import Sent, send
-from cqs.sharding.shard import shard_of
 from cqs.util.plural import counted
 
 _DEDUP_BITS = 64
@@ -177,7 +176,7 @@ async def _hasten(engine: Engine, queue: Queue, found: Peeked, sender_id: str) -
 async def _hide(engine: Engine, queue: Queue, found: Peeked, hide_ms: int) -> None:
     """Uses the current lease: its holder loses or keeps the message as if it had changed the visibility itself."""
     address, shard = found.message.address, queue.with_shard(found.shard)
-    entry = (await engine.cache.lookup(shard_of(shard), [address]))[0]
+    entry = await look_up(engine, shard, address)
     if entry is None or entry.state is not State.IN_FLIGHT:
         raise InvalidParameterValue("It is not in flight.")
     receipt = Receipt(address, shard.shard_uid, entry.receive_number, engine.clock.now_ms())

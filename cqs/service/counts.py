@@ -1,6 +1,6 @@
 """How many messages a queue holds. Counts come from the cache, so they depend on what an absent shard means:
 
-    somebody asks for this queue's counts ──► it is filled, and then counted
+    somebody asks for this queue's counts ──► it is filled and counted; else the store is counted, or the call fails
     a listing or a sample, an active queue ──► lost: filled one after another, for a few seconds per count
     a listing or a sample, any other queue ──► taken for empty (`cqs.coherence.activity`)
 
@@ -11,10 +11,11 @@ here are filled, since a fill moves a home.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 
-from cqs.cache.interface import Counts, Residency, Sight
+from cqs.cache.interface import Counts, Residency, Sight, State
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -22,17 +23,33 @@ from cqs.sharding.shard import shard_of
 
 FILL_WAITS_MS = (2, 5, 10, 20, 50, 100, 200, 400, 600, 600)
 """A count looks again after each of these, until its shard is filled."""
+STORED_MAX = 20_000
+"""How many messages of a shard one call counts in the store."""
 _SUMMED = [name for name in Counts.__struct_fields__ if name != "oldest_ms"]
 
 
 async def count(engine: Engine, queue: Queue) -> Counts:
-    """How many messages are ready, in flight and delayed, according to the cache; too few if `fill` gives up waiting.
-    Raises CacheUnavailable."""
-    snapshots = await _take_snapshots(engine, queue.list_readable())
-    if any(snapshot.state.residency is not Residency.READY for snapshot in snapshots):
+    """How many messages are ready, in flight and delayed. Raises CacheUnavailable rather than count only some of them;
+    StoreUnavailable."""
+    shards = queue.list_readable()
+    snapshots = await _take_snapshots(engine, shards)
+    if not all(snapshot.is_counted for snapshot in snapshots):
         await fill(engine, [queue])
-        snapshots = await _take_snapshots(engine, queue.list_readable())
-    return add_counts([snapshot.counts for snapshot in snapshots])
+        snapshots = await _take_snapshots(engine, shards)
+    pairs = zip(shards, snapshots, strict=True)
+    return add_counts([one.counts if one.is_counted else await _count_stored(engine, shard) for shard, one in pairs])
+
+
+async def _count_stored(engine: Engine, queue: Queue) -> Counts:
+    found, scanned, oldest_ms = Counter[State](), 0, engine.clock.now_ms() - queue.settings.retention_ms
+    async for page in engine.coherence.entries.scan(queue):
+        found.update(entry.state for entry in page if entry.sent_ms > oldest_ms)
+        scanned += len(page)
+        if scanned > STORED_MAX:
+            raise CacheUnavailable(
+                f"The messages of {queue.name} are still being counted, or another data centre serves it. Try again."
+            )
+    return Counts(ready=found[State.READY], in_flight=found[State.IN_FLIGHT], delayed=found[State.DELAYED])
 
 
 def add_counts(shards: Sequence[Counts]) -> Counts:
@@ -59,7 +76,7 @@ async def fill(engine: Engine, queues: Sequence[Queue]) -> None:
 
 async def _filter_unready(engine: Engine, queues: Sequence[Queue]) -> list[Queue]:
     snapshots = await _take_snapshots(engine, queues)
-    return [queue for queue, one in zip(queues, snapshots, strict=True) if one.state.residency is not Residency.READY]
+    return [queue for queue, one in zip(queues, snapshots, strict=True) if not one.is_counted]
 
 
 async def filter_nonempty(engine: Engine, queues: Sequence[Queue]) -> list[Queue]:

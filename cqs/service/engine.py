@@ -43,6 +43,8 @@ class Tuning:
     is_auto_create_on: bool = False
     """The API creates a missing queue at its first use."""
     in_flight_max: int = limits.IN_FLIGHT_MAX
+    window_size: int = limits.FIFO_LOOKAHEAD
+    """How many ready messages of a shard the cache holds."""
     is_leases_on: bool = True
     """Standard receives write leases to the store, without waiting. FIFO receives always do, and wait."""
     is_strict: bool = False
@@ -98,6 +100,7 @@ class Engine:
             on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             is_leases_on=self.tuning.is_leases_on,
             is_hint_on=not self.tuning.is_strict,
+            window_size=self.tuning.window_size,
         )
         object.__setattr__(self, "coherence", coherence)
         coalescer = Coalescer(ITEMS_MAX if self.tuning.is_coalescing_on else 0)

@@ -153,6 +153,8 @@ async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_m
         if taken.received or taken.expired:
             failure = await move_batch(engine, shard, task, taken.received)
             return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
+        if await engine.coherence.read_path.wait_for_more(shard, taken):
+            return MoveStatus.RUNNING, ""
     if engine.clock.now_ms() >= held_until_ms:
         return MoveStatus.COMPLETED, ""
     await engine.clock.sleep(HELD_POLL_MS / 1_000)

@@ -125,7 +125,7 @@ async def peek(
     else:
         await _fill(engine, queue)
         look = shard_pages.browse if is_browsing else shard_pages.peek
-        page, shards = await look(engine.cache, queue, state, after, limit)
+        page, shards = await look(engine, queue, state, after, limit)
     placed = list(zip(page.entries, shards, strict=True))
     found: list[Peeked] = []
     scanned = size = 0
@@ -158,7 +158,7 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
     size = 0
     after: int | None = None
     for _ in range(BROWSES_MAX):
-        page, shards = await shard_pages.browse(engine.cache, queue, state, after, count - len(found))
+        page, shards = await shard_pages.browse(engine, queue, state, after, count - len(found))
         placed = list(zip(page.entries, shards, strict=True))
         for start in range(0, len(placed), READ_AT_ONCE):
             loaded = (await _load(engine, queue, placed[start : start + READ_AT_ONCE])).values()
@@ -179,7 +179,7 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
     filler, address = engine.coherence.filler, ids.parse(message_id.lower())
     for shard in queue.list_readable():
         await (filler.fill if is_acting else filler.fill_for_peek)(shard)
-        entry = None if address is None else (await engine.cache.lookup(shard_of(shard), [address]))[0]
+        entry = None if address is None else await look_up(engine, shard, address)
         if entry is not None and (loaded := await _load(engine, queue, [(entry, shard.shard)])):
             return loaded[entry.address]
     wanted = Filter(message_id=message_id)
@@ -187,6 +187,15 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
         if (found := await _first(engine, queue, state, wanted)) is not None:
             return found
     raise ResourceNotFound(f"There is no message {message_id[:100]} in the queue {queue.name}.")
+
+
+async def look_up(engine: Engine, shard: Queue, address: int) -> Entry | None:
+    """The message's entry in the cache, or else according to the store."""
+    (cached,) = await engine.cache.lookup(shard_of(shard), [address])
+    if cached is not None:
+        return cached
+    oldest_ms = engine.clock.now_ms() - shard.settings.retention_ms
+    return next((one for one in await engine.coherence.entries.load(shard, [address]) if one.sent_ms > oldest_ms), None)
 
 
 async def _first(engine: Engine, queue: Queue, state: State, wanted: Filter) -> Peeked | None:
@@ -197,7 +206,7 @@ async def _first(engine: Engine, queue: Queue, state: State, wanted: Filter) -> 
         page = await peek(engine, queue, state, after=after, count_max=1, scan_max=left, wanted=wanted)
         if page.found:
             return page.found[0]
-        left, after = left - page.scanned, page.after
+        left, after = left - (page.scanned or left), page.after
         if after is None:
             break
     return None

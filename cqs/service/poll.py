@@ -27,7 +27,7 @@ from cqs.util.fair_semaphore import Permit
 
 T = TypeVar("T")
 _TAKES_MAX = 100
-"""Per poll, for the case that all messages taken are dead letters or damaged."""
+"""Per poll, for the case that all messages taken are dead letters or damaged, or that the window has run dry."""
 
 
 class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
@@ -151,7 +151,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             received = await (_lend_room(request, taken.received, leasing) if queue.settings.is_fifo else leasing)
             if received:
                 return _deliver(engine, queue, request, received, started_ns, is_from_store=False)
-        elif not may_have_more:
+        elif not (may_have_more or await read_path.wait_for_more(queue, taken)):
             return Polled([], is_over_limit=taken.is_over_limit)
     return Polled([])
 
@@ -168,6 +168,8 @@ async def _pop_shard(
             if isinstance(taken, FromStore):
                 return Polled([], is_from_store=True)
             if not taken.received and not taken.expired:
+                if await coherence.read_path.wait_for_more(queue, taken):
+                    continue
                 return Polled([], is_over_limit=taken.is_over_limit)
             popping = coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
             popped = await _lend_room(request, taken.received, popping)

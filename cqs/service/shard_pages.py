@@ -1,17 +1,27 @@
-"""The cache's pages of messages, over all readable shards of a queue. Functions raise CacheUnavailable.
+"""Pages of messages, over all readable shards of a queue. Functions raise CacheUnavailable, StoreUnavailable.
 
 peek     merges the shards by address, so its cursor is an address whatever the layout is or becomes
 browse   goes from shard to shard; with a layout, its cursor is the shard's own cursor, then the shard's number
+
+A shard that the cache does not hold whole is read from the store, by address. Any page but the last may be empty.
 """
 
 from __future__ import annotations
 
+from copy import copy
 from typing import NamedTuple
 
-from cqs.cache.interface import Entry, Page, QueueCache, State
+from cqs import ids
+from cqs.cache.interface import Entry, Page, Residency, Sight, State
 from cqs.layout import SHARDS_MAX
 from cqs.queue import Queue
+from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
+
+STORED_MAX = 10_000
+"""How many messages of the store one page looks at."""
+WALKED_MAX = 5_000
+"""The cache walks a whole shard for each page by address. With more ready messages, the store is quicker."""
 
 
 class Listing(NamedTuple):
@@ -24,12 +34,12 @@ class Listing(NamedTuple):
         return cls(page, [shard.shard] * len(page.entries))
 
 
-async def peek(cache: QueueCache, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
+async def peek(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
     """As `QueueCache.peek`."""
     first, *others = queue.list_readable()
-    listing = Listing.of_shard(first, await cache.peek(shard_of(first), state, after, limit))
+    listing = Listing.of_shard(first, await _peek_shard(engine, first, state, after, limit))
     for shard in others:
-        own = Listing.of_shard(shard, await cache.peek(shard_of(shard), state, after, limit))
+        own = Listing.of_shard(shard, await _peek_shard(engine, shard, state, after, limit))
         listing = _merge(listing, own, limit)
     return listing
 
@@ -44,10 +54,10 @@ def _merge(one: Listing, other: Listing, limit: int) -> Listing:
     return Listing(Page([entry for entry, _ in found], end), [number for _, number in found])
 
 
-async def browse(cache: QueueCache, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
+async def browse(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
     """As `QueueCache.browse`."""
     if queue.layout is None:
-        return Listing.of_shard(queue, await cache.browse(shard_of(queue), state, after, limit))
+        return Listing.of_shard(queue, await _browse_shard(engine, queue, state, after, limit))
     within, start = divmod(after or 0, SHARDS_MAX)
     entries: list[Entry] = []
     afters: list[int] = []
@@ -57,7 +67,7 @@ async def browse(cache: QueueCache, queue: Queue, state: State, after: int | Non
         if len(shards) >= limit:
             end = shard.shard
             break
-        page = await cache.browse(shard_of(shard), state, within or None, limit - len(shards))
+        page = await _browse_shard(engine, shard, state, within or None, limit - len(shards))
         entries += page.entries
         afters += [page.after_entry(place) * SHARDS_MAX + shard.shard for place in range(len(page.entries))]
         shards += [shard.shard] * len(page.entries)
@@ -66,3 +76,40 @@ async def browse(cache: QueueCache, queue: Queue, state: State, after: int | Non
             break
         within = 0
     return Listing(Page(entries, end, afters), shards)
+
+
+async def _peek_shard(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
+    before = await _look_if_whole(engine, shard)
+    if before and (state is not State.READY or before.counts.ready <= WALKED_MAX):
+        page = await engine.cache.peek(shard_of(shard), state, after, limit)
+        if (since := await _look_if_whole(engine, shard)) and since.state == before.state:
+            return page
+    return await read_stored(engine, shard, state, after, limit)
+
+
+async def _browse_shard(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
+    """Begins again if the shard has become partial or whole since the last page."""
+    if await _look_if_whole(engine, shard):
+        return await engine.cache.browse(shard_of(shard), state, after, limit)
+    return await read_stored(engine, shard, state, after if after is not None and after < ids.END else None, limit)
+
+
+async def _look_if_whole(engine: Engine, shard: Queue) -> Sight | None:
+    (sight,) = await engine.coherence.idle.survey([shard_of(shard)])
+    return sight if sight and sight.state.residency is Residency.READY and sight.window is None else None
+
+
+async def read_stored(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
+    """As `QueueCache.peek`, from the store. Where the cache has a message, it knows its state better."""
+    found: list[Entry] = []
+    scanned, oldest_ms = 0, engine.clock.now_ms() - shard.settings.retention_ms
+    async for page in engine.coherence.entries.scan(shard, 0 if after is None else after + 1):
+        cached = await engine.cache.lookup(shard_of(shard), [entry.address for entry in page])
+        entries = (known or stored for known, stored in zip(cached, page, strict=True))
+        found += [copy(entry) for entry in entries if entry.state is state and entry.sent_ms > oldest_ms]
+        scanned += len(page)
+        if len(found) > limit:
+            return Page(found[:limit], found[limit - 1].address)
+        if scanned >= STORED_MAX:
+            return Page(found, page[-1].address)
+    return Page(found, None)

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
-from cqs.cache.interface import Counts, Residency
+from cqs.cache.interface import Counts
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.layout import SHARDS_MAX, Layout
 from cqs.metrics.depths import Scale
@@ -129,4 +129,4 @@ async def _count(engine: Engine, queue: Queue) -> list[Counts | None]:
         sights = await engine.coherence.idle.survey([shard_of(view) for view in queue.list_readable()])
     except CacheUnavailable:
         sights = [None] * queue.readable_count
-    return [*(one.counts if one and one.state.residency is Residency.READY else None for one in sights), *retired]
+    return [*(one.counts if one and one.is_counted else None for one in sights), *retired]

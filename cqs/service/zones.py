@@ -1,17 +1,19 @@
 """Lists and purges a pool's tenants and zones, at a cost that does not depend on the rest of the pool.
 
 Functions raise UnsupportedOperation if the queue is no pool, InvalidParameterValue, ServiceUnavailable while the cache
-is not ready, CacheUnavailable and StoreUnavailable.
+is not ready, CacheUnavailable and StoreUnavailable. A pool that does not fit into the cache is peeked at and purged by
+reading the store, and can't be listed.
 """
 
 from __future__ import annotations
 
-from cqs import limits
+from cqs import ids, limits
 from cqs.cache.interface import Backlog, Page, State
-from cqs.cache.paths import encode_zone
+from cqs.cache.paths import encode_selection, encode_zone
 from cqs.errors import InvalidParameterValue
 from cqs.pool import Selection
 from cqs.queue import Queue
+from cqs.service import shard_pages
 from cqs.service.engine import Engine
 from cqs.service.pool_rules import require_pool
 from cqs.sharding.routing import find_shard
@@ -44,11 +46,15 @@ def select_shards(queue: Queue, selection: Selection) -> list[Queue]:
 
 async def _open(engine: Engine, queue: Queue, selection: Selection, *, is_acting: bool = False) -> None:
     """Waits for the shard that `queue` stands for."""
+    _check_selection(queue, selection)
+    await engine.coherence.pools.wait_until_ready(queue, is_acting=is_acting)
+
+
+def _check_selection(queue: Queue, selection: Selection) -> None:
     require_pool(queue)
     check_tenant(selection.tenant or "")
     _check_name("Zone", selection.zone or "")
     _check_name("Prefix", selection.prefix)
-    await engine.coherence.pools.wait_until_ready(queue, is_acting=is_acting)
 
 
 async def _list_backlogs(
@@ -87,7 +93,11 @@ async def read_page(
     engine: Engine, queue: Queue, selection: Selection, state: State, after: int | None, limit: int
 ) -> Page:
     """The selected messages in that state on the shard that `queue` stands for, zone by zone. A cursor is a position
-    of the cache, behind a leading 1."""
+    of the cache, behind a leading 1. A listing that begins in the store goes on there, by address, and includes the
+    other zones."""
+    _check_selection(queue, selection)
+    if await engine.coherence.pools.is_partial(queue) if after is None else after < ids.END:
+        return await shard_pages.read_stored(engine, queue, state, after, shard_pages.STORED_MAX)
     await _open(engine, queue, selection)
     shard = shard_of(queue)
     start = b"" if after is None else after.to_bytes((after.bit_length() + 7) // 8)[1:]
@@ -103,6 +113,12 @@ async def purge(engine: Engine, queue: Queue, selection: Selection) -> tuple[int
     more. A failed call may be partly done; also raises OutcomeUnknown."""
     count = 0
     for shard in select_shards(queue, selection):
+        _check_selection(shard, selection)
+        if await engine.coherence.pools.is_partial(shard):
+            count += await _purge_stored(engine, shard, selection, PURGED_MAX - count)
+            if count >= PURGED_MAX:
+                return count, True
+            continue
         while True:
             await _open(engine, shard, selection, is_acting=True)
             positions = await engine.cache.scan_zones(shard_of(shard), selection, list(State), b"", PURGED_AT_ONCE)
@@ -113,6 +129,17 @@ async def purge(engine: Engine, queue: Queue, selection: Selection) -> tuple[int
             shard = await engine.coherence.write_path.delete(shard, list(map(_to_address, positions)))
             count += len(positions)
     return count, False
+
+
+async def _purge_stored(engine: Engine, shard: Queue, selection: Selection, limit: int) -> int:
+    count, prefix = 0, encode_selection(selection)
+    async for page in engine.store.scan(shard, has_leases=False):
+        if count >= limit:
+            break
+        if addresses := [one.address for one in page if encode_zone(one.group).startswith(prefix)]:
+            await engine.coherence.write_path.delete(shard, addresses)
+            count += len(addresses)
+    return count
 
 
 def _to_address(position: bytes) -> int:

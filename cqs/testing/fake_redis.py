@@ -23,6 +23,7 @@ class FakeRedisServer:
         self.redis = fakeredis.FakeRedis()
         self.is_down = False
         self._life = 1
+        self.capacity: int | None = None
         self._free_bytes = budget_bytes
 
     @property
@@ -69,6 +70,9 @@ class FakeRedisServer:
             return False
         self._free_bytes -= size
         return True
+
+    def add_entries(self, count: int) -> None:
+        """They take no memory."""
 
     async def report(self) -> ServerReport:
         return ServerReport(problems=("is down",) if self.is_down else ())

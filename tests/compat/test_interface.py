@@ -67,6 +67,7 @@ def test_commands_and_their_flags() -> None:
             assert command is not None, line
             context = click.Context(command, context)
         known = {flag for option in context.command.get_params(context) for flag in option.opts + option.secondary_opts}
+        known |= set(context.help_option_names)  # click caches the help option of a command's first context
         assert set(flags) - known == set(), line
 
 

@@ -27,6 +27,7 @@ from tests.contract.cache_pool import PoolRules
 from tests.contract.cache_ready import ReadyRules
 from tests.contract.cache_time import TimeRules
 from tests.contract.cache_vesting import VestingRules
+from tests.contract.cache_window import WindowRules
 
 STANDARD, FIFO = Shard(1 << 60 | 5), Shard(1 << 60 | 6, is_fifo=True)
 
@@ -44,6 +45,7 @@ class CacheContract(
     LookRules,
     ReadyRules,
     BrowseRules,
+    WindowRules,
 ):
     """The whole suite."""
 

@@ -15,8 +15,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from msgspec.structs import replace
 
+from cqs import ids
 from cqs.cache.interface import Entry, KeyClaim, QueueCache, Received, State, Taken, TakeRequest, Ticket
 from cqs.cache.memory.cache import MemoryCache
+from cqs.cache.overflow import Overflow
 from cqs.cache.redis.cache import RedisCache
 from cqs.pool import Pool, Selection, TenantLimits, pack_sequence
 from cqs.sharding.shard import Shard
@@ -57,6 +59,7 @@ class TwinMachine(RuleBasedStateMachine):
     scale = 1
     """Multiplies the number of messages in each step."""
     retention_ms = 60_000
+    window = 0
     pool: Pool | None = None
     process: ClassVar[RedisProcess]
 
@@ -102,7 +105,9 @@ class TwinMachine(RuleBasedStateMachine):
         kinds=st.lists(st.tuples(st.sampled_from(["fill", "lease", "put", "remove"]), TIMES, GROUPS), max_size=9)
     )
     def open(self, kinds: list[tuple[str, int, int]]) -> None:
-        epochs = self.twins.ask(lambda cache: cache.begin_fill(self.shard, self.retention_ms, self.pool))
+        epochs = self.twins.ask(
+            lambda cache: cache.begin_fill(self.shard, self.retention_ms, self.pool, self.window > 0)
+        )
         for kind, delay_ms, group in kinds:
             if kind == "remove" and self.addresses:
                 self.drop_out([self.addresses[0]])
@@ -113,11 +118,11 @@ class TwinMachine(RuleBasedStateMachine):
                 assert self.fill(epochs, [entry], is_last=False)
         assert self.fill(epochs, [], is_last=True)
 
-    def fill(self, epochs: tuple[int | None, ...], entries: list[Entry], *, is_last: bool) -> bool:
+    def fill(self, epochs: tuple[int | None, ...], entries: list[Entry], *, is_last: bool, rest=None) -> bool:
         async def fill(cache: QueueCache) -> bool:
             epoch = epochs[self.twins.caches.index(cache)]
             assert epoch is not None
-            return await cache.fill(self.shard, epoch, list(map(copy, entries)), is_last=is_last)
+            return await cache.fill(self.shard, epoch, list(map(copy, entries)), is_last=is_last, rest=rest)
 
         return self.twins.call(fill)
 
@@ -127,7 +132,7 @@ class TwinMachine(RuleBasedStateMachine):
         entries = [self.entry(delay_ms, ages_ms, group) for _ in range(count * self.scale)]
         if self.is_fifo:
             entries.reverse()
-        self.twins.call(lambda cache: cache.put(self.shard, list(map(copy, entries))))
+        self.twins.call(lambda cache: cache.put(self.shard, list(map(copy, entries)), None, self.window))
 
     @precondition(lambda self: self.addresses)
     @rule(data=st.data())
@@ -145,7 +150,7 @@ class TwinMachine(RuleBasedStateMachine):
 
         async def take(cache: QueueCache) -> Taken:
             taken = await cache.take(self.shard, request)
-            assert bool(found) == (taken != Taken(received=[]))
+            assert bool(found) == (taken != Taken(received=[])) or taken == Taken(received=[], is_low=True)
             return taken
 
         self.last = self.twins.take(take)
@@ -339,6 +344,37 @@ class PoolTwins(TwinMachine):
         self.twins.call(lambda cache: cache.reserve_keys(self.shard, claims))
 
 
+class WindowTwins(TwinMachine):
+    """Puts overflow, and top-ups load new messages."""
+
+    window = 3
+    tokens = (1, 1)
+
+    @rule()
+    def begin_top_up(self) -> None:
+        one, two = self.twins.ask(lambda cache: cache.begin_top_up(self.shard))
+        assert (one and one[1]) == (two and two[1])
+        if one:
+            self.tokens = one[0], two[0]
+
+    @rule(delay_ms=TIMES, group=GROUPS)
+    def load(self, delay_ms: int, group: int) -> None:
+        self.fill(self.tokens, [self.entry(delay_ms, 0, group)], is_last=False)
+
+    @rule(start=st.sampled_from([None, None, 5, ids.END]))
+    def end_top_up(self, start: int | None) -> None:
+        self.fill(self.tokens, [], is_last=True, rest=start and Overflow(start=start, count=4))
+
+    @invariant()
+    def same_overflow(self) -> None:
+        (one,), (two,) = self.twins.ask(lambda cache: cache.survey([self.shard]))
+        assert (one.window and one.window.overflow.start) == (two.window and two.window.overflow.start)
+
+
+class FifoWindowTwins(WindowTwins):
+    is_fifo = True
+
+
 _SETTINGS = settings(max_examples=30, stateful_step_count=40, deadline=None, suppress_health_check=list(HealthCheck))
 TestStandardShard = TwinMachine.TestCase
 TestStandardShard.settings = _SETTINGS
@@ -348,3 +384,5 @@ TestShardWithTenants = TenantTwins.TestCase
 TestShardWithTenants.settings = settings(_SETTINGS, max_examples=15)
 TestPool = PoolTwins.TestCase
 TestPool.settings = settings(_SETTINGS, max_examples=60, stateful_step_count=60)
+TestWindow, TestFifoWindow = WindowTwins.TestCase, FifoWindowTwins.TestCase
+TestWindow.settings = TestFifoWindow.settings = _SETTINGS

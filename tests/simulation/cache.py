@@ -52,21 +52,21 @@ class SharedCache(MemoryCache):
                 if finish(self.state(shard)).residency is Residency.INITIALIZING:
                     finish(self.drop(shard))
 
-    async def begin_fill(self, shard, retention_ms, pool=None):
-        epoch = await super().begin_fill(shard, retention_ms, pool)
+    async def begin_fill(self, shard, retention_ms, pool=None, is_partial=False):
+        epoch = await super().begin_fill(shard, retention_ms, pool, is_partial)
         if epoch is not None:
             self._filled_s[shard] = self._clock.monotonic_s()
             self._fill_ends_ms[shard] = self._clock.now_ms() + FILL_LEASE_MS
         return epoch
 
-    async def fill(self, shard, epoch, entries, *, is_last):
-        is_ours = await super().fill(shard, epoch, list(map(copy, entries)), is_last=is_last)
+    async def fill(self, shard, epoch, entries, *, is_last, rest=None):
+        is_ours = await super().fill(shard, epoch, list(map(copy, entries)), is_last=is_last, rest=rest)
         if is_ours:
             self._fill_ends_ms[shard] = self._clock.now_ms() + FILL_LEASE_MS
         return is_ours
 
-    async def put(self, shard, entries, epoch=None):
-        return await super().put(shard, list(map(copy, entries)), epoch)
+    async def put(self, shard, entries, epoch=None, window=0):
+        return await super().put(shard, list(map(copy, entries)), epoch, window)
 
     async def lookup(self, shard, addresses):
         return list(map(copy, await super().lookup(shard, addresses)))
@@ -75,7 +75,10 @@ class SharedCache(MemoryCache):
 class CacheHost:
     """One server. `on_take` gets what was taken, and from where."""
 
-    def __init__(self, name: str, network: Network, clock: Clock, body_budget_bytes: int) -> None:
+    def __init__(
+        self, name: str, network: Network, clock: Clock, body_budget_bytes: int, capacity: int | None = None
+    ) -> None:
+        self._capacity = capacity
         self.name, self.network = name, network
         self._clock, self._body_budget_bytes = clock, body_budget_bytes
         self.on_take: Callable[[Taken, Origin], None] = lambda *_: None
@@ -97,6 +100,7 @@ class CacheHost:
     def flush(self) -> None:
         self.network.trace.add(FAULT, "empty", self.name)
         self.cache = SharedCache(self._clock, self.network.rng, self._body_budget_bytes)
+        self.cache.capacity = self._capacity
 
     def resume(self) -> None:
         self.is_paused = False

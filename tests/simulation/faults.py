@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
 CALLS = (
     ("append",), ("put",), ("delete", "remove"), ("take",), ("lease",), ("read", "filter_stored", "leases"),
-    ("hide", "lookup", "fence"), ("begin_fill", "scan", "fill"), ("mark_dirty", "repaired"), ("claim",), ("save",),
-    ("announce", "take_home", "drop"), ("head", "state", "describe"),
+    ("hide", "lookup", "fence"), ("begin_fill", "begin_top_up", "scan", "fill"), ("mark_dirty", "repaired"),
+    ("claim",), ("save",), ("announce", "take_home", "drop"), ("head", "state", "describe"),
 )  # fmt: skip
 TRAP_S = 3.0
 """A trap that no node has sprung by then strikes any node."""

@@ -160,5 +160,5 @@ class SimulatedNode:
             receipts=Receipts(await store.secret()),
             listener=PopListener(world.history),
             cluster=cluster,
-            tuning=Tuning(is_purge_wait_on=False, scaling=SCALING),
+            tuning=Tuning(is_purge_wait_on=False, scaling=SCALING, window_size=world.plan.window),
         )

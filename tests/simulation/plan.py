@@ -44,6 +44,9 @@ class Plan:
     lag_ms: tuple[int, int] = (20, 20)
     """The least and the most between data centres."""
     body_budget_bytes: int = 1_000_000
+    window: int = 120_000
+    capacity: int | None = None
+    """With one, the cache servers are short of memory."""
     shards: int = 1
     """Of each new queue. An operator gives a standard queue other counts up to this one."""
     resizes: int = 0
@@ -63,7 +66,7 @@ class Plan:
 
 def draw_plan(seed: int) -> Plan:
     rng = random.Random(f"plan {seed}")
-    plan = _draw_cluster(rng)
+    plan = _add_window(random.Random(f"window {seed}"), _draw_cluster(rng))
     kind = rng.random()
     if kind < 0.6:
         return plan
@@ -72,6 +75,11 @@ def draw_plan(seed: int) -> Plan:
     if kind < 0.85:
         plan = _add_shards(rng, plan)
     return _add_single_delivery(rng, plan) if kind >= 0.8 else plan
+
+
+def _add_window(rng: random.Random, plan: Plan) -> Plan:
+    kind, size = rng.random(), rng.choice((1, 2, 4, 8))
+    return replace(plan, window=size) if kind < 0.2 else replace(plan, capacity=size) if kind < 0.4 else plan
 
 
 def _add_shards(rng: random.Random, plan: Plan) -> Plan:

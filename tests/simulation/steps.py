@@ -23,7 +23,7 @@ from tests.simulation.world import simulate
 RUNS_MAX = 300
 TWO_DATACENTERS, BUSY = "two data centres", "busy"
 DELAY, SKEW, OPERATOR = "delay", "skew", "operator"
-SHARDS, SINGLE = "shards", "single delivery"
+SHARDS, SINGLE, WINDOW = "shards", "single delivery", "window"
 
 
 @dataclass(frozen=True)
@@ -46,6 +46,7 @@ class Step:
             DELAY: plan.fifo_delay_ms,
             SKEW: plan.skew_ms > 500,
             OPERATOR: plan.operations > 5,
+            WINDOW: plan.capacity or plan.window < 100,
             SHARDS: plan.shards > 1,
             SINGLE: plan.single_delivery,
         }
@@ -102,10 +103,13 @@ STEPS = {
     "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), (PLAIN, BUSY, "put", HELD_UP)),
     "sweep": Step("coherence.sweep.Sweep.run", answers(), ("kill_node",)),
     "stored leases": Step(
-        "coherence.fill.to_entry",
+        "coherence.loader.to_entry",
         lambda real: lambda queue, one, now_ms: real(queue, replace(one, lease=None), now_ms),
         (EMPTIED,),
     ),
+    "top-ups": Step("coherence.top_up.TopUps.run", answers(), (WINDOW,)),
+    "no overtaking of an overflow": Step("cache.memory.overflow.Skips.is_behind", becomes(False), (WINDOW, FIFO)),
+    "sorting by sequence": Step("coherence.loader.sort_by_sequence", becomes(lambda same: same), (WINDOW, FIFO, SKEW)),
     "stored extensions": Step(_WRITE + "store_leases", answers(), (EMPTIED,)),
     "check of a FIFO lease": Step(
         _READ + "_filter_still_held", answers(lambda _, __, taken, ___: taken), (FIFO, EMPTIED)

@@ -68,7 +68,9 @@ class World:
         return VirtualClock(self.loop, self.rng.randint(-half_ms, half_ms))
 
     def _make_host(self, datacenter: str, number: int) -> CacheHost:
-        host = CacheHost(f"{datacenter}-r{number}", self.network, self.make_clock(), self.plan.body_budget_bytes)
+        host = CacheHost(
+            f"{datacenter}-r{number}", self.network, self.make_clock(), self.plan.body_budget_bytes, self.plan.capacity
+        )
         host.on_take = self.history.record_take
         return host
 

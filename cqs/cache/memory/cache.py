@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
+
+from msgspec.structs import replace
 
 from cqs.cache import paths
 from cqs.cache.bodies import BodyBudget
@@ -32,10 +34,12 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.pool_shard import PoolShard
 from cqs.cache.memory.shard import MemoryShard
 from cqs.cache.memory.tombstones import Tombstones
 from cqs.cache.memory.vesting import VestingIndex
+from cqs.cache.overflow import Overflow
 from cqs.clock import Clock
 from cqs.pool import Pool, Selection
 from cqs.receipt import first_receive_number
@@ -57,45 +61,62 @@ class MemoryCache:
         self._tombstones = Tombstones(clock.now_ms())
         self._vesting = VestingIndex()
         self._number_min = 0
+        self.capacity: int | None = None
+        """As `Window.capacity`; for standing in for a server that is short of memory."""
 
     async def state(self, shard: Shard) -> ShardState:
         held = self._shards.get(shard)
         return _ABSENT if held is None else ShardState(held.residency, held.epoch)
 
-    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
+    async def begin_fill(
+        self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
+    ) -> int | None:
         if shard in self._shards:
             return None
         epoch = self._rng.getrandbits(_EPOCH_BITS) or 1
         number = max(first_receive_number(self._clock.now_ms()), self._number_min)
         parts = shard, epoch, number, retention_ms, self._bodies, self._vesting
         self._shards[shard] = MemoryShard(*parts) if pool is None else PoolShard(*parts, pool)
+        if is_partial:
+            self._shards[shard].skips = Skips(Overflow(), epoch)
         return epoch
 
-    async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
+    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
+        held, token = self._shards.get(shard), self._rng.getrandbits(_EPOCH_BITS) or 1
+        overflow = held and held.begin_top_up(token, self._clock.now_ms())
+        return (token, overflow) if overflow else None
+
+    async def fill(
+        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
+    ) -> bool:
         held = self._shards.get(shard)
-        if held is None or held.epoch != epoch:
+        if held is None or epoch != (held.skips.token if held.skips else held.epoch):
             return False
         now_ms = self._clock.now_ms()
         held.fill(entries, self._tombstones.among(shard, entries, now_ms), now_ms)
         if is_last:
+            if skipped := held.end_top_up(rest, now_ms):
+                held.fill(skipped, self._tombstones.among(shard, skipped, now_ms), now_ms)
             held.end_fill()
             self._tombstones.add(shard, held.removed, now_ms)
             held.removed = set()
         return True
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         held = self._shards.get(shard)
         if held is None or epoch not in (None, held.epoch):
             return Residency.ABSENT
         now_ms = self._clock.now_ms()
-        held.put(entries, self._tombstones.among(shard, entries, now_ms), now_ms)
+        held.put(entries, self._tombstones.among(shard, entries, now_ms), now_ms, window, self.capacity)
         return held.residency
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         held = self._shards.get(shard)
-        return (
-            Taken(received=[], residency=Residency.ABSENT) if held is None else held.take(request, self._clock.now_ms())
-        )
+        if held is None:
+            return Taken(received=[], residency=Residency.ABSENT)
+        taken = held.take(request, self._clock.now_ms())
+        is_low = held.skips and not taken.is_outdated and (held.is_low or not taken.received)
+        return replace(taken, is_low=True) if is_low else taken
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         found, now_ms = {}, self._clock.now_ms()
@@ -127,10 +148,23 @@ class MemoryCache:
             return 0
         now_ms = self._clock.now_ms()
         if held.residency is Residency.READY:
+            if held.skips:
+                unknown = {one for one, entry in zip(addresses, held.lookup(addresses), strict=True) if entry is None}
+                held.skips.change -= len(unknown - self._find_removed(shard, addresses))
             self._tombstones.add(shard, addresses, now_ms)
         else:
             held.removed.update(addresses)
         return held.remove(addresses, now_ms)
+
+    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
+        held = self._shards.get(shard)
+        if held is None:
+            return []
+        removed = self._find_removed(shard, addresses)
+        return [address for address in addresses if address in removed or address in held.removed]
+
+    def _find_removed(self, shard: Shard, addresses: Sequence[int]) -> Set[int]:
+        return self._tombstones.among(shard, [Entry(address=one, sent_ms=0) for one in addresses], self._clock.now_ms())
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
         held = self._shards.get(shard)
@@ -154,11 +188,17 @@ class MemoryCache:
         return [None] * len(addresses) if held is None else held.lookup(addresses)
 
     async def counts(self, shard: Shard) -> Counts:
-        held = self._shards.get(shard)
-        return Counts() if held is None else held.counts(self._clock.now_ms())
+        return self._look_at(shard).counts
 
     async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
-        return [Sight(await self.state(shard), await self.counts(shard)) for shard in shards]
+        return list(map(self._look_at, shards))
+
+    def _look_at(self, shard: Shard) -> Sight:
+        held = self._shards.get(shard)
+        if held is None:
+            return Sight(_ABSENT, Counts())
+        sight = Sight(ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms()))
+        return sight.with_overflow(held.skips.overflow, self.capacity) if held.skips else sight
 
     async def drop(self, shard: Shard) -> None:
         held = self._shards.pop(shard, None)
@@ -181,7 +221,7 @@ class MemoryCache:
 
     async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
         held = self._shards.get(shard)
-        if not isinstance(held, PoolShard) or held.residency is not Residency.READY:
+        if not isinstance(held, PoolShard) or held.residency is not Residency.READY or held.skips:
             return None
         return [held.ledger.reserve_key(claim, self._clock.now_ms()) for claim in claims]
 

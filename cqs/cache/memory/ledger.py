@@ -93,15 +93,15 @@ class Ledger:
     """Its fields may be read freely; only its methods change them."""
 
     __slots__ = (
-        "_bodies", "_body_bytes", "_vesting", "delayed", "due", "entries", "in_flight", "number", "order", "ready",
-        "retention_ms", "shard", "vesting_ms",
+        "_bodies", "_body_bytes", "_vesting", "check_ms", "delayed", "due", "entries", "in_flight", "number", "order",
+        "ready", "retention_ms", "shard", "vesting_ms",
     )  # fmt: skip
 
     def __init__(self, shard: Shard, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex) -> None:
         self.shard = shard
         self.number = number
         """The last receive number issued."""
-        self.vesting_ms = NEVER_MS
+        self.vesting_ms = self.check_ms = NEVER_MS
         self.entries: dict[int, Entry] = {}
         self.order: ReadyQueue = FifoReadyQueue(self.entries) if shard.is_fifo else StandardReadyQueue()
         self.due = DueIndex(self.entries)
@@ -118,6 +118,11 @@ class Ledger:
             head = self.order.head()
             if head is not None:
                 self._vesting.expect(self, head.sent_ms + retention_ms)
+
+    def check_at(self, at_ms: int) -> None:
+        """Gives `reveal` work at that time: to report that the shard is partial."""
+        self.check_ms = at_ms
+        self._vesting.expect(self, at_ms)
 
     def living(self, ticket: Ticket, now_ms: int) -> Entry | None:
         """The message whose current, unexpired lease the ticket is."""
@@ -244,7 +249,7 @@ class Ledger:
         head = self.order.head()
         due_ms = NEVER_MS if due is None else due.visible_ms
         expiry_ms = NEVER_MS if head is None else head.sent_ms + self.retention_ms
-        next_ms = min(due_ms, expiry_ms)
+        next_ms = min(due_ms, expiry_ms, self.check_ms)
         return None if next_ms == NEVER_MS else next_ms
 
     def settle(self) -> int | None:

@@ -12,6 +12,7 @@ from copy import copy
 from heapq import nsmallest
 from itertools import chain
 
+from cqs import ids
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
     DEAD_BATCH_MAX,
@@ -29,8 +30,10 @@ from cqs.cache.interface import (
     Ticket,
 )
 from cqs.cache.memory.ledger import Ledger
+from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.replays import Replays
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
+from cqs.cache.overflow import CHECK_MS, LOW_WATER, TOP_UP_LEASE_MS, Overflow
 from cqs.sharding.shard import Shard
 
 PEEK_BATCH = 20_000
@@ -59,7 +62,7 @@ EXPIRED_BATCH_MAX = 1_000
 class MemoryShard:
     """All state of one shard. `now_ms` of every call is the cache's time."""
 
-    __slots__ = ("_ledger", "_replays", "epoch", "pool_version", "removed", "residency", "shard")
+    __slots__ = ("_ledger", "_replays", "_top", "epoch", "pool_version", "removed", "residency", "shard", "skips")
 
     def __init__(
         self, shard: Shard, epoch: int, number: int, retention_ms: int, bodies: BodyBudget, vesting: VestingIndex
@@ -72,26 +75,93 @@ class MemoryShard:
         """Addresses removed during the fill."""
         self._ledger = Ledger(shard, number, retention_ms, bodies, vesting)
         self._replays: Replays | None = None
+        self.skips: Skips | None = None
+        """None = the shard is not partial."""
+        self._top = 0
+        """The highest sequence that a FIFO shard has been given."""
 
     @property
     def number(self) -> int:
         """The last receive number issued."""
         return self._ledger.number
 
-    def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
+    def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int, window: int, capacity: int | None) -> None:
         """Adds those that are neither known nor removed. Later takes use higher numbers than the leases of all."""
         ledger = self._ledger
         for entry in entries:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
-        ledger.add(self._living(entries, removed), ledger.order.join, now_ms)
+        entries = self._living(entries, removed)
+        if capacity is not None:
+            window = min(window, capacity)
+        if self.skips or (0 < window < len(ledger.entries) + len(entries) and self.residency is Residency.READY):
+            for entry in entries:
+                if entry.address not in ledger.entries:
+                    self._put_or_skip(entry, now_ms, window, capacity)
+            return
+        if self.shard.is_fifo:
+            self._raise_top(entries)
+        ledger.add(entries, ledger.order.join, now_ms)
+
+    def _put_or_skip(self, entry: Entry, now_ms: int, window: int, capacity: int | None) -> None:
+        ledger, is_fifo, is_ready = self._ledger, self.shard.is_fifo, self.residency is Residency.READY
+        is_needed = entry.sequence < self._top if is_fifo else entry.receive_number > 0
+        is_behind = self.skips is not None and self.skips.is_behind and (is_ready or is_fifo)
+        is_full = ledger.ready >= window or (capacity and entry.visible_ms > now_ms and ledger.delayed >= capacity)
+        if is_needed or not (is_behind or (window and is_full)):
+            self._raise_top([entry])
+            ledger.add([entry], ledger.order.join, now_ms)
+            if self.skips and is_ready and entry.receive_number:
+                self.skips.change -= 1
+            return
+        self.skips = self.skips or Skips(Overflow(start=ids.END))
+        self.skips.add(entry, window)
+        if is_ready and not is_behind:
+            ledger.check_at(now_ms)
+
+    def _raise_top(self, entries: Sequence[Entry]) -> None:
+        self._top = max([self._top, *[entry.sequence for entry in entries]])
+
+    def begin_top_up(self, token: int, now_ms: int) -> Overflow | None:
+        skips = self.skips
+        if not skips or self.residency is not Residency.READY or 0 < skips.leased_until_ms - now_ms <= TOP_UP_LEASE_MS:
+            return None
+        self.skips = Skips(skips.overflow, token, now_ms + TOP_UP_LEASE_MS)
+        return self.skips.base
+
+    def end_top_up(self, rest: Overflow | None, now_ms: int) -> Sequence[Entry]:
+        """After the last page. Returns the skipped entries if the shard is whole once it is filled with them."""
+        skips = self.skips
+        if skips is None:
+            return ()
+        if rest is None and len(skips.pending) == skips.count:
+            self.skips = None
+            self._ledger.check_at(NEVER_MS)
+            return skips.pending
+        skips.end(rest)
+        self._ledger.check_at(now_ms + CHECK_MS)
+        return ()
+
+    @property
+    def is_low(self) -> bool:
+        return self._ledger.ready < LOW_WATER
 
     def fill(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
         """Adds those of a page of the store that are neither known nor removed."""
         ledger = self._ledger
         ledger.number = max([ledger.number, *(entry.receive_number for entry in entries)])
         enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
-        ledger.add(self._living(entries, removed), enqueue, now_ms)
+        fresh = [entry for entry in self._living(entries, removed) if entry.address not in ledger.entries]
+        if skips := self.skips:
+            if self.shard.is_fifo:
+                bound = skips.bound
+                for entry in [entry for entry in fresh if entry.sequence >= bound]:
+                    skips.add(entry, 0)
+                fresh = [entry for entry in fresh if entry.sequence < bound]
+            skips.leased_until_ms = now_ms + TOP_UP_LEASE_MS
+            skips.change -= len(fresh)
+        self._raise_top(fresh)
+        ledger.add(fresh, enqueue, now_ms)
 
     def end_fill(self) -> None:
         """Idempotent."""
@@ -126,7 +196,7 @@ class MemoryShard:
     def is_empty_for(self, request: TakeRequest) -> bool:
         """Whether a take that is no replay would do and report nothing."""
         ledger = self._ledger
-        if self.residency is not Residency.READY or self._is_outdated(request):
+        if self.residency is not Residency.READY or self._is_outdated(request) or (self.skips and not ledger.ready):
             return False
         return ledger.in_flight < request.in_flight_max and not ledger.order.has_next()
 
@@ -195,7 +265,9 @@ class MemoryShard:
                 break
             expired.append(head.address)
             ledger.remove([head.address], now_ms)
-        return Revealed(len(due), expired, ledger.settle())
+        if is_check_due := ledger.check_ms <= now_ms:
+            ledger.check_at(now_ms + CHECK_MS)
+        return Revealed(len(due), expired, ledger.settle(), is_check_due=is_check_due)
 
     def redelay(self, delay_ms: int, now_ms: int) -> None:
         ledger = self._ledger

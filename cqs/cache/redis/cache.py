@@ -39,6 +39,7 @@ from cqs.cache.interface import (
     TakeRequest,
     Ticket,
 )
+from cqs.cache.overflow import Overflow
 from cqs.cache.redis import codec, inspection, keys
 from cqs.cache.redis.inspection import look, peek_page
 from cqs.cache.redis.replies import ConnectionLost, Reply
@@ -71,7 +72,7 @@ _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", 
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
 _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("configure", "reserve", "postpone"))
-_BACKLOGS, _SCAN_ZONES = map(load, ("backlogs", "scan_zones"))
+_BACKLOGS, _SCAN_ZONES, _BEGIN_TOP_UP, _REMOVED = map(load, ("backlogs", "scan_zones", "begin_top_up", "removed"))
 
 
 class RedisCache:
@@ -92,29 +93,41 @@ class RedisCache:
         residency, epoch = cast("list[bytes]", await self._run(_STATE, shard))
         return ShardState(codec.RESIDENCY[residency], int(epoch))
 
-    async def begin_fill(self, shard: Shard, retention_ms: int, pool: Pool | None = None) -> int | None:
+    async def begin_fill(
+        self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
+    ) -> int | None:
         epoch = self._rng.getrandbits(_EPOCH_BITS) or 1
         kind = keys.kind(shard) if pool is None else keys.POOL
-        if not await self._run(_BEGIN_FILL, shard, kind, epoch, FILL_LEASE_MS, retention_ms):
+        if not await self._run(_BEGIN_FILL, shard, kind, epoch, FILL_LEASE_MS, retention_ms, int(is_partial)):
             return None
         if pool is not None:
             await self.configure(shard, pool)
         return epoch
 
-    async def fill(self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
+    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
+        token = self._rng.getrandbits(_EPOCH_BITS) or 1
+        words = await self._run(_BEGIN_TOP_UP, shard, token)
+        return (token, codec.decode_overflow(words)) if words else None
+
+    async def fill(
+        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
+    ) -> bool:
         pages = _pages(entries, FIFO_MAX if shard.is_fifo else ENTRIES_MAX)
         for number, page in enumerate(pages, 1):
             is_end = int(is_last and number == len(pages))
             words = self._entry_words(shard, page)
-            if not await self._run(_FILL, shard, epoch, is_end, FILL_LEASE_MS, *words):
+            if not await self._run(_FILL, shard, epoch, is_end, FILL_LEASE_MS, *codec.encode_overflow(rest), *words):
                 return False
+            self.server.add_entries(len(page))
         return True
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         residency: Reply = b"a"
         fence = b"" if epoch is None else b"%d" % epoch
         for page in _pages(entries):
-            residency = await self._free(_PUT, shard, len(page), fence, *self._entry_words(shard, page))
+            limits = window, self.server.capacity or 0
+            residency = await self._free(_PUT, shard, len(page), fence, *limits, *self._entry_words(shard, page))
+            self.server.add_entries(len(page))
         return codec.RESIDENCY[cast(bytes, residency)]
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
@@ -156,7 +169,7 @@ class RedisCache:
                 if not await self.server.regained():
                     raise
                 reply = await self._free(_TAKE, shard, freed, *words)
-            residency, is_over, is_unfinished, received_ms, received, dead, expired = cast("list[int]", reply)
+            residency, is_over, is_unfinished, received_ms, received, dead, expired, *low = cast("list[int]", reply)
             if not is_unfinished:
                 break
         if cast(bytes, residency) == b"o":
@@ -167,6 +180,7 @@ class RedisCache:
             expired=[codec.decode_address(word) for word in cast("list[bytes]", expired)],
             residency=codec.RESIDENCY[cast(bytes, residency)],
             is_over_limit=bool(is_over),
+            is_low=bool(low),
         )
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
@@ -191,20 +205,28 @@ class RedisCache:
         for page in _pages(addresses):
             if page:
                 freed = len(page) if shard.is_fifo else 0
-                known += cast(int, await self._free(_REMOVE, shard, freed, *map(codec.encode_address, page)))
+                words = map(codec.encode_address, page)
+                known += cast(int, await self._free(_REMOVE, shard, freed, self.server.capacity or 0, *words))
         return known
 
+    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
+        removed: list[bytes] = []
+        for page in filter(None, _pages(addresses)):
+            removed += cast("list[bytes]", await self._run(_REMOVED, shard, *map(codec.encode_address, page)))
+        return list(map(codec.decode_address, removed))
+
     async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
-        visible, expired = 0, list[int]()
+        visible, expired, is_check_due = 0, list[int](), False
         with self.scripts.freeing(shard) as free:
             while True:
                 page = min(limit - visible - len(expired), FIFO_MAX) if shard.is_fifo else limit
                 reply = await free(_REVEAL, page, retention_ms, page, keys.vesting_name(shard))
-                count, next_ms, words, unblocked = cast("tuple[int, bytes, list[bytes], int]", reply)
+                count, next_ms, words, unblocked, is_due = cast("tuple[int, bytes, list[bytes], int, int]", reply)
+                is_check_due |= bool(is_due)
                 visible += count
                 expired += map(codec.decode_address, words)
                 if count + len(words) < page or visible + len(expired) >= limit:
-                    return Revealed(visible, expired, int(next_ms) if next_ms else None, unblocked)
+                    return Revealed(visible, expired, int(next_ms) if next_ms else None, unblocked, is_check_due)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         for is_later in (0, 1):
@@ -237,10 +259,15 @@ class RedisCache:
         return known
 
     async def counts(self, shard: Shard) -> Counts:
-        return (await look(self.scripts, [shard]))[0].counts
+        return (await look(self.scripts, [shard], None))[0].counts
 
     async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
-        return [sight for page in _pages(shards, SURVEYED_MAX) if page for sight in await look(self.scripts, page)]
+        return [
+            sight
+            for page in _pages(shards, SURVEYED_MAX)
+            if page
+            for sight in await look(self.scripts, page, self.server.capacity)
+        ]
 
     async def drop(self, shard: Shard) -> None:
         await self._run(_DROP, shard, keys.vesting_name(shard))

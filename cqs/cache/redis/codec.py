@@ -17,6 +17,7 @@ from typing import cast
 import msgspec
 
 from cqs.cache.interface import REOFFERED_MAX, Entry, Received, Residency, State, Ticket
+from cqs.cache.overflow import Notes, Overflow
 from cqs.cache.paths import encode_tenant
 from cqs.errors import CacheUnavailable
 from cqs.message import Attribute, Message
@@ -114,6 +115,17 @@ def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes,
             entry.first_receive_ms,
         )
     return entry.address.to_bytes(ADDRESS_BYTES, "big"), standing, meta, content
+
+
+def encode_overflow(overflow: Overflow | None) -> tuple[bytes, int, bytes]:
+    if overflow is None:
+        return b"", 0, b""
+    return encode_address(overflow.start), overflow.count, msgspec.json.encode(overflow.notes)
+
+
+def decode_overflow(words: object) -> Overflow:
+    start, count, notes = cast("tuple[bytes, int, bytes]", words)
+    return Overflow(start=decode_address(start), count=count, notes=msgspec.json.decode(notes or b"{}", type=Notes))
 
 
 def encode_tickets(tickets: Sequence[Ticket]) -> list[bytes | int]:

@@ -18,7 +18,7 @@ from heapq import nsmallest
 from typing import NamedTuple, cast
 
 from cqs.cache.interface import Counts, Entry, Page, Residency, ShardState, Sight, State
-from cqs.cache.redis.codec import RESIDENCY, decode_address, decode_entry, encode_address
+from cqs.cache.redis.codec import RESIDENCY, decode_address, decode_entry, decode_overflow, encode_address
 from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
@@ -28,18 +28,18 @@ _SURVEY = load("survey")
 _ABSENT = Sight(ShardState(Residency.ABSENT, 0), Counts())
 
 
-async def look(scripts: ShardScripts, shards: Sequence[Shard]) -> list[Sight]:
+async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | None) -> list[Sight]:
     """Looks at up to SURVEYED_MAX shards. Raises CacheUnavailable."""
     reply = await scripts.run_on_server(_SURVEY, shards)
-    return [_sight_of(cast("list[bytes | int]", words)) for words in cast("list[object]", reply)]
+    return [_sight_of(cast("list[bytes | int]", words), capacity) for words in cast("list[object]", reply)]
 
 
-def _sight_of(words: list[bytes | int]) -> Sight:
+def _sight_of(words: list[bytes | int], capacity: int | None) -> Sight:
     if not words:
         return _ABSENT
-    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, standing, tenants, zones = words
+    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, standing, tenants, zones, *overflow = words
     is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
-    return Sight(
+    sight = Sight(
         ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
         Counts(
             ready=cast(int, ready),
@@ -53,6 +53,7 @@ def _sight_of(words: list[bytes | int]) -> Sight:
         ),
         stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
     )
+    return sight.with_overflow(decode_overflow(overflow[0]), capacity) if overflow else sight
 
 
 PARTS_MAX = 3

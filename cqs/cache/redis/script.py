@@ -36,3 +36,10 @@ class ScriptRunner(Protocol):
     def has_room(self, size: int) -> bool:
         """Whether the server may keep that many more bytes of content. If so they count as used until its memory is
         next read."""
+
+    def add_entries(self, count: int) -> None:
+        """So many more entries count as using memory, until it is next read."""
+
+    @property
+    def capacity(self) -> int | None:
+        """See `cqs.cache.interface.Window`."""

@@ -8,6 +8,9 @@ second and its shards are served from the store until it is fixed.
 Content is kept up to a budget for the server's total memory: the value in the last INFO plus what this node has put
 since. So nothing is counted per shard, and nothing drifts when keys expire; with N nodes, the budget may be exceeded by
 what the other nodes put between two checks.
+
+With `maxmemory`, contents end at half of it. From three quarters on, each shard's capacity is an eighth of what is left
+up to nine tenths. So deep queues stop growing long before the server is full, and small ones always find room.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ import msgspec
 import structlog
 
 from cqs.cache.interface import ServerReport
+from cqs.cache.overflow import CAPACITY_MIN
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.health import (
     count_keys,
@@ -44,6 +48,9 @@ from cqs.errors import CacheUnavailable
 
 REGAIN_S = 0.5
 LOOK_S = 0.5
+CONTENT_SHARE, TIGHT_SHARE, ENTRY_SHARE = 0.5, 0.75, 0.9
+ENTRY_BYTES = 500
+"""About what a FIFO message takes without its content; a standard one takes less."""
 _ELSEWHERE = "other nodes reach another server by this address: give all nodes addresses that lead to the same servers"
 _log = structlog.get_logger("cqs.redis")
 
@@ -84,9 +91,9 @@ class RedisServer:
         self.doubted = ""
         """The same for newer nodes: another process is reconnected, once."""
         self._gate = gate
-        self._budget_bytes = budget_bytes
+        self._budget_bytes = self._content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
-        self._used_bytes = 0
+        self._used_bytes = self._memory_max = self._new_entries = 0
         self._look_s = look_s
         self._looks: asyncio.Task[None] | None = None
         self._full, self._is_short = "", False
@@ -146,10 +153,20 @@ class RedisServer:
         return await self.link.connected(REGAIN_S)
 
     def has_room(self, size: int) -> bool:
-        if self._used_bytes + size > self._budget_bytes:
+        if self._used_bytes + size > self._content_bytes_max:
             return False
         self._used_bytes += size
         return True
+
+    def add_entries(self, count: int) -> None:
+        self._new_entries += count
+
+    @property
+    def capacity(self) -> int | None:
+        used_bytes = self._used_bytes + self._new_entries * ENTRY_BYTES
+        if not self._memory_max or used_bytes < TIGHT_SHARE * self._memory_max:
+            return None
+        return max(CAPACITY_MIN, int(ENTRY_SHARE * self._memory_max - self._used_bytes) // (8 * ENTRY_BYTES))
 
     async def report(self) -> ServerReport:
         if not self.link.is_connected:
@@ -174,7 +191,7 @@ class RedisServer:
 
     def _report(self, *problems: str) -> ServerReport:
         problems = (*problems, self._full) if self._full else problems
-        return ServerReport(problems=problems, budget_bytes=self._budget_bytes, is_left_alone=self._gate.is_open)
+        return ServerReport(problems=problems, budget_bytes=self._content_bytes_max, is_left_alone=self._gate.is_open)
 
     def _note_loss(self) -> None:
         """A lost connection counts as one failure, however many calls were outstanding."""
@@ -212,6 +229,8 @@ class RedisServer:
 
     def _note_memory(self, fields: dict[str, str]) -> None:
         self._used_bytes = int(require_field(fields, "used_memory"))
+        self._memory_max, self._new_entries = int(require_field(fields, "maxmemory")), 0
+        self._content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self._memory_max) or self._budget_bytes)
         self._full, self._is_short = why_full(fields), is_short(fields)
 
     async def _check_process(self, send: Send, run_id: str) -> None:

@@ -363,8 +363,9 @@ async def test_looking_from_elsewhere_leaves_a_queue_with_its_senders(name: str)
 
     for _ in range(HOLD_MS // SECOND_MS):
         await a.send(queue, "x")
-        assert (await peek(b.engine, queue, State.READY)).found == []
-        assert (await oldest(b.engine, queue, State.READY, 10))[0] == []
+        assert (await peek(b.engine, queue, State.READY)).found
+        assert (await oldest(b.engine, queue, State.READY, 10))[0]
+        assert (await b.counts(queue)).ready == len(await a.stored(queue))
         await pass_ms(town, SECOND_MS)
 
     assert await home_of(a, name) == await home_of(b, name) == "dc1"

@@ -40,7 +40,7 @@ async def test_message_received_and_deleted_before_its_put_stays_away() -> None:
     put = bench.cache.put
     received: list[str] = []
 
-    async def late(shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def late(shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         bench.cache.put = put  # type: ignore[method-assign]
         for one in await receive(bench.engine, queue, ReceiveRequest(10, wait_ms=0), lambda: True):
             received.append(one.message.body)
@@ -174,7 +174,7 @@ async def test_message_that_another_node_hands_out_before_its_put_is_put_with_it
     put = town.cache.put
     received: list[str] = []
 
-    async def late(shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def late(shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         town.cache.put = put  # type: ignore[method-assign]
         await town.cache.drop(shard)
         received.extend(await b.bodies(queue))

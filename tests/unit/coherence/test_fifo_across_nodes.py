@@ -206,7 +206,7 @@ async def test_a_repeat_while_the_queue_is_filled_gives_nobody_what_somebody_hol
     await town.cache.drop(shard_of(queue))
     scan = town.store.scan
 
-    async def repeated_first(queue: Queue) -> AsyncIterator[list[Stored]]:
+    async def repeated_first(queue: Queue, *_) -> AsyncIterator[list[Stored]]:
         await say(town.nodes[sender], queue, "7")
         async for page in scan(queue):
             yield page

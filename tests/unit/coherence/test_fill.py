@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Sequence
 import pytest
 
 from cqs.cache.interface import Entry, Residency
-from cqs.coherence import fill as residency
 from cqs.errors import InvalidParameterValue, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import move_tasks
@@ -30,12 +29,12 @@ class SlowStore:
         self.is_read, self.is_keeping = asyncio.Event(), asyncio.Event()
         scan, fill = bench.store.scan, bench.cache.fill
 
-        async def slow(queue: Queue) -> AsyncIterator[list[Stored]]:
+        async def slow(queue: Queue, *_) -> AsyncIterator[list[Stored]]:
             await self.is_read.wait()
             async for page in scan(queue):
                 yield page
 
-        async def counted(shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool) -> bool:
+        async def counted(shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest=None) -> bool:
             if not entries and not is_last:
                 self.said += 1
                 self.is_keeping.set()
@@ -43,7 +42,7 @@ class SlowStore:
                 self.is_read.set()
             return await fill(shard, epoch, entries, is_last=is_last)
 
-        monkeypatch.setattr(residency, "RENEW_S", 0.001)
+        monkeypatch.setattr("cqs.coherence.loader.RENEW_S", 0.001)
         monkeypatch.setattr(bench.store, "scan", slow)
         monkeypatch.setattr(bench.cache, "fill", counted)
 
@@ -101,7 +100,7 @@ async def test_a_fill_that_failed_is_begun_anew(pages: int) -> None:
     await bench.cache.drop(shard_of(queue))
     scan = bench.store.scan
 
-    async def broken(queue: Queue) -> AsyncIterator[list[Stored]]:
+    async def broken(queue: Queue, *_) -> AsyncIterator[list[Stored]]:
         bench.store.scan = scan  # type: ignore[method-assign]
         if pages:
             yield await anext(scan(queue))

@@ -79,7 +79,7 @@ async def test_what_a_dead_leader_never_put_is_found_within_30_s_among_10_000_id
     await town.beat()
     scan, scanned = b.engine.cluster.deep_scan, []
 
-    def slow(one: Queue) -> AsyncIterator[list[Stored]]:
+    def slow(one: Queue, **_) -> AsyncIterator[list[Stored]]:
         scanned.append(one.name)
         town.clock.advance_ms(50)
         return scan(one)
@@ -102,7 +102,7 @@ async def test_a_pass_makes_way_when_a_node_is_gone() -> None:
     del town.nodes["b"]
     began_ms, sweep = town.clock.now_ms(), a.engine.coherence.sweep
     object.__setattr__(
-        a.engine.cluster, "deep_scan", lambda queue: town.store.scan(msgspec.structs.replace(queue, uid=1))
+        a.engine.cluster, "deep_scan", lambda queue, **_: town.store.scan(msgspec.structs.replace(queue, uid=1))
     )
 
     await run_for(town, a, sweep.run_pass(), PASS_MS)
@@ -129,7 +129,7 @@ async def test_what_the_fill_of_an_absent_shard_misses_is_found_by_the_next_pass
     town.clock.advance_ms(2 * PERIOD_MS)
     await town.cache.drop(shard_of(queue))
     scan, sweep = town.store.scan, a.engine.coherence.sweep
-    monkeypatch.setattr(town.store, "scan", lambda one: scan(msgspec.structs.replace(one, uid=1)))
+    monkeypatch.setattr(town.store, "scan", lambda one, *_: scan(msgspec.structs.replace(one, uid=1)))
 
     await run_for(town, a, sweep.run_full_passes(), PASS_MS + MISSING_MS)
     await run_for(town, a, sweep.run_pass(), PASS_MS)
@@ -208,7 +208,7 @@ async def test_passes_begin_once_a_minute_or_at_once_when_a_node_is_gone() -> No
     await town.beat()
     began_ms, scan, swept = town.clock.now_ms(), a.engine.cluster.deep_scan, []
 
-    def noted(queue: Queue) -> AsyncIterator[list[Stored]]:
+    def noted(queue: Queue, **_) -> AsyncIterator[list[Stored]]:
         swept.append((town.clock.now_ms() - began_ms) // 1_000)
         if len(swept) == 2:
             del town.nodes["b"]
@@ -245,7 +245,7 @@ async def test_what_is_deleted_while_its_page_is_looked_at_does_not_come_back() 
     sweep = a.engine.coherence.sweep
     scan = a.engine.cluster.deep_scan
 
-    async def scan_then_deleted(queue: Queue) -> AsyncIterator[list[Stored]]:
+    async def scan_then_deleted(queue: Queue, **_) -> AsyncIterator[list[Stored]]:
         async for page in scan(queue):
             await town.store.delete(queue, [stored.address for stored in page])
             yield page

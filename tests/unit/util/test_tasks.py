@@ -108,7 +108,7 @@ async def test_a_cache_that_lost_all_queues_is_filled_a_few_at_a_time() -> None:
         await bench.cache.drop(shard_of(queue))
     scan, scanning, most = bench.store.scan, 0, 0
 
-    async def watched(queue: object) -> object:
+    async def watched(queue: object, *_) -> object:
         nonlocal scanning, most
         scanning += 1
         most = max(most, scanning)

@@ -10,10 +10,10 @@ from importlib.resources import files
 from cqs.cache.redis.script import Script
 
 NAMES = (
-    "state", "begin_fill", "fill", "drop",
+    "state", "begin_fill", "begin_top_up", "fill", "drop",
     "put", "take", "find_ready", "hide", "fence", "release", "remove",
     "reveal", "redelay", "vesting", "next_vesting", "forward_wakeup",
-    "scan", "browse", "lookup", "survey",
+    "scan", "browse", "lookup", "removed", "survey",
     "configure", "reserve", "postpone", "backlogs", "scan_zones",
 )  # fmt: skip
 """The actions; the other files are included by them."""

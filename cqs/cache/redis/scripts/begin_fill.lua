@@ -4,8 +4,8 @@
 -- deleted. Receive numbers start at the milliseconds since 2020, shifted, or above those of a recently dropped shard:
 -- they never repeat, and fit 53 bits until 2089.
 -- Keys: all of the shard that its kind needs, cqs:vesting, cqs:number.
--- ARGV: kind s|f|p, epoch, fill lease, retention_ms. Returns 1, or 0 when another node is filling or has filled the
--- shard.
+-- ARGV: kind s|f|p, epoch, fill lease, retention_ms, is_partial 1|0. Returns 1, or 0 when another node is filling or
+-- has filled the shard.
 
 local NUMBER_START_MS, NUMBERS_PER_MS = 1577836800000, 4096
 local kind, epoch, lease = ARGV[5], ARGV[6], tonumber(ARGV[7])
@@ -40,6 +40,12 @@ local tag = string.match(STATE, '{(.*)}')
 call('ZREM', VESTING, tag .. ':' .. kind, tag .. ':p', tag .. ':s')
 local s = { residency = 'i', kind = kind, delayed = 0, retention = tonumber(ARGV[8]), vesting = NEVER,
   vesting_was = NEVER, heard = '-', freed = 0 }
+if ARGV[9] == '1' then
+  -- include: overflow
+  local o = make_skips(string.rep('\0', 16), 0, '')
+  o.token, s.check = epoch, NEVER
+  write_skips(o)
+end
 expire_all(s, lease)
 close(s)
 return 1

@@ -2,7 +2,8 @@
 --
 -- Keys of one shard, all with one hash tag and one expiry. A shard is created with all keys that its kind needs, each
 -- holding the member or field BLANK: so none is ever empty, and none loses its expiry:
---   state   hash  core = the words of `write_core` below; epoch; number = the last receive number; FIFO: turn, front
+--   state   hash  core = the words of `write_core` below; epoch; number = the last receive number; FIFO: turn, front,
+--                 top = the highest sequence; bare, see remove.lua; more in a partial shard, see overflow.lua
 --   meta    hash  address -> "sent_ms sequence group": every message of the shard; never changes
 --   body    hash  address -> content, where it is kept
 --   hidden  hash  address -> its last lease: "ends_ms number count first_ms place mark". ends_ms 0 = ready again; place
@@ -39,6 +40,7 @@ local RECEIVES_BEFORE_BACK = 3
 local LOOKS_MAX = 2000
 local AFTER_STATE_MS = 1000
 local OLDEST_LOOKS_MAX = 32
+local CHECK_MS = 1000
 local VESTING, RUN, KEEP = KEYS[#KEYS], ARGV[2], tonumber(ARGV[3])
 
 local now
@@ -72,8 +74,8 @@ local function open()
   if not core then
     return nil
   end
-  local run, residency, kind, expires, delayed, retention, vesting, is_late, is_fair, heard =
-    string.match(core, '^(%x+) (%l) (%l) (%d+) (%d+) (%d+) (%d+) (%d) (%d) (%S+)$')
+  local run, residency, kind, expires, delayed, retention, vesting, is_late, is_fair, heard, check =
+    string.match(core, '^(%x+) (%l) (%l) (%d+) (%d+) (%d+) (%d+) (%d) (%d) (%S+) ?(%d*)$')
   if run ~= RUN then
     return nil
   end
@@ -82,7 +84,7 @@ local function open()
     residency = residency, is_ready = residency == 'r', is_fifo = kind == 'f', is_pool = kind == 'p', kind = kind,
     expires = tonumber(expires), delayed = tonumber(delayed), retention = tonumber(retention), vesting = at,
     vesting_was = at, is_late = is_late == '1', is_fair = is_fair == '1', is_changed = false, heard = heard,
-    freed = 0,
+    freed = 0, check = tonumber(check),
   }
 end
 
@@ -90,17 +92,20 @@ end
 -- retention: as last stated.
 -- is_late: there is a late list. is_fair: messages have tenants. heard: who is notified of messages that become ready:
 -- - = nobody, a node, + = the nodes in ears. Not stored: freed = how many messages became ready.
+-- check: when reveal next reports that the shard is partial. A whole shard lacks the word. The scripts of versions
+-- without windows can't parse it, so they take a partial shard for absent, and fill it whole.
 local function write_core(s)
   call('HSET', STATE, 'core', RUN .. ' ' .. s.residency .. ' ' .. s.kind .. ' ' .. s.expires .. ' ' .. s.delayed .. ' '
     .. s.retention .. ' ' .. text(s.vesting) .. ' ' .. (s.is_late and 1 or 0) .. ' ' .. (s.is_fair and 1 or 0) .. ' '
-    .. s.heard)
+    .. s.heard .. (s.check and ' ' .. text(s.check) or ''))
 end
 
 -- All keys a shard may have, except answers kept under a request id. The state expires first, since it vouches for the
 -- rest: each expiry counts from its own moment in a script, so the others get AFTER_STATE_MS more.
 local function all_keys(may_be_pool)
   local names = 'state meta body hidden due tomb list late replays replayed fifo locks busy groups ages tenants parked '
-    .. 'noisy ears' .. (may_be_pool and ' ready leased delayed keys reserved line zones turns windows spent limits' or '')
+    .. 'noisy ears pending'
+    .. (may_be_pool and ' ready leased delayed keys reserved line zones turns windows spent limits' or '')
   local keys = {}
   for name in string.gmatch(names, '%l+') do
     keys[#keys + 1] = BASE .. name

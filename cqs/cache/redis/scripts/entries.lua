@@ -2,10 +2,10 @@
 -- (ready, never received) or "visible_ms is_flight number count first_ms".
 
 -- Records of the messages that are neither known nor recently removed (during a fill: removed since it began).
-local function read_entries(s, from)
+local function read_entries(s, words, from)
   local addresses = {}
-  for i = from, #ARGV, 4 do
-    addresses[#addresses + 1] = ARGV[i]
+  for i = from, #words, 4 do
+    addresses[#addresses + 1] = words[i]
   end
   if #addresses == 0 then
     return {}
@@ -14,13 +14,13 @@ local function read_entries(s, from)
   local removed = call('ZMSCORE', BASE .. 'tomb', unpack(addresses))
   local fresh, seen = {}, {}
   for i, address in ipairs(addresses) do
-    local is_removed = removed[i] and (not s.is_ready or tonumber(removed[i]) > now - TOMBSTONE_MS)
-    if not known[i] and not is_removed and not seen[address] then
+    if not known[i] and not is_kept_out(s, removed[i]) and not seen[address] then
       seen[address] = true
       local at = from + 4 * (i - 1)
-      local m = record(address, ARGV[at + 2])
-      m.body, m.visible = ARGV[at + 3], 0
-      local standing = ARGV[at + 1]
+      local m = record(address, words[at + 2])
+      m.body, m.visible = words[at + 3], 0
+      local standing = words[at + 1]
+      m.standing, m.sequence = standing, s.is_fifo and string.match(m.meta, ' (%d+)')
       if standing ~= '0' then
         local visible, is_flight, number, count, first = string.match(standing, '^(%d+) (%d) (%d+) (%d+) (%d+)$')
         m.visible, m.is_flight, m.number = tonumber(visible), is_flight == '1', number
@@ -68,6 +68,14 @@ local function keep_entries(s, fresh)
   call_many('HSET', META, metas)
   call_many('HSET', HIDDEN, leases)
   call_many('HSET', BODY, bodies)
+end
+
+-- Keeps the highest sequence of a FIFO shard, which was `top`.
+local function raise_top(top, messages)
+  for _, m in ipairs(messages) do
+    top = m.sequence > top and m.sequence or top
+  end
+  call('HSET', STATE, 'top', top)
 end
 
 local function add_ready(s, messages, join)

@@ -3,18 +3,55 @@
 -- shard ready and notifies every node, because nodes whose receives waited for an earlier life of the shard are not in
 -- its ears. Skips known and removed messages.
 -- Keys: all of the shard, cqs:vesting.
--- ARGV: epoch, is_last 1|0, fill lease, then messages, see entries.lua. Returns 1, or 0 when the epoch is not this
--- fill's.
+-- ARGV: epoch or a top-up's token, is_last 1|0, fill lease, start ('' = nothing is left), count and notes of the rest,
+-- then messages, see entries.lua. Returns 1, or 0 when the epoch is not this fill's.
 
 local epoch, is_last, lease = ARGV[5], ARGV[6] == '1', tonumber(ARGV[7])
 
 use(KEYS[1])
 local s = open()
-if not s or call('HGET', STATE, 'epoch') ~= epoch then
+if not s or call('HGET', STATE, s.check and 'token' or 'epoch') ~= epoch then
   return 0
 end
-local fresh = read_entries(s, 8)
+
+-- Of a partial shard: returns the messages that join the window, and ends the top-up after its last page.
+local function admit(messages)
+  -- include: overflow
+  local o, admitted, is_admitted = read_skips(), {}, {}
+  local bound = o.bound
+  for _, m in ipairs(messages) do
+    if s.is_fifo and m.sequence >= bound then
+      skip(s, o, m, 0)
+    else
+      admitted[#admitted + 1], is_admitted[m.address] = m, true
+    end
+  end
+  o.leased, o.change = now + TOP_UP_LEASE_MS, o.change - #admitted
+  if is_last then
+    local is_whole = ARGV[8] == '' and call('LLEN', PENDING) == 4 * o.skips
+    for _, m in ipairs(is_whole and read_entries(s, call('LRANGE', PENDING, 0, -1), 1) or {}) do
+      if not is_admitted[m.address] then
+        admitted[#admitted + 1] = m
+      end
+    end
+    call('UNLINK', PENDING)
+    s.check, s.is_changed = not is_whole and now + CHECK_MS or nil, true
+    expect(s, s.check or NEVER)
+    o.start, o.base, o.notes = ARGV[8] == '' and NO_ADDRESS or ARGV[8], tonumber(ARGV[9]), ARGV[10]
+    o.token, o.leased, o.change = '', 0, o.start == NO_ADDRESS and o.skips or o.change
+  end
+  write_skips(o)
+  return admitted
+end
+
+local fresh = read_entries(s, ARGV, 11)
+if s.check then
+  fresh = admit(fresh)
+end
 keep_entries(s, fresh)
+if s.is_fifo and #fresh > 0 then
+  raise_top(call('HGET', STATE, 'top') or '', fresh)
+end
 -- include: order
 local filled, ready, delayed = {}, {}, {}
 local number = tonumber(call('HGET', STATE, 'number'))

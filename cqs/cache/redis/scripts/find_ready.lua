@@ -12,7 +12,7 @@ local function is_empty(s, messages)
     return false
   end
   local hidden = messages > 0 and call('ZCARD', DUE) - 1 or 0
-  if hidden - s.delayed >= in_flight_max then
+  if hidden - s.delayed >= in_flight_max or (s.check and messages == hidden) then
     return false
   end
   if s.is_pool then

@@ -2,28 +2,78 @@
 -- Adds messages: ready, delayed or, with an unexpired lease, in flight. Skips known and recently removed ones; later
 -- takes get higher numbers than all leases passed in.
 -- Keys: state, meta, hidden, due, body, tomb (read), the line's, cqs:vesting.
--- ARGV: epoch ('' = any), then messages, see entries.lua. Returns the residency a|i|r; also a when the shard has
--- another epoch.
+-- ARGV: epoch ('' = any), window (0 = none), capacity (0 = none), then messages, see entries.lua. Returns the
+-- residency a|i|r; also a when the shard has another epoch.
 
-local epoch = ARGV[5]
+local epoch, window, capacity = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
+window = capacity > 0 and math.min(window, capacity) or window
 
 use(KEYS[1])
 local s = open()
-if not s or (epoch ~= '' and call('HGET', STATE, 'epoch') ~= epoch) then
+local state = s and call('HMGET', STATE, 'epoch', 'top', 'bare')
+if not s or (epoch ~= '' and state[1] ~= epoch) then
   return 'a'
 end
+local top = state[2] or ''
+
+-- Returns those that join the window; the others go to the overflow.
+local function admit(messages)
+  -- include: overflow
+  local o = s.check and read_skips()
+  local admitted, ready, delayed = {}, call('HLEN', META) - call('ZCARD', DUE), s.delayed
+  for _, m in ipairs(messages) do
+    local is_needed = s.is_fifo and m.sequence < top or not s.is_fifo and m.number ~= '0'
+    local is_behind = o and (o.start ~= NO_ADDRESS or o.skips > 0) and (s.is_ready or s.is_fifo)
+    local is_full = ready >= window or (capacity > 0 and m.visible > now and delayed >= capacity)
+    if is_needed or not (is_behind or (window > 0 and is_full)) then
+      admitted[#admitted + 1] = m
+      top = s.is_fifo and m.sequence > top and m.sequence or top
+      ready = ready + (m.visible <= now and 1 or 0)
+      delayed = delayed + (m.visible > now and not m.is_flight and 1 or 0)
+      if o and s.is_ready and m.number ~= '0' then
+        o.change = o.change - 1
+      end
+    else
+      o = o or make_skips(NO_ADDRESS, 0, '')
+      skip(s, o, m, window)
+      if s.is_ready and not is_behind then
+        s.check, s.is_changed = now, true
+        expect(s, now)
+      end
+    end
+  end
+  if o then
+    write_skips(o)
+  end
+  return admitted
+end
+
 local number = 0
-for i = 7, #ARGV, 4 do
+for i = 9, #ARGV, 4 do
   if ARGV[i] ~= '0' then
     number = math.max(number, tonumber(string.match(ARGV[i], '^%d+ %d (%d+)') or 0))
   end
 end
-local fresh = read_entries(s, 6)
+local fresh = read_entries(s, ARGV, 8)
 if number > 0 and number > tonumber(call('HGET', STATE, 'number')) then
   call('HSET', STATE, 'number', text(number))
 end
+if #fresh == 0 then
+  return s.residency
+end
+if s.check or (s.is_ready and window > 0 and call('HLEN', META) - 1 + #fresh > window) then
+  fresh = admit(fresh)
+end
 if #fresh > 0 then
+  if state[3] and now < tonumber(state[3]) then
+    for _, m in ipairs(fresh) do
+      m.body = ''
+    end
+  end
   keep_entries(s, fresh)
+  if s.is_fifo then
+    raise_top(top, fresh)
+  end
   -- include: order
   local ready, delayed = {}, {}
   for _, m in ipairs(fresh) do
@@ -40,6 +90,6 @@ if #fresh > 0 then
   add_ready(s, ready, line.join)
   line.save()
   s.freed = #ready
-  close(s)
 end
+close(s)
 return s.residency

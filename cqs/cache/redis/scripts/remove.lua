@@ -1,10 +1,12 @@
 -- include: common tombstones
 -- Removes messages in any state, and leaves a tombstone for each, known or not. While the shard fills, all tombstones
 -- are kept; otherwise those past their time or beyond TOMBSTONES_MAX are swept now and then.
+-- A server that is short of memory keeps fewer. Until the others would have ended (`bare`), puts then keep no
+-- contents, so that a receive finds out from the store if a late put has brought a deleted message back.
 -- Keys: all of the shard but list and late.
--- ARGV: addresses. Returns how many were known.
+-- ARGV: capacity (0 = none), addresses. Returns how many were known.
 
-local SWEEP_EVERY_MS = 16
+local SWEEP_EVERY_MS, TOMBSTONES_MIN = 16, 1000
 
 use(KEYS[1])
 local s = open()
@@ -12,7 +14,7 @@ if not s then
   return 0
 end
 local TOMB = BASE .. 'tomb'
-local addresses = { unpack(ARGV, 5) }
+local addresses = { unpack(ARGV, 6) }
 local count = 0
 if s.is_fifo or s.is_pool or s.is_fair or s.delayed > 0 then
   -- include: transitions order
@@ -38,7 +40,15 @@ for _, address in ipairs(addresses) do
   words[#words + 1] = now
   words[#words + 1] = address
 end
-call('ZADD', TOMB, unpack(words))
+local unknown = call('ZADD', TOMB, unpack(words)) - count
+if s.check and s.is_ready and unknown > 0 then
+  call('HINCRBY', STATE, 'change', -unknown)
+end
+local excess = ARGV[5] ~= '0' and s.is_ready and call('ZCARD', TOMB) - math.max(TOMBSTONES_MIN, tonumber(ARGV[5])) or 0
+if excess > 0 then
+  call('ZREMRANGEBYRANK', TOMB, 0, math.min(excess, SWEEP_MAX) - 1)
+  call('HSET', STATE, 'bare', text(now + TOMBSTONE_MS))
+end
 if now % SWEEP_EVERY_MS == 0 then
   sweep_tombs(s, SWEEP_MAX)
 end

@@ -2,13 +2,13 @@
 -- Reserves, releases and looks up keys of a ready pool.
 -- Keys: state, keys, reserved, cqs:vesting.
 -- ARGV: how long a reservation lasts, then for each: key, address ('' = none), address to replace ('' = none). Returns
--- the address that has each key now ('' = none), or nothing unless the shard is a ready pool.
+-- the address that has each key now ('' = none), or nothing unless the shard is a ready, whole pool.
 
 local ends = now + tonumber(ARGV[5])
 
 use(KEYS[1])
 local s = open()
-if not s or not s.is_pool or not s.is_ready then
+if not s or not s.is_pool or not s.is_ready or s.check then
   return {}
 end
 local KEYED, RESERVED, owners = BASE .. 'keys', BASE .. 'reserved', {}

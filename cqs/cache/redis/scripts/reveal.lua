@@ -2,7 +2,7 @@
 -- Due messages become ready, or are dropped when past their retention; then the oldest ready ones past it are dropped,
 -- too. Touches at most `limit` messages.
 -- Keys: all of the shard but tomb, cqs:vesting.
--- ARGV: retention_ms, limit. Returns {visible, next_ms ('' = never), expired addresses, unblocked}.
+-- ARGV: retention_ms, limit. Returns {visible, next_ms ('' = never), expired addresses, unblocked, is_check_due 1|0}.
 
 local retention, limit = tonumber(ARGV[5]), tonumber(ARGV[6])
 
@@ -10,7 +10,7 @@ use(KEYS[1])
 local s = open()
 if not s then
   call('ZREM', VESTING, ARGV[7])
-  return { 0, '', {}, 0 }
+  return { 0, '', {}, 0, 0 }
 end
 -- include: order
 local unblocked = s.is_pool and line.end_deadlines(limit) or 0
@@ -39,8 +39,12 @@ while #due + #expired < limit do
   expired[#expired + 1] = head.address
   remove(s, line, head)
 end
+local is_check_due = s.check and s.check <= now
+if is_check_due then
+  s.check, s.is_changed = now + CHECK_MS, true
+end
 s.vesting = next_work(s, line)
 line.save()
 s.freed = #due + unblocked + (s.kind ~= 's' and #expired or 0)
 close(s)
-return { #due, s.vesting == NEVER and '' or text(s.vesting), expired, unblocked }
+return { #due, s.vesting == NEVER and '' or text(s.vesting), expired, unblocked, is_check_due and 1 or 0 }

@@ -5,7 +5,7 @@
 -- Keys: the state of each shard.
 -- Returns for each {residency a|i|r, epoch, ready, in flight, delayed, groups in flight, noisy groups, sent time of the
 -- oldest ('' = none), how many places in the line are taken; of a pool also how many tenants and
--- zones have a pointer}, or {} when it is absent.
+-- zones have a pointer; of a partial shard {start, count, notes}}, or {} when it is absent.
 
 local sweeps_left, prunes_left = SWEEP_MAX, 500
 
@@ -26,7 +26,7 @@ local function look()
   end
   tidy(s)
   local messages, epoch = call('HLEN', META) - 1, call('HGET', STATE, 'epoch')
-  if messages == 0 and not s.is_fifo and not s.is_fair then
+  if messages == 0 and not s.is_fifo and not s.is_fair and not s.check then
     return { s.residency, epoch, 0, 0, 0, 0, 0, '', 0, 0, 0 }
   end
   -- include: order
@@ -36,10 +36,15 @@ local function look()
   if s.is_fair then
     prunes_left = prunes_left - line.prune(prunes_left)
   end
+  local overflow
+  if s.check then
+    -- include: overflow
+    overflow = to_overflow(read_skips())
+  end
   close(s, true)
   return { s.residency, epoch, messages - hidden, hidden - s.delayed, s.delayed, line.groups_in_flight(), noisy,
     oldest and text(oldest) or '', line.standing(), s.is_pool and call('ZCARD', BASE .. 'line') - 1 or 0,
-    s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0 }
+    s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0, overflow }
 end
 
 local found = {}

@@ -11,10 +11,11 @@
 -- A take that waits and finds nothing registers its node for notifications in the same step, so no message can slip
 -- between the look and the registration.
 -- Returns {residency (o = the shard's settings are outdated),
--- is_over_limit, is_unfinished, received_ms, received, dead, expired}: for each received or dead
+-- is_over_limit, is_unfinished, received_ms, received, dead, expired, and 1 if is_low}: for each received or dead
 -- one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items were in front.
 
 local DEAD_LEASE_MS, DEAD_BATCH_MAX, EXPIRED_BATCH_MAX = 30000, 100, 1000
+local LOW_WATER = 1000
 local count_max, visibility, retention = tonumber(ARGV[5]), tonumber(ARGV[6]), tonumber(ARGV[7])
 local receive_count_max, in_flight_max = tonumber(ARGV[8]), tonumber(ARGV[9])
 local request, replay, slot, is_waiting = ARGV[10], tonumber(ARGV[11]), ARGV[12], ARGV[13] == '1'
@@ -41,6 +42,10 @@ local function told(messages)
     end
   end
   return words
+end
+
+local function flag_low(received)
+  return s.check and (#received == 0 or call('HLEN', META) - call('ZCARD', DUE) < LOW_WATER) and 1 or nil
 end
 
 -- include: replays
@@ -98,7 +103,7 @@ if again then
     hide(s, m, now + visibility)
   end
   close(s)
-  return { s.residency, 0, 0, received_ms, told(again), {}, {} }
+  return { s.residency, 0, 0, received_ms, told(again), {}, {}, flag_low(again) }
 end
 local in_flight = call('ZCARD', DUE) - 1 - s.delayed
 local room = math.min(count_max, in_flight_max - in_flight)
@@ -112,7 +117,7 @@ end
 if not s.is_ready or room <= 0 then
   wait()
   close(s)
-  return { s.residency, is_over, 0, now, {}, {}, {} }
+  return { s.residency, is_over, 0, now, {}, {}, {}, flag_low({}) }
 end
 
 local received, dead, expired, leased = {}, {}, {}, {}
@@ -153,7 +158,8 @@ if #leased > 0 then
   write_leases(leased)
 end
 forget(expired)
-local answer = { s.residency, is_over, is_unfinished, now, told(received), told(dead), expired }
+local answer = { s.residency, is_over, is_unfinished, now, told(received), told(dead), expired,
+  flag_low(received) }
 if ends == 0 then
   for _, m in ipairs(received) do
     line.unlock(m)

@@ -5,6 +5,11 @@
 local TOMBSTONE_MS, TOMBSTONES_MAX = 60000, 100000
 local SWEEP_MAX = 2000
 
+-- For an address with this score in tomb (false = none).
+local function is_kept_out(s, score)
+  return score and (not s.is_ready or tonumber(score) > now - TOMBSTONE_MS)
+end
+
 -- Drops up to `limit` tombstones that are past their time or beyond TOMBSTONES_MAX; returns how many.
 local function sweep_tombs(s, limit)
   local TOMB = BASE .. 'tomb'

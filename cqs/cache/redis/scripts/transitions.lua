@@ -80,7 +80,7 @@ end
 -- not known, there is work: to find it.
 local function next_work(s, line)
   local first = call('ZRANGE', DUE, 0, 0, 'WITHSCORES')
-  local at = first[1] == BLANK and NEVER or tonumber(first[2])
+  local at = math.min(first[1] == BLANK and NEVER or tonumber(first[2]), s.check or NEVER)
   local head, is_hidden = line.head()
   if is_hidden then
     at = math.min(at, now)

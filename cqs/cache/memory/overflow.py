@@ -1,0 +1,67 @@
+"""A partial shard's record of the puts that it skipped. A top-up reads the store while senders write to it:
+
+    a sender                        cache                        a top-up
+    ────────                        ─────                        ────────
+                                                                 reads the row of 5: nothing
+    appends 5, puts it ───────────► skipped: 5
+    appends 6, puts it ───────────► skipped: 5, 6                reads the row of 6
+                                    FIFO: skipped, as 5 is ◄──── fills 6
+                                    the overflow starts at 5 ◄── last page: it starts at 7
+
+Under steady sends every top-up would leave some behind. So skipped entries are kept while they are few, and entered
+when a top-up reaches the end of the store.
+
+Two kinds of puts are never skipped: a FIFO message that precedes one in the window, and any other message that has been
+received, since the shard decides whose lease counts (`cqs.coherence.fallback`).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from math import inf
+
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.cache.interface import Entry
+from cqs.cache.overflow import PENDING_MAX, Overflow
+
+
+@dataclass(slots=True)
+class Skips:
+    """What has happened since the last top-up began."""
+
+    base: Overflow
+    token: int = 0
+    leased_until_ms: int = 0
+    change: int = 0
+    """Of the overflow's count."""
+    count: int = 0
+    lowest: int = ids.END
+    bound: float = inf
+    """A FIFO page is skipped from this sequence on. That includes a skipped message with a lease, which may be newer
+    than the page's."""
+    pending: list[Entry] = field(default_factory=list)
+
+    @property
+    def overflow(self) -> Overflow:
+        return replace(self.base, start=min(self.base.start, self.lowest), count=self.base.count + self.change)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether messages wait in the overflow that a new one should not overtake."""
+        return min(self.base.start, self.lowest) < ids.END
+
+    def add(self, entry: Entry, window: int) -> None:
+        if self.count < min(window or PENDING_MAX, PENDING_MAX):
+            self.pending.append(replace(entry, message=None))
+        self.count += 1
+        self.change += bool(window and not entry.receive_number)
+        self.lowest = min(self.lowest, entry.address)
+        self.bound = min(self.bound, entry.sequence + (not entry.receive_number))
+
+    def end(self, rest: Overflow | None) -> None:
+        """The top-up is over, and the shard stays partial."""
+        self.base, self.token, self.leased_until_ms = rest or Overflow(start=ids.END), 0, 0
+        if self.base.start == ids.END:
+            self.change = self.count

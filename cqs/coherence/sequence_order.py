@@ -1,0 +1,43 @@
+"""Sorts a scan of a FIFO shard, which comes by address, by sequence.
+
+A message gets its address first and its sequence later, and both begin with a time. So once a scan has reached the
+addresses of time t, it has seen every message whose sequence is from before t.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import AsyncIterator
+from math import inf
+from operator import attrgetter
+from typing import NamedTuple
+
+from cqs import ids
+from cqs.store.dedup import SEQUENCE_MS_SHIFT
+from cqs.store.interface import Stored
+
+WAITING_MAX = 20_000
+"""Messages wait for as long as the clock that gave their sequence was ahead. Those beyond are left to another scan."""
+
+
+class Batch(NamedTuple):
+    """Messages, and the address at which a scan must begin to find all that follow them."""
+
+    messages: list[Stored]
+    next: int
+
+
+async def sort_by_sequence(batches: AsyncIterator[Batch]) -> AsyncIterator[Batch]:
+    """Sorts batches that come in address order and end with one whose `next` is ids.END. It may stop before that."""
+    waiting: list[Stored] = []
+    dropped_sequence, dropped_address = inf, ids.END
+    async for batch in batches:
+        waiting = sorted(waiting + batch.messages, key=attrgetter("sequence", "address"))
+        for one in waiting[WAITING_MAX:]:
+            dropped_sequence, dropped_address = min(dropped_sequence, one.sequence), min(dropped_address, one.address)
+        bound = min(dropped_sequence, ids.ms_of(batch.next) << SEQUENCE_MS_SHIFT)
+        certain = bisect_left(waiting, bound, key=attrgetter("sequence"))
+        ready, waiting = waiting[:certain], waiting[certain:WAITING_MAX]
+        yield Batch(ready, min(batch.next, dropped_address, *(one.address for one in waiting)))
+        if bound == dropped_sequence:
+            return

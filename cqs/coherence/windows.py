@@ -1,0 +1,67 @@
+"""How many of a shard's messages the cache holds; the others are its overflow (`cqs.cache.overflow`).
+
+A window has at most `size` ready messages. Pools and fair queues can give turns only to what the cache has, so their
+windows end only with its memory. That also holds for delayed messages.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from cqs.cache.interface import QueueCache, Window
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.coordination import WINDOWS
+
+UNLIMITED = 1 << 40
+SETTLE_S = 60.0
+"""An older node does not record the highest sequence that it puts. So no put begins an overflow for this long after
+one was seen: a repair may still have to put a FIFO message in front of that node's."""
+
+
+@dataclass(eq=False, kw_only=True)
+class Windows:
+    """The sizes of windows."""
+
+    clock: Clock
+    cache: QueueCache
+    cluster: Cluster
+    size: int
+    _settled_s: float = 0.0
+
+    @property
+    def is_on(self) -> bool:
+        """Whether all nodes that share the cache know windows."""
+        others = self.cluster.membership.others
+        return not others or all([WINDOWS in node.features for node in others])
+
+    def choose_size(self, queue: Queue, has_groups: bool) -> int:
+        """The window of a put; 0 = none."""
+        if not self.is_on:
+            self._settled_s = self.clock.monotonic_s() + SETTLE_S
+        if self._settled_s and self.clock.monotonic_s() < self._settled_s:
+            return 0
+        return self._get_size(queue, has_groups)
+
+    def measure_room(self, queue: Queue, window: Window, has_groups: bool) -> tuple[int, int]:
+        """How many more ready messages fit, and how many do in all."""
+        size, held = self._get_size(queue, has_groups), window.cached.ready
+        if window.capacity is not None:
+            size = min(size, window.capacity)
+            held += window.cached.delayed if queue.settings.is_fifo else 0  # They can't be deferred.
+        return max(0, size - held), size
+
+    async def read(self, queue: Queue) -> Window | None:
+        """None = the shard is not partial. Raises CacheUnavailable."""
+        (sight,) = await self.cache.survey([shard_of(queue)])
+        return None if sight is None else sight.window
+
+    def _get_size(self, queue: Queue, has_groups: bool) -> int:
+        return UNLIMITED if queue.pool is not None or (has_groups and not queue.settings.is_fifo) else self.size
+
+
+def is_blocked(queue: Queue, window: Window) -> bool:
+    """Whether all ready messages in a pool's window belong to tenants that are paused or at a limit."""
+    return queue.pool is not None and window.cached.ready > 0 and not window.cached.ready_tenants

@@ -1,0 +1,123 @@
+"""Real nodes on Cassandra lose Redis under deep backlogs."""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+import redis
+
+from benchmarks.backlog import GROUPS, build_backlog
+from cqs.client import Client
+from tests.compat.server import ROOT, Server, create_keyspace, export, wait_until
+from tests.needs import needs
+from tests.redis_server import RedisProcess
+
+pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def start_node(cassandra_ring, tmp_path, stack):
+    settings = create_keyspace(cassandra_ring, ROOT, tmp_path)
+
+    def start(name, *caches, source=ROOT, **more):
+        urls = ",".join(cache.url for cache in caches)
+        return stack.enter_context(Server(tmp_path / name, settings | {"redis": urls} | more, source))
+
+    return start
+
+
+def build(node, name, count):
+    with Client(node.endpoint) as client:
+        build_backlog(client, name, count)
+
+
+def count(node, name):
+    """The first count that is given at all."""
+    found = wait_until(lambda: node.call("GetQueueAttributes", name, AttributeNames=["All"]))["Attributes"]
+    return int(found["ApproximateNumberOfMessages"]) + int(found["ApproximateNumberOfMessagesNotVisible"])
+
+
+def receive_and_delete(node, name, on_body):
+    messages = node.receive(name, WaitTimeSeconds=1)
+    for one in messages:
+        on_body(one["Body"])
+    entries = [{"Id": str(n), "ReceiptHandle": one["ReceiptHandle"]} for n, one in enumerate(messages)]
+    return messages and wait_until(lambda: not node.call("DeleteMessageBatch", name, Entries=entries).get("Failed"))
+
+
+def check_drains_in_order(nodes, name, total):
+    numbers = []
+
+    def consume(node):
+        while len(numbers) < total:
+            wait_until(lambda: len(numbers) >= total or receive_and_delete(node, name, numbers.append))
+
+    with ThreadPoolExecutor(GROUPS) as threads:
+        list(threads.map(consume, nodes * (GROUPS // len(nodes))))
+    by_group = sorted(map(int, numbers), key=lambda number: number % GROUPS)
+    assert by_group == [number for group in range(GROUPS) for number in range(group, total, GROUPS)]
+
+
+def flush(cache):
+    with redis.Redis(unix_socket_path=cache.path) as admin:
+        admin.flushall()
+
+
+def test_one_small_redis_takes_over_the_fifo_backlog_of_another(start_node, stack):
+    caches = [stack.enter_context(RedisProcess("--maxmemory", "24mb")) for _ in range(2)]
+    a, b = nodes = [start_node(name, *caches) for name in "ab"]
+    by_server = {}
+    for name in (f"q{number}.fifo" for number in range(30)):
+        build(a, name, 0)
+        by_server[a.call("DescribeShards", name)["Shards"][0]["Server"]] = name
+    assert len(by_server) == 2
+    for name in by_server.values():
+        build(a, name, 34_000)
+
+    caches[0].stop()
+
+    assert [count(b, name) for name in by_server.values()] == [34_000] * 2
+    build(b, "neighbour.fifo", 200)
+    check_drains_in_order(nodes, "neighbour.fifo", 200)
+    for name in by_server.values():
+        check_drains_in_order(nodes, name, 34_000)
+    with redis.Redis(unix_socket_path=caches[1].path) as admin:
+        assert "errorstat_OOM" not in admin.info("errorstats")
+
+
+@pytest.mark.parametrize("window", [100, 120_000])
+def test_an_export_and_a_count_during_a_refill_are_whole(start_node, stack, window):
+    node = start_node("a", cache := stack.enter_context(RedisProcess()), cache_window=window)
+    build(node, "orders", 500)
+
+    with ThreadPoolExecutor(1) as threads:
+        exporting = threads.submit(node.run, "export")
+        while not exporting.done():
+            flush(cache)
+            assert count(node, "orders") == 500
+
+    lines = map(json.loads, exporting.result().splitlines())
+    assert sorted(int(line["Message"]["Body"]) for line in lines if line["Type"] == "Message") == list(range(500))
+
+
+def test_a_node_without_windows_can_join_a_cluster_with_a_partial_queue(start_node, stack, tmp_path_factory):
+    cache = stack.enter_context(RedisProcess())
+    new = start_node("new", cache, cache_window=50)
+    build(new, "before.fifo", 1_000)
+
+    old = start_node("old", cache, source=export("b89615e", tmp_path_factory.mktemp("source")))
+
+    check_drains_in_order([old, new], "before.fifo", 1_000)
+    build(new, "beside.fifo", 1_000)
+    with redis.Redis(unix_socket_path=cache.path) as admin:
+        assert max(map(admin.hlen, admin.keys("*:meta"))) > 1_000
+    check_drains_in_order([old, new], "beside.fifo", 1_000)
