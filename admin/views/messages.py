@@ -18,7 +18,7 @@ from aiohttp import web
 
 from cqs.cache.bodies import cost
 from cqs.cache.interface import Counts, State
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import counts
 from cqs.service.by_id import Change
@@ -156,5 +156,5 @@ def _read_cursor(context: RequestContext) -> int | None:
 async def _counts(context: RequestContext, queue: Queue) -> Counts | None:
     try:
         return await counts.count(context.console.engine, queue)
-    except CacheUnavailable:
+    except (CacheUnavailable, StoreUnavailable):
         return None

@@ -17,14 +17,15 @@ from __future__ import annotations
 from cqs import limits
 from cqs.api.shapes.shape import Shape
 from cqs.errors import Overloaded
-from cqs.service.peek import BODIES_A_READ, PAGE_BYTES_MAX
+from cqs.service.peek import PAGE_BYTES_MAX
+from cqs.store.interface import READ_AT_ONCE
 from cqs.util.fair_semaphore import FairSemaphore, Permit
 
 CALLS_BYTES = 48_000_000
 ENTRY_BYTES = 32_000
 """What a message weighs besides its size, so that the number of small ones in progress is limited too."""
 ANSWERS_BYTES_MIN = 64_000_000
-PEEK_BYTES = PAGE_BYTES_MAX + BODIES_A_READ * limits.MESSAGE_SIZE_MAX
+PEEK_BYTES = PAGE_BYTES_MAX + READ_AT_ONCE * limits.MESSAGE_SIZE_MAX
 WAITING_SHARE = 0.75
 """Of the memory for requests. The rest is left to calls in progress, and to queues that have no line."""
 _NAME_LENGTH_MAX = 300

@@ -62,7 +62,8 @@ class Entries:
             yield [to_entry(queue, stored, now_ms) for stored in page]
 
     async def filter_intact(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
-        """Those that the store has undamaged. That takes reading their contents. Raises StoreUnavailable."""
+        """Those that the store has undamaged. That takes reading their contents, which also completes a write in
+        doubt (`MessageStore.reads_confirm`). Raises StoreUnavailable."""
         intact: list[int] = []
         for start in range(0, len(addresses), READ_AT_ONCE):
             intact += [one.address for one in await self.store.read(queue, addresses[start : start + READ_AT_ONCE])]

@@ -129,10 +129,11 @@ class Repair:
         StoreUnavailable."""
         shard = shard_of(queue)
         observed = self.epochs.record(shard, (await self.cache.state(shard)).epoch)
-        stored = {entry.address: entry for entry in await self.entries.load(queue, addresses)}
+        wanted = addresses
         if queue.settings.is_fifo:
-            confirmed = await self.cluster.filter_confirmed(queue, list(stored))
-            stored = {address: entry for address, entry in stored.items() if address in confirmed}
+            intact = await self.entries.filter_intact(queue, addresses)
+            wanted = sorted(await self.cluster.filter_confirmed(queue, intact))
+        stored = {entry.address: entry for entry in await self.entries.load(queue, wanted)}
         gone = [address for address in addresses if address not in stored]
         if stored and not await self._put(queue, shard, list(stored.values()), observed):
             await self.cache.drop(shard)

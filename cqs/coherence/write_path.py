@@ -191,7 +191,7 @@ class WritePath:
             raise
         except OutcomeUnknown:
             self._record_in_doubt(queue, addresses)
-            stored = sorted(await self.store.filter_stored(queue, addresses))
+            stored = await self.entries.filter_intact(queue, addresses)
             if len(await self.cluster.filter_confirmed(queue, stored)) < len(addresses):
                 await self.store.release(queue, addresses)
                 raise
@@ -207,12 +207,13 @@ class WritePath:
             return
         await self._check_not_purged(queue)
         epoch = self.epochs.observe(shard_of(queue))
-        stored = sorted(await self.store.filter_stored(queue, addresses))
-        if missing := [address for address in addresses if address not in stored]:
-            stored += [message.address for message in await self.cluster.read_underreplicated(queue, missing)]
-        if stored and not self.store.reads_confirm and (messages := await self.store.read(queue, stored)):
+        messages = await self.store.read(queue, addresses)
+        if missing := sorted(set(addresses) - {message.address for message in messages}):
+            messages += await self.cluster.read_underreplicated(queue, missing)
+        if messages and not self.store.reads_confirm:
             await self.activity.mark(queue)
             await self.store.append(queue, messages)
+        stored = [message.address for message in messages]
         cached = await self._look_up(queue, stored) if stored else []
         uncached = [address for address, entry in zip(stored, cached, strict=True) if entry is None]
         entries = await self.entries.load(queue, uncached)

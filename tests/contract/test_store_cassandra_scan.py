@@ -56,7 +56,7 @@ class Cassandra:
             if self.unreadable.intersection(rows):
                 raise TooMuchToRead("tombstones")
             found = {row: [at for at in self.messages.get(row, ()) if at >= start_at] for row in rows}
-            return [(row, ats[0]) for row, ats in found.items() if ats]
+            return [(row, ats[0], None) for row, ats in found.items() if ats]
         if statement is cql.SCAN_MESSAGES:
             _, row, at, _, before, limit = values
             found = [one for one in self.messages.get(row, ()) if at < one < before]

@@ -104,7 +104,7 @@ class Messages:
         return [message for address in addresses if (message := messages.get(address)) is not None]
 
     async def existing(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        return set(await self._at(cql.FIND_MESSAGES, storage_id, addresses, READ_PLACES_MAX))
+        return set(await self._at(cql.FIND_STORED, storage_id, addresses, READ_PLACES_MAX))
 
     async def confirmed(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
         """Which of them have been stored, even if they have been deleted since."""

@@ -118,7 +118,7 @@ class Scanner:
         except TooMuchToRead:
             return dict.fromkeys(rows, start)
         late = {} if start else {row: 0 for row in rows if self.marks.late(queue, row)}
-        return {row: ids.pack(at, 0) for row, at in found} | late
+        return {row: ids.pack(at, 0) for row, at, _ in found} | late
 
     async def _read_row(
         self, queue: Queue, row: int, start: int, page_max: int = ROW_PAGE_MAX

@@ -2,6 +2,9 @@
 
 Values are positional. UNSET leaves a column unwritten, where NULL would write a tombstone.
 
+A SELECT of key columns alone makes Cassandra load all others, so those on `messages` name a small column too. Read
+repair copies only the columns named: only READ_MESSAGES brings a partly written message to a quorum.
+
 A condition on a static column alone makes Cassandra look for the partition's first live row, past all tombstones and
 expired rows. So each has a second condition, on a row that is never written: then only that row is read.
 """
@@ -59,7 +62,6 @@ READ_MESSAGES = _read(
     "SELECT at, incarnation, sent_ms, visible_ms, message_group, sequence, checksum, meta, body FROM messages"
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) IN ?"
 )
-FIND_MESSAGES = _read("SELECT at, incarnation FROM messages WHERE queue_id = ? AND row = ? AND (at, incarnation) IN ?")
 FIND_STORED = _read(
     "SELECT at, incarnation, sent_ms, visible_ms, message_group, sequence FROM messages"
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) IN ?"
@@ -69,10 +71,12 @@ SCAN_MESSAGES = _read(
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) > (?, ?) AND (at) < (?) LIMIT ?"
 )
 FIRST_MESSAGE = _read(
-    "SELECT at, incarnation FROM messages"
+    "SELECT at, incarnation, sequence FROM messages"
     " WHERE queue_id = ? AND row = ? AND (at, incarnation) > (?, ?) AND (at) < (?) LIMIT ?"
 )
-OCCUPIED_ROWS = _read("SELECT row, at FROM messages WHERE queue_id = ? AND row IN ? AND at >= ? PER PARTITION LIMIT 1")
+OCCUPIED_ROWS = _read(
+    "SELECT row, at, sequence FROM messages WHERE queue_id = ? AND row IN ? AND at >= ? PER PARTITION LIMIT 1"
+)
 DROP_MESSAGES = _write("DELETE FROM messages USING TIMESTAMP ? WHERE queue_id = ? AND row = ?")
 
 INSERT_CONFIRMATION = _write(

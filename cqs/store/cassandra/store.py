@@ -220,9 +220,8 @@ class CassandraStore:
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()
-        known, there = await asyncio.gather(
-            self._leases.find(queue, addresses), self.messages.existing(queue.storage_id, addresses)
-        )
+        known = await self._leases.find(queue, addresses)
+        there = await self.messages.existing(queue.storage_id, [lease.address for lease in known if lease])
         return [lease if lease is not None and lease.address in there else None for lease in known]
 
     async def secret(self) -> bytes:

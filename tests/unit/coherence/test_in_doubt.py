@@ -120,7 +120,7 @@ async def test_a_repeat_of_a_message_that_few_replicas_have_puts_it_where_it_is_
         return [message]
 
     object.__setattr__(b.engine.cluster, "read_underreplicated", found)
-    monkeypatch.setattr(b.engine.store, "filter_stored", not_found)
+    monkeypatch.setattr(b.engine.store, "read", not_found)
     repeat = await say(b, queue, "a")
 
     assert (repeat, asked) == (text_of(address), [address])

@@ -298,7 +298,8 @@ async def test_a_batch_that_is_stored_in_part_is_never_told_as_not_written(monke
     town, a, b, queue = await two_nodes("orders.fifo")
     drafts = [MessageInput(body, group="g", dedup_id=body) for body in ("one", "two")]
     await send_batch(a.engine, queue, drafts[:1], "sender")
-    town.store.fail("filter_stored", StoreUnavailable("away"), times=2)
+    town.store.fail("read", StoreUnavailable("away"))
+    town.store.fail("describe", StoreUnavailable("away"))
 
     with pytest.raises(OutcomeUnknown):
         await send_batch(b.engine, queue, drafts, "sender")
