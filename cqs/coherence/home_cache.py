@@ -1,7 +1,7 @@
 """The cache of one of several data centres: a shard whose home is elsewhere is absent here.
 
     home here      ──► the cache
-    being moved    ──► treated as absent: filled when the former home has stopped
+    being moved    ──► delivers nothing: filled when the former home has stopped
     elsewhere      ──► treated as absent; changes in the store are passed to the home too: sends are announced at the
                        next heartbeat, deletes and changed leases marked. A FIFO queue is refused (503)
 
@@ -52,7 +52,7 @@ class HomeCache:
         self._homes = homes
 
     async def state(self, shard: Shard) -> ShardState:
-        if await self._is_here(shard):
+        if await self._may_be_filled(shard):
             return await self._cache.state(shard)
         return ShardState(Residency.ABSENT, 0)
 
@@ -78,7 +78,7 @@ class HomeCache:
         return await self._is_here(shard) and await self._cache.fill(shard, epoch, entries, is_last=is_last, rest=rest)
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
-        if await self._is_here(shard):
+        if await self._may_be_filled(shard):
             return await self._cache.put(shard, entries, epoch, window)
         if shard.is_fifo:
             await self._pass_on(shard)
@@ -113,13 +113,13 @@ class HomeCache:
         return await self._cache.give_back(shard, tickets) if await self._is_here(shard) else 0
 
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
-        if await self._is_here(shard):
+        if await self._may_be_filled(shard):
             return await self._cache.remove(shard, addresses)
         await self._pass_on(shard)
         return 0
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
-        if await self._is_here(shard):
+        if await self._may_be_filled(shard):
             return await self._cache.lookup(shard, addresses)
         return [None] * len(addresses)
 
@@ -183,6 +183,11 @@ class HomeCache:
             return await self._homes.is_here(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:
             raise CacheUnavailable(f"The queue's home is not known: {error}") from error
+
+    async def _may_be_filled(self, shard: Shard) -> bool:
+        """Each node times a new home's grace from when it heard of the move, so a neighbour may serve a standard shard
+        already. It would never learn of a put or remove that this node skipped."""
+        return await self._is_here(shard) or (not shard.is_fifo and self._homes.is_known_here(shard))
 
     async def _pass_on(self, shard: Shard) -> None:
         """Tells the home of a change that this cache did not get. Raises CacheUnavailable if that fails, or if a FIFO

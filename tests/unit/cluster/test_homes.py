@@ -689,3 +689,23 @@ async def test_a_repair_while_the_home_is_in_doubt_leaves_no_cache_that_lacks_th
     await pass_ms(town, 5 * SECOND_MS)
 
     assert await a.bodies(queue) == ["one"]
+
+
+async def test_a_node_that_hears_late_of_its_new_home_keeps_the_cache_up_to_date() -> None:
+    town, _, b, queue = await two()
+    late = await town.node("late", "dc2")
+    await pass_ms(town, HOLD_MS)
+    await late.engine.cluster.homes.read(shard_of(queue))
+    assert await b.engine.cluster.homes.take(shard_of(queue))
+    await pass_ms(town, GRACE_MS)
+    await b.send(queue, "first")
+    await drain(b, queue)
+    await b.engine.background.drain()
+    await b.send(queue, "deleted")
+    (one,) = await b.receive(queue, visibility_ms=0)
+    assert not await late.engine.cluster.homes.is_here(shard_of(queue))
+
+    await delete(late.engine, queue, one.handle)
+    await late.send(queue, "sent")
+
+    assert await b.bodies(queue) == ["sent"]
