@@ -37,18 +37,21 @@ async def count(engine: Engine, queue: Queue) -> Counts:
         await fill(engine, [queue])
         snapshots = await _take_snapshots(engine, shards)
     pairs = zip(shards, snapshots, strict=True)
-    return add_counts([one.counts if one.is_counted else await _count_stored(engine, shard) for shard, one in pairs])
+    return add_counts(
+        [one.counts if one.is_counted else await _count_stored(engine, shard, one) for shard, one in pairs]
+    )
 
 
-async def _count_stored(engine: Engine, queue: Queue) -> Counts:
+async def _count_stored(engine: Engine, queue: Queue, snapshot: Sight) -> Counts:
+    too_many = f"The messages of {queue.name} are still being counted, or another data centre serves it. Try again."
+    if snapshot.counts.ready > STORED_MAX:
+        raise CacheUnavailable(too_many)
     found, scanned, oldest_ms = Counter[State](), 0, engine.clock.now_ms() - queue.settings.retention_ms
     async for page in engine.coherence.entries.scan(queue):
         found.update(entry.state for entry in page if entry.sent_ms > oldest_ms)
         scanned += len(page)
         if scanned > STORED_MAX:
-            raise CacheUnavailable(
-                f"The messages of {queue.name} are still being counted, or another data centre serves it. Try again."
-            )
+            raise CacheUnavailable(too_many)
     return Counts(ready=found[State.READY], in_flight=found[State.IN_FLIGHT], delayed=found[State.DELAYED])
 
 

@@ -32,8 +32,10 @@ REFUSED = "sends and deletes are answered with 503"
 async def desk_of(bench: Bench) -> AsyncIterator[Desk]:
     """Returns the console of that node."""
     desk = await make_desk(about=About(nodes=bench.engine.cluster.nodes), bench=bench)
-    yield desk
-    await desk.client.close()
+    try:
+        yield desk
+    finally:
+        await desk.client.close()
 
 
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
@@ -54,7 +56,7 @@ async def test_a_queues_page_names_its_home_in_each_data_centre(name: str) -> No
         assert NOT_HERE.format("dc2") in (await here.get(f"/q/{ACCOUNT}/{name}/messages")).words
 
 
-async def test_what_only_its_home_can_show_does_not_look_gone() -> None:
+async def test_messages_are_also_shown_away_from_their_home() -> None:
     town, a, b, queue = await two()
     await a.create("work", redrive=Redrive(queue.arn, 3))
     await town.beat()
@@ -67,7 +69,7 @@ async def test_what_only_its_home_can_show_does_not_look_gone() -> None:
 
             assert "one" in at_home
             assert NOT_HERE.format("dc1") not in at_home
-            assert NOT_HERE.format("dc1") in probe
+            assert "one" in probe.split()
             assert "No message has exceeded" not in probe
             assert "It was deleted" not in probe
 

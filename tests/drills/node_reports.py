@@ -13,6 +13,8 @@ from urllib.request import urlopen
 from deploy.cluster.api_node import ApiNode
 from tests.drills.history import Withheld
 
+_BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*')
+
 
 def count_from_store(nodes: Sequence[ApiNode]) -> int:
     """How many messages the nodes have delivered without a cache. They must run."""
@@ -22,6 +24,12 @@ def count_from_store(nodes: Sequence[ApiNode]) -> int:
             text = answer.read().decode()
         count += sum(map(float, re.findall(r"^cqs_messages_from_store_total\S* (\S+)", text, re.MULTILINE)))
     return round(count)
+
+
+def read_bugs(logs: Iterable[Path]) -> list[str]:
+    """The first line of each log about an error that no fault excuses. Nodes survive those, so nothing else tells."""
+    found = (_BUG.search(log.read_text(errors="replace")) for log in logs)
+    return [f"a node logged {line[0]}" for line in found if line]
 
 
 def read_withheld(logs: Iterable[Path]) -> Iterator[Withheld]:

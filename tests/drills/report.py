@@ -31,7 +31,8 @@ A drill fails if an acknowledged message is lost, stuck, out of FIFO order or re
 or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone. Where a Redis
 server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
 
-A drill also fails if messages do not move. A fault that CQS [rides out](operations.md#failures) lasts until each node
+A drill also fails if a node logs an unexpected error, or if messages do not move.
+A fault that CQS [rides out](operations.md#failures) lasts until each node
 that should serve has sent, delivered and deleted on each queue three times in a row without an error; it has 60 s for
 that. Without Redis, FIFO queues and pops need only accept sends. After the faults, every node must do the same from the
 cache. Outside a fault and the 15 s after it, every send must be acknowledged, and at most 1 % of the attempts may fail.

@@ -18,7 +18,7 @@ from tests.drills.faulting import LONG, SHORT
 from tests.drills.history import POPS, Call, History
 from tests.drills.load import PROBE_S_MAX, Run
 from tests.drills.memory import GROWN, GROWN_MAX
-from tests.drills.node_reports import count_from_store, read_withheld
+from tests.drills.node_reports import count_from_store, read_bugs, read_withheld
 from tests.drills.place import Kind, Place
 from tests.drills.progress import find_stalls
 from tests.drills.refusals import REFUSED_S_MAX, faulty
@@ -176,6 +176,7 @@ async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages
             await find_the_rest(place, run, list(run.urls))
         await place.stop_nodes()
         run.history.withheld += read_withheld(node.log for node in place.nodes)
+        run.history.unmet += read_bugs(node.log for node in place.nodes)
         run.history.left = await place.rows_left(list(run.urls))
     verdict = judge(run.history, drill.settle_s, drill.fifo_copies)
     if POPS.keys() & run.urls:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -121,3 +122,17 @@ def test_a_node_without_windows_can_join_a_cluster_with_a_partial_queue(start_no
     with redis.Redis(unix_socket_path=cache.path) as admin:
         assert max(map(admin.hlen, admin.keys("*:meta"))) > 1_000
     check_drains_in_order([old, new], "beside.fifo", 1_000)
+
+
+def test_ready_jobs_are_delivered_from_behind_scheduled_ones_while_redis_is_down(start_node, stack):
+    node = start_node("a", cache := stack.enter_context(RedisProcess()))
+    node.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"})
+    later = {"MessageBody": "later", "VisibleAt": int(time.time() + 3_600) * 1_000}
+    for entries in [*[[later] * 100] * 470, [{"MessageBody": "now"}] * 20]:
+        assert len(node.call("ImportMessages", "jobs", Entries=entries)["MessageIds"]) == len(entries)
+
+    cache.stop()
+
+    bodies = []
+    wait_until(lambda: receive_and_delete(node, "jobs", bodies.append) and len(bodies) >= 20)
+    assert bodies == ["now"] * 20

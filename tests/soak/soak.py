@@ -17,7 +17,7 @@ from pathlib import Path
 from tests.drills import node_faults, redis_faults, store_faults
 from tests.drills.faulting import LONG, Scale, fault
 from tests.drills.memory import resident_bytes
-from tests.drills.node_reports import read_withheld
+from tests.drills.node_reports import read_bugs, read_withheld
 from tests.drills.place import Place
 from tests.drills.redis_talk import redis_says
 from tests.drills.result import demand_full_service, find_the_rest
@@ -81,6 +81,7 @@ class Soak:
             failing.cancel()
         await place.stop_nodes()
         history.withheld += read_withheld(node.log for node in place.nodes)
+        history.unmet += read_bugs(node.log for node in place.nodes)
         history.left = await place.rows_left([*run.urls, CHURNING, DEAD])
         counts = {
             "unsubscribes": topics.unsubscribes,

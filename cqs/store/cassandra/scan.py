@@ -33,7 +33,7 @@ OCCUPIED_AT_ONCE = 25
 """Rows per query: a query meets the tombstones of all of its rows."""
 SCAN_AT_ONCE = 8
 SCAN_PAGE = 1_000
-ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 256
+ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
 QUICK_S = 0.25
 _ADDRESS = attrgetter("address")
 
@@ -137,6 +137,7 @@ class Scanner:
                 self.marks.learn(queue, row, found[0][0] if found else None, limit_at)
                 is_at_mark = False
             page = [to_stored(at, one) for one in found if (at := join_address(row, one[0], one[1])) >= start]
+            del found  # A scan suspends a hundred of these.
             if page or walk.is_over:
                 yield page, ids.END if walk.is_over else page[-1].address + 1
 
