@@ -49,7 +49,7 @@ bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 
 bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy)
 	for name in pickup zones jobs scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
-	for name in calls overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
+	for name in calls backlog overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import argparse
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from statistics import median
 
+from benchmarks import table
 from benchmarks.proc import usage
+from benchmarks.running import stop_on_signals
 from cqs.client import CallFailed, Client
 from cqs.limits import IMPORT_ENTRIES_MAX
 from deploy.cluster.cluster import Cluster, Share
@@ -53,8 +54,8 @@ def wait_for(call: Callable[[], object]) -> float:
     raise TimeoutError(f"no result in {PATIENCE_S} s")
 
 
-def measure(cluster: Cluster, name: str, count: int, rest_s: float) -> str:
-    """Returns one line of the table. Times are medians of three losses."""
+def measure(cluster: Cluster, name: str, count: int, rest_s: float) -> table.Row:
+    """Times are medians of three losses."""
     (node,), (redis,) = cluster.apis, cluster.redises
     node.stop()
     node.start()
@@ -71,23 +72,27 @@ def measure(cluster: Cluster, name: str, count: int, rest_s: float) -> str:
         time.sleep(rest_s)
         after, redis_mb = usage([node.pid]), usage([redis.pid]).resident_mb
         client.call("DeleteQueue", QueueUrl=url)
-    times = f"{median(first_s):.1f} | {median(counted_s):.0f}"
-    load = f"{100 * (after.cpu_s - before.cpu_s) / rest_s:.1f} | {after.resident_mb:.0f} | {redis_mb:.0f}"
-    return f"| {name} | {count:,} | {times} | {load} |"
+    return {
+        "queue": name,
+        "messages": count,
+        "first delivery s": round(median(first_s), 2),
+        "counted s": round(median(counted_s)),
+        "node CPU % at rest": round(100 * (after.cpu_s - before.cpu_s) / rest_s, 1),
+        "node MB": round(after.resident_mb),
+        "Redis MB": round(redis_mb),
+    }
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m benchmarks.backlog", description=__doc__)
+    stop_on_signals()
+    parser = table.build_parser("backlog", __doc__)
     parser.add_argument("--messages", type=int, nargs="+", default=[100_000, 1_000_000])
     parser.add_argument("--queues", nargs="+", default=["standard", "ordered.fifo"])
-    parser.add_argument("--rest", type=float, default=120, help="seconds at rest")
+    parser.add_argument("--rest", type=float, default=60, help="seconds at rest")
     given = parser.parse_args()
-    print("| queue | messages | first delivery, s | counted, s | node's CPU at rest, % | node, MB | Redis, MB |")
-    print("|---|--:|--:|--:|--:|--:|--:|")
     with Cluster({"dc1": Share(cassandra=1, redis=1, api=1)}) as cluster:
-        for name in given.queues:
-            for count in given.messages:
-                print(measure(cluster, name, count, given.rest), flush=True)
+        rows = [measure(cluster, name, count, given.rest) for name in given.queues for count in given.messages]
+    table.save(parser, rows)
 
 
 if __name__ == "__main__":

@@ -92,6 +92,13 @@ messages sent per second and median ms of send/receive/delete (the paper: of all
 
 {paper}
 
+### Deep backlogs
+
+One API node serves from one Cassandra node and one Redis server, which is killed and restarted empty under a backlog of
+100-byte messages. The times run from that restart, and are medians of three. CPU and memory are of the next minute.
+
+{backlog}
+
 ## Pools
 
 One server, syncing to disk, shares the cores with its clients. Each command's `--help` has its method.
@@ -207,6 +214,7 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         comparison=comparison(runs, against),
         configurations=_throughputs(runs.get("all"), without=("elasticmq", "goaws")),
         memory=_memory(runs.values()),
+        backlog=_stored("backlog"),
         overload=_stored("overload"),
         calls=_stored("calls"),
         nodes=_throughputs(runs.get("nodes")),
