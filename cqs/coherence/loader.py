@@ -31,6 +31,8 @@ from cqs.store.interface import Store
 
 RENEW_S = TOP_UP_LEASE_MS / 3_000
 """A load renews its hold on the shard at least this often."""
+CHOSEN_AT_ONCE = 500
+"""The cache's memory is looked at again after so many messages."""
 PASSED_MAX = 50_000
 """A load of a partial shard ends after so many expired or deferred messages, and leaves the rest to a top-up."""
 
@@ -104,6 +106,7 @@ class Loader:
         batches, start = self._scan(load), ids.END
         if queue.settings.is_fifo and load.overflow is not None:
             batches = sort_by_sequence(batches)
+        batches = _split(batches)
         while (batch := await self._read_batch(load, batches)) is not None:
             newest = self.registry.get_newest(queue)
             entries = [to_entry(newest, stored, load.now_ms) for stored in batch.messages]
@@ -188,6 +191,14 @@ class Loader:
         finally:
             reading.cancel()
         return reading.result()
+
+
+async def _split(batches: AsyncIterator[Batch]) -> AsyncIterator[Batch]:
+    async for messages, following in batches:
+        for end in range(CHOSEN_AT_ONCE, max(1, len(messages)) + CHOSEN_AT_ONCE, CHOSEN_AT_ONCE):
+            yield Batch(
+                messages[end - CHOSEN_AT_ONCE : end], min([following, *(one.address for one in messages[end:])])
+            )
 
 
 async def _read_next(batches: AsyncIterator[Batch]) -> Batch | None:

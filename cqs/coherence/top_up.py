@@ -17,6 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 import structlog
+from cachetools import TTLCache
 from msgspec.structs import replace
 
 from cqs import ids
@@ -32,12 +33,14 @@ from cqs.ids import Addresses
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
-from cqs.util.tasks import Background
+from cqs.util.tasks import TURNS_WAITING_MAX, Background
 
 STEP, STEPS_MAX = 20_000, 6
 """The messages of one top-up, and how many top-ups follow each other before other work has its turn."""
 PASS_MS_MIN, PASS_MS_MAX, PASS_MS_PER_MESSAGE = 1_000, 300_000, 0.2
 PAUSE_S = 0.01
+FAILURES_MAX, RETRY_S = 3, 1.0
+"""After so many failures in quick succession, the top-ups of a shard pause for so long."""
 COUNT_MS = 30_000
 """For so long a count is left to the node that began it."""
 COUNTS_AT_ONCE = 2
@@ -60,9 +63,13 @@ class TopUps:
     loader: Loader
     _counting: int = 0
 
+    def __post_init__(self) -> None:
+        self._failures: TTLCache[int, int] = TTLCache(TURNS_WAITING_MAX, RETRY_S, self.clock.monotonic_s)
+
     def start(self, queue: Queue) -> None:
-        """Runs `run` in the background, unless that is under way."""
-        self.background.start_in_turn(f"top up {queue.storage_id}", lambda: self.run(queue))
+        """Runs `run` in the background, unless that is under way or keeps failing."""
+        if self._failures.get(queue.storage_id, 0) < FAILURES_MAX:
+            self.background.start_in_turn(f"top up {queue.storage_id}", lambda: self.run(queue))
 
     async def wait(self, queue: Queue) -> bool:
         """For a take that found nothing in a partial shard: whether more is on its way, and then after a short pause.
@@ -132,6 +139,7 @@ class TopUps:
         except CqsError:
             with suppress(CacheUnavailable):
                 await self.cache.fill(shard_of(queue), token, [], is_last=True, rest=overflow)
+            self._failures[queue.storage_id] = self._failures.get(queue.storage_id, 0) + 1
             raise
 
     def _is_count_due(self, overflow: Overflow) -> bool:

@@ -32,7 +32,8 @@ def read_own_limits(client: Client, url: str) -> dict[str, OwnLimits]:
     """By tenant, of those that have any; none if the queue is no pool, or the server has no pools. Raises
     CallFailed."""
     try:
-        return {one["Tenant"]: one["OwnLimits"] for one in list_all(client, "Tenants", url) if one.get("OwnLimits")}
+        tenants = list_all(client, "Tenants", url, LimitsOnly=True)
+        return {one["Tenant"]: one["OwnLimits"] for one in tenants if one.get("OwnLimits")}
     except CallFailed as error:
         if error.is_unknown_action or error.code.endswith("UnsupportedOperation"):
             return {}

@@ -10,6 +10,7 @@ from dataclasses import replace
 from cqs.cache.redis import replies, url
 from cqs.cache.redis.health import VERSION_MIN, ProbeResult, has_append_only_file, look
 from cqs.cache.redis.replies import ConnectionLost, in_words
+from cqs.cache.redis.server import CONTENT_SHARE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
 from cqs.cache.redis.url import Address
 from cqs.clock import Clock
@@ -130,7 +131,7 @@ def _memory(part: str, info: Mapping[str, str], budget_bytes: int) -> Iterator[F
         yield warning(
             part,
             f"redis_memory is {show_size(budget_bytes)} and it has {room / 1e6:.0f} MB in all",
-            f"lower redis_memory below {room * MEMORY_PART / 1e6:.0f}MB, or give it more (maxmemory)",
+            f"lower redis_memory to {room * CONTENT_SHARE / 1e6:.0f}MB, or give it more (maxmemory)",
         )
     if limit and _used(info) > limit * MEMORY_PART:
         yield warning(part, f"it is nearly full: {_used(info)} of {limit} bytes", "raise maxmemory, or add a server")

@@ -69,10 +69,12 @@ async def _list_backlogs(
 
 
 async def list_tenants(
-    engine: Engine, queue: Queue, prefix: str, after: str | None, limit: int
+    engine: Engine, queue: Queue, prefix: str, after: str | None, limit: int, *, is_counted: bool = True
 ) -> tuple[list[Backlog], bool]:
-    """Tenants that have messages or limits of their own, by name from above `after`; and whether there are more."""
-    held = await _list_backlogs(engine, queue, Selection(prefix=prefix), after, limit + 1, is_zone=False)
+    """Tenants that have messages or limits of their own, by name from above `after`; and whether there are more.
+    Unless `is_counted`, only the latter are listed, which needs no cache."""
+    _check_selection(queue, selection := Selection(prefix=prefix))
+    held = await _list_backlogs(engine, queue, selection, after, limit + 1, is_zone=False) if is_counted else []
     if "/" in prefix:
         return [], False
     limited = (name for name in require_pool(queue).tenants if name.startswith(prefix))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -60,3 +61,47 @@ async def test_a_backlog_survives_a_flush_drains_in_order_and_starves_no_neighbo
 
             assert received == bodies
             assert "errorstat_OOM" not in admin.info("errorstats")
+
+
+@pytest.mark.parametrize(("name", "tags"), [("deep", {}), ("deep.fifo", {}), ("pool", {"cqs:pool": "true"})])
+async def test_a_backlog_drains_while_other_data_keeps_the_server_above_its_limit(name, tags):
+    bodies = [str(number) for number in range(500)]
+    with RedisProcess("--maxmemory", "64mb") as process, redis.Redis(unix_socket_path=process.path) as admin:
+        admin.setrange("other", 55 << 20, "x")
+        async with nodes_on(process, count=1, look_s=0.1) as (node,):
+            node.clock.sleep = asyncio.sleep
+            queue = await node.create(name, tags=tags)
+            await counts.fill(node.engine, [queue])
+            for start in range(0, len(bodies), 10):
+                await node.send(queue, *bodies[start : start + 10])
+            assert await node.engine.coherence.windows.read(queue)
+            node.clock.advance_ms(1)
+            admin.config_set("maxmemory", "32mb")
+
+            received = []
+            while found := await receive_and_delete(node, queue):
+                received += found
+
+            assert received == bodies
+
+
+async def test_a_load_stops_when_memory_gets_tight_in_the_middle_of_a_page(monkeypatch):
+    with RedisProcess() as process, redis.Redis(unix_socket_path=process.path) as admin:
+        async with nodes_on(process, count=1, look_s=0.1) as (node,):
+            queue = await node.create("pool", tags={"cqs:pool": "true"})
+            for _ in range(400):
+                await node.send(queue, *"0123456789")
+            page = [one async for page in node.engine.store.scan(queue) for one in page]
+
+            async def scan(*_, **__):
+                yield page
+
+            monkeypatch.setattr(node.engine.coherence.top_ups.loader, "store", SimpleNamespace(scan=scan))
+            admin.flushall()
+            admin.config_set("maxmemory", limit := int(admin.info()["used_memory"] / 0.7))
+            await node.server_of(queue).link.report()
+
+            await node.engine.coherence.filler.fill(queue)
+
+            assert (await node.engine.coherence.windows.read(queue)).cached.ready > 0
+            assert admin.info()["used_memory"] < 0.9 * limit

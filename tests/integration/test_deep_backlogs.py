@@ -12,7 +12,7 @@ import redis
 
 from benchmarks.backlog import GROUPS, build_backlog
 from cqs.client import Client
-from tests.compat.server import ROOT, Server, create_keyspace, export, wait_until
+from tests.compat.server import ROOT, Rejected, Server, create_keyspace, export, wait_until
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
@@ -136,3 +136,19 @@ def test_ready_jobs_are_delivered_from_behind_scheduled_ones_while_redis_is_down
     bodies = []
     wait_until(lambda: receive_and_delete(node, "jobs", bodies.append) and len(bodies) >= 20)
     assert bodies == ["now"] * 20
+
+
+def test_a_pool_that_does_not_fit_is_exported_with_the_limits_of_its_tenants(stack, tmp_path):
+    cache = stack.enter_context(RedisProcess("--maxmemory", "4mb"))
+    node = stack.enter_context(Server(tmp_path, {"redis": cache.url}))
+    node.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"})
+    node.call("SetTenant", "jobs", Tenant="acme", Weight=7)
+    for _ in range(100):
+        node.call("ImportMessages", "jobs", Entries=[{"MessageBody": "job", "MessageGroupId": "acme"}] * 100)
+    with pytest.raises(Rejected, match="does not fit"):
+        node.call("ListTenants", "jobs")
+
+    lines = list(map(json.loads, node.run("export").splitlines()))
+
+    assert lines[1]["Tenants"] == {"acme": {"Weight": 7}}
+    assert sum(line["Type"] == "Message" for line in lines) == 10_000

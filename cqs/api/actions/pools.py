@@ -69,7 +69,8 @@ async def cancel_messages(context: Context, request: shapes.CancelMessagesReques
 
 async def list_tenants(context: Context, request: shapes.ListTenantsRequest) -> shapes.ListTenantsResult:
     queue = await context.queue(request.queue_url)
-    found, is_more = await zones.list_tenants(context.engine, queue, request.prefix, *_parse_page(request))
+    page, is_counted = _parse_page(request), not request.limits_only
+    found, is_more = await zones.list_tenants(context.engine, queue, request.prefix, *page, is_counted=is_counted)
     pool = pool_rules.require_pool(queue)
     listed = [
         shapes.TenantEntry(

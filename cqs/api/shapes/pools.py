@@ -82,6 +82,7 @@ class ListTenantsRequest(Shape, frozen=True, kw_only=True, gc=False):
     prefix: str = ""
     max_results: Int32 | None = None
     next_token: str | None = None
+    limits_only: bool = False
 
 
 class ListTenantsResult(Output, frozen=True, kw_only=True, gc=False):

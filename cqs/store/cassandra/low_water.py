@@ -128,8 +128,9 @@ class LowWaterMarks:
         floor = self.floor(queue, row)
         return sorted([address for address in late if ids.key_of(address) < floor])
 
-    def deep_start(self, queue: Queue) -> DeepStart:
-        """For a deep scan that begins now."""
+    async def deep_start(self, queue: Queue) -> DeepStart:
+        """For a deep scan that begins now. Reads no marks."""
+        await self._time.look()
         now_ms = self._time.now_ms()
         oldest_at = at_of_ms(max(queue.created_ms, now_ms - RETENTION_S_MAX * 1_000) - TRAIL_MS)
         last = self._of(queue.storage_id).deep

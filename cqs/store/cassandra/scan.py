@@ -91,8 +91,7 @@ class Scanner:
 
     async def scan_deep(self, queue: Queue, end: int) -> AsyncIterator[list[Stored]]:
         """As `scan`, from where low_water.py has a deep scan start."""
-        await self.marks.load(queue, is_fresh=True)
-        deep = self.marks.deep_start(queue)
+        deep = await self.marks.deep_start(queue)
         cursors = await self._open_rows(queue, ids.pack(deep.at, 0))
         for row, at in deep.rows.items():
             cursors[row] = _RowCursor(self._read_row(queue, row, ids.pack(at, 0)), ids.pack(at, 0))

@@ -13,6 +13,11 @@ local s = open()
 if not s or call('HGET', STATE, s.check and 'token' or 'epoch') ~= epoch then
   return 0
 end
+-- A server out of memory lets a script go on once it has written. A top-up only replaces what receives have removed,
+-- and without it the queue would stop.
+if s.is_ready then
+  call('HDEL', STATE, BLANK)
+end
 
 -- Of a partial shard: returns the messages that join the window, and ends the top-up after its last page.
 local function admit(messages)
