@@ -86,6 +86,22 @@ class TestTombstones(OnCassandra):
 
         assert met_tombstones == [True, False]
 
+    async def test_a_deep_scan_of_an_empty_queue_does_not_read_its_hundred_marks(self, store, queue, clock):
+        clock.advance_ms(HOUR_MS)
+        for row in range(store.rows):
+            await store.head(queue, row, 1)
+        await store.swept()
+        read, rows = store.session.read, []
+
+        async def counting(*arguments):
+            rows.extend(found := await read(*arguments))
+            return found
+
+        with patch.object(store.session, "read", counting):
+            assert [page async for page in store.deep_scan(queue)] == []
+
+        assert len(rows) <= 1, "only the store's time"
+
 
 class TestMarks(OnCassandra):
     async def test_a_mark_follows_what_was_deleted_and_later_nodes_start_there(
