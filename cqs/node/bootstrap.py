@@ -20,12 +20,13 @@ import structlog
 
 from cqs.cache.interface import SURVEYED_MAX
 from cqs.cluster.membership import HEARTBEAT_MS, NODE_TTL_MS
-from cqs.errors import CacheUnavailable, CannotStart
+from cqs.errors import CacheUnavailable, CannotStart, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
 
 POLL_MS = 200
+READ_S_MAX = 45.0
 _log = structlog.get_logger("cqs.bootstrap")
 
 
@@ -34,12 +35,26 @@ async def start(engine: Engine) -> None:
     is unreachable is filled later; no queue's home moves. Raises StoreUnavailable, OutcomeUnknown; CannotStart for a
     node with peers that does not share its cache."""
     engine.addresses.raise_above(await engine.store.highest_address())
-    for queue in await engine.store.queues():
+    for queue in await _read_queues(engine):
         engine.registry.put(queue)
     if engine.cluster.is_standalone:
         await engine.coherence.filler.refill_all()
     else:
         await _join(engine)
+
+
+async def _read_queues(engine: Engine) -> list[Queue]:
+    """Cassandra asks no spare replica for a read of a whole table. So after one of its nodes has died, this read times
+    out until the others have noticed."""
+    until_s = engine.clock.monotonic_s() + READ_S_MAX
+    while True:
+        try:
+            return await engine.store.queues()
+        except StoreUnavailable as error:
+            if engine.cluster.is_standalone or engine.clock.monotonic_s() >= until_s:
+                raise
+            _log.warning("retrying", step="read the queues", reason=str(error), after_ms=HEARTBEAT_MS)
+        await engine.clock.sleep(HEARTBEAT_MS / 1_000)
 
 
 async def _join(engine: Engine) -> None:

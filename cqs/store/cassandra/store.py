@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 from cqs import ids
 from cqs.clock import Clock
@@ -83,7 +83,8 @@ class CassandraStore:
             await self.session.prepare()
             self._secret = await schema.secret(self.session, self._options)
             self.datacenters = await schema.datacenters(self.session, self._options)
-            await self._sweeping.adopt(self._catalog.storage_ids)
+            with suppress(StoreUnavailable):  # The next start does it, or the TTL.
+                await self._sweeping.adopt(self._catalog.storage_ids)
         except BaseException:
             await self.session.close()
             raise
