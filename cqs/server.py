@@ -46,7 +46,7 @@ from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
-from cqs.service import autoscaler, move_runner, revisibility, shard_drain
+from cqs.service import autoscaler, move_runner, reconciliation, revisibility, shard_drain
 from cqs.service.engine import Engine
 from cqs.util.tasks import Loop, keep_running
 
@@ -138,6 +138,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.repair.run,
         coherence.fallback.run,
         partial(move_runner.run, engine),
+        partial(reconciliation.run, engine),
         partial(shard_drain.run, engine),
         partial(autoscaler.run, engine),
         partial(statistics.run, engine),

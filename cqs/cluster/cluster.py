@@ -25,6 +25,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import FEATURES, Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
+from cqs.store.global_store import GlobalStore
 from cqs.store.interface import Stored
 
 _LEADER, _BOOTSTRAP, _MAINTENANCE = "cluster", "opening", "caches"
@@ -71,6 +72,7 @@ class Cluster:
     homes: Homes | None = None
     """None = the store has one data centre."""
     remote_datacenters: Sequence[str] = ()
+    global_store: GlobalStore | None = None
     router: Router | None = None
     """None = the cache is in this process."""
     failover: Failover | None = None
@@ -156,6 +158,7 @@ def build_clustered(
     *,
     datacenter: str = "",
     remote_datacenters: Sequence[str] = (),
+    global_store: GlobalStore | None = None,
     is_cache_shared: bool = True,
     router: Router | None = None,
     deep_scan: DeepScan = _scan_nothing,
@@ -177,6 +180,7 @@ def build_clustered(
         maintenance=local if datacenter else leadership,
         homes=Homes(coordination, clock, datacenter, me.name) if datacenter else None,
         remote_datacenters=remote_datacenters,
+        global_store=global_store,
         is_cache_shared=is_cache_shared,
         router=router,
         failover=Failover(coordination, clock, router) if router else None,

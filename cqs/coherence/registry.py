@@ -42,7 +42,8 @@ class Registry:
         self._with_layout: dict[int, None] = {}
         self._names: dict[str, list[str]] = {}
         self._sources: dict[QueueName, list[str]] = {}
-        self._discarded: OrderedDict[int, None] = OrderedDict()
+        self._discarded: OrderedDict[int, int] = OrderedDict()
+        self.discard_count = 0
 
     def __len__(self) -> int:
         return len(self._by_uid)
@@ -136,7 +137,8 @@ class Registry:
 
     def discard(self, queue: Queue) -> None:
         """Removes the queue if the one of that name has this uid, and keeps it from coming back."""
-        self._discarded[queue.uid] = None
+        self._discarded[queue.uid] = self.discard_count
+        self.discard_count += 1
         if len(self._discarded) > DISCARDED_MAX:
             self._discarded.popitem(last=False)
         old = self.get(queue.key)
@@ -150,6 +152,11 @@ class Registry:
         names.pop(bisect_left(names, queue.name))
         if not names:
             del self._names[queue.account], self._by_account[queue.account]
+
+    def readmit(self, queue: Queue, discard_count: int) -> None:
+        """Lets `put` accept the queue again, unless it was discarded since `discard_count` had this value."""
+        if self._discarded.get(queue.uid, discard_count) < discard_count:
+            del self._discarded[queue.uid]
 
     def list_accounts(self) -> list[str]:
         """The accounts that have queues."""

@@ -146,8 +146,7 @@ class RegistrySync:
         await self._announce(CHANGED, queue, _ANY_VERSION)
 
     async def _announce(self, kind: str, queue: Queue, version: int) -> None:
-        subject = f"{queue.account}/{queue.name}/{queue.uid}/{version}"
-        await self.cluster.announcements.publish(Announcement(kind, subject))
+        await self.cluster.announcements.publish(build_announcement(queue, kind, version))
 
     async def wait_until_synced(self, is_dropped: bool) -> None:
         """Returns when no node sends to a purged or deleted generation any more. `is_dropped`: the result of
@@ -158,12 +157,15 @@ class RegistrySync:
     async def apply(self, announcements: Iterable[Announcement], began_s: float) -> None:
         """Updates the registry from all announcements that a read begun at `began_s` found."""
         changed: dict[QueueName, None] = {}
+        doubted: set[QueueName] = set()
         for one in announcements:
             if one.kind == CHANGING:
                 self._expected[one.subject] = began_s + EXPECTED_S
             if one.kind not in (CHANGED, GONE):
                 continue
             account, name, uid, version = one.subject.split("/")
+            if int(version) == _ANY_VERSION:
+                doubted.add(QueueName(account, name))
             known = self.registry.get(QueueName(account, name))
             if known is None or known.uid != int(uid):
                 if one.kind == CHANGED:
@@ -173,7 +175,7 @@ class RegistrySync:
             elif self._may_be_outdated(known, int(version)):
                 changed[known.key] = None
         changed |= dict.fromkeys(self._list_expected(began_s))
-        await run_concurrently([partial(self._refresh_or_log, key) for key in changed], READS)
+        await run_concurrently([partial(self._refresh_or_log, key, key in doubted) for key in changed], READS)
         self._synced_s = began_s
         self._read_s.clear()
 
@@ -203,15 +205,18 @@ class RegistrySync:
         for queue in found.values():
             await self._register(self.registry.get(queue.key), queue)
 
-    async def _refresh_or_log(self, key: QueueName) -> None:
+    async def _refresh_or_log(self, key: QueueName, may_return: bool = False) -> None:
         try:
-            await self._refresh(key)
+            await self._refresh(key, may_return)
         except Unreadable as error:
             _log.error("queue_not_read", queue=key.name, reason=str(error))
 
-    async def _refresh(self, key: QueueName) -> Queue | None:
-        before, began_s = self.registry.get(key), self.clock.monotonic_s()
+    async def _refresh(self, key: QueueName, may_return: bool = False) -> Queue | None:
+        """`may_return`: also a queue that this node took for gone, which another data centre may have kept."""
+        before, began_s, discards = self.registry.get(key), self.clock.monotonic_s(), self.registry.discard_count
         found = await self.store.find(key)
+        if may_return and found is not None:
+            self.registry.readmit(found, discards)
         known = self.registry.get(key)
         if known is not None and (found is None or found.uid != known.uid):
             if known is not before:  # A concurrent read brought it, which may be newer or older than this one.
@@ -226,7 +231,7 @@ class RegistrySync:
         self.registry.put(found)
         if known is None or known.uid != found.uid:
             return
-        if known.generation < found.generation:
+        if known.generation != self.registry.get_newest(known).generation:
             await self.drop_cached(known)
         if known.version < found.version:
             await self._redelay(known, found)
@@ -262,3 +267,8 @@ class RegistrySync:
             except CacheUnavailable:
                 is_dropped = False
         return is_dropped and self.clock.now_ms() - queue.purged_ms >= SYNC_MS
+
+
+def build_announcement(queue: Queue, kind: str = CHANGED, version: int = _ANY_VERSION) -> Announcement:
+    """By default it has every node read the queue of that name again."""
+    return Announcement(kind, f"{queue.account}/{queue.name}/{queue.uid}/{version}")

@@ -127,6 +127,7 @@ def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, 
         return build_standalone(clock, cache.router)
     from cqs.store.cassandra import CassandraStore
     from cqs.store.cassandra.coordination import CassandraCoordination
+    from cqs.store.cassandra.global_store import CassandraGlobalStore
 
     assert isinstance(store, CassandraStore)
     listening, clustering, now_ms = config.listening, config.clustering, clock.now_ms()
@@ -145,6 +146,7 @@ def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, 
         f"{rng.getrandbits(64):x}",
         datacenter=home,
         remote_datacenters=[one for one in store.datacenters if home and one != home],
+        global_store=CassandraGlobalStore(store, clock) if home else None,
         is_cache_shared=cache.is_redis and cache.spawned is None,
         router=cache.router,
         deep_scan=store.deep_scan,

@@ -15,12 +15,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 import msgspec
 
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import delivery_update, layout_update, pool_update
+from cqs.service.change_log import write_logged
 from cqs.service.engine import Engine
 
 RACES_MAX = 100
@@ -51,7 +53,8 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
         saved = msgspec.structs.replace(changed, version=current.version + 1)
         await layout_update.prepare(engine, current, saved)
         await engine.coherence.registry_sync.announce_changing(current)
-        if await _save(engine, saved):
+        is_purge = saved.generation != current.generation
+        if await write_logged(engine, current, saved, partial(_save, engine, saved), is_destructive=is_purge):
             engine.registry.put(saved)
             if saved.readable_count > current.readable_count:  # Receives must register on the new shards.
                 engine.waiters.wake_all(saved.uid)
@@ -73,19 +76,32 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 async def create(engine: Engine, queue: Queue) -> Queue:
     """As the store's `create`. Resolves an unknown outcome as `_save` does, or the queue could appear unexpectedly at
     the next start. Raises StoreUnavailable, OutcomeUnknown."""
-    try:
-        return await engine.store.create(queue)
-    except OutcomeUnknown:
-        present = await _read_back(engine, queue)
-        if present is None:
-            raise
-        return present
+    present: Queue | None = None
+
+    async def write() -> bool:
+        nonlocal present
+        try:
+            present = await engine.store.create(queue)
+        except OutcomeUnknown:
+            present = await _read_back(engine, queue)
+            if present is None:
+                raise
+        return present.uid == queue.uid
+
+    await write_logged(engine, None, queue, write)
+    assert present is not None
+    return present
 
 
 async def drop(engine: Engine, queue: Queue) -> bool:
     """As the store's `drop`. Resolves an unknown outcome as `_save` does: a deleted queue left in the registry would
     accept messages that are gone after the next start. Raises StoreUnavailable, OutcomeUnknown."""
-    await engine.coherence.registry_sync.announce_changing(engine.registry.get_newest(queue))
+    newest = engine.registry.get_newest(queue)
+    await engine.coherence.registry_sync.announce_changing(newest)
+    return await write_logged(engine, newest, None, partial(_drop, engine, queue), is_destructive=True)
+
+
+async def _drop(engine: Engine, queue: Queue) -> bool:
     try:
         return await engine.store.drop(queue, engine.clock.now_ms())
     except OutcomeUnknown:

@@ -60,7 +60,7 @@ async def create(
     queue_rules.check_type(changes, is_fifo=is_fifo)
     check_new_tags(engine, tags)
     implied = queue_rules.with_encryption(changes)
-    existing = await engine.coherence.registry_sync.read_current(key) if engine.registry.has(key) else None
+    existing = await engine.coherence.registry_sync.read_current(key)
     if existing is not None:
         return _check_same(existing, changes)
     settings = msgspec.structs.replace(Settings(), **implied)
@@ -212,7 +212,7 @@ def _new_queue(engine: Engine, key: QueueName, region: str, settings: Settings, 
         account=key.account,
         name=key.name,
         region=region,
-        uid=_new_uid(engine),
+        uid=draw_uid(engine),
         created_ms=now_ms,
         modified_ms=now_ms,
         settings=settings,
@@ -220,7 +220,7 @@ def _new_queue(engine: Engine, key: QueueName, region: str, settings: Settings, 
     )
 
 
-def _new_uid(engine: Engine) -> int:
+def draw_uid(engine: Engine) -> int:
     uids = iter(lambda: engine.rng.getrandbits(UID_BITS), None)
     return next(uid for uid in uids if not engine.registry.has_uid(uid))
 

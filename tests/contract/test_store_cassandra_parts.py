@@ -215,7 +215,7 @@ class Row:
         self.reads = 0
         self.error = TooMuchToRead("too many")
 
-    async def read(self, statement: object, values: tuple[int, ...]) -> list[tuple[int, int]]:
+    async def read(self, statement: object, values: tuple[int, ...], profile: str) -> list[tuple[int, int]]:
         self.reads += 1
         _, _, after, _, before, limit = values
         found = [at for at in self.living if after < at < before][:limit]

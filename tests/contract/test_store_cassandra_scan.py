@@ -108,7 +108,7 @@ async def test_an_empty_queue_costs_a_few_queries_and_no_writes(is_deep: bool) -
 
     assert cassandra.asked == {
         cql.READ_NOW: 1,
-        cql.READ_MARKS: 1,
+        **({} if is_deep else {cql.READ_MARKS: 1}),
         cql.OCCUPIED_ROWS: ROWS // OCCUPIED_AT_ONCE,
     }
 

@@ -23,6 +23,7 @@ from cqs.clock import SystemClock
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.driver.connect import make_cluster
 from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.global_store import PARTITIONS
 from cqs.store.interface import Store
 from deploy.cluster.api_node import ApiNode
 from tests.cassandra_server import Node, Ring
@@ -75,6 +76,12 @@ class Watch:
         """Counts the queues whose first shard has its home in each data centre."""
         rows = await self._session.ask(f"SELECT datacenter, shard FROM {self._keyspace}.homes")
         return Counter(str(row[0]) for row in rows if row[1] == 0)
+
+    async def count_changes(self) -> int:
+        """Counts the changes of queues that are not reconciled yet."""
+        return len(
+            await self._session.ask(f"SELECT stamp FROM {self._keyspace}.news WHERE minute IN {tuple(PARTITIONS)}")
+        )
 
     async def mark(self) -> None:
         """Writes a row that only this looks for. While the other data centre is gone, its hint is the last one so far:

@@ -46,6 +46,7 @@ standard queue that was under a second old when it met a fault or, during one, a
 lost, 0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls
 time out, each unanswered attempt may add one.
 
+`pytest tests/drills/test_partition.py` parts two data centres, with traffic and changes of queues on both sides.
 Topics have their own drill, `pytest tests/drills/test_topics.py`: a node and Redis are killed while publishes fan out
 to 24 queues. Each must get exactly the messages that match, a FIFO queue once and in order.
 

@@ -67,7 +67,7 @@ class Clients:
         if self._world.plan.single_delivery == BY_TAG:
             given["cqs:delivery"] = "single"
         self._create_again = partial(self._create, self._name, settings | {"delay_ms": self._delay_ms}, given)
-        self._queue = await self._create_again()
+        await self._create_again()
 
     async def _create(self, name: str, settings: dict, given: dict):
         queue = await self._insist(lambda engine: queues.create(engine, QueueName(ACCOUNT, name), settings, given))
@@ -315,18 +315,19 @@ class Clients:
 
     async def _recreate(self) -> None:
         """Deletes the queue and creates it again, which to its messages is a purge."""
-        purge, queue = Call(queue=self._name, began=self._loop.ms), self._queue
+        purge = Call(queue=self._name, began=self._loop.ms)
         self._history.purges.append(purge)
         self._world.trace.add("client", "recreate", self._name)
+        queue = await self._create_again()
         await self._insist(partial(_delete_queue, queue=queue))
-        self._queue = await self._create_again()
+        await self._create_again()
         purge.ended = self._loop.ms
         self._world.trace.add("client", "recreate done", self._name)
 
     async def _insist(self, work):
         while True:
             with contextlib.suppress(CqsError):
-                return await (await self._pick_node()).request(work, TIMEOUT_S)
+                return await (await self._pick_node(is_anywhere=True)).request(work, TIMEOUT_S)
             await self._pause(1.0)
 
     async def _call(self, call: Call, what: str, work, about=()):
@@ -342,6 +343,8 @@ class Clients:
         try:
             result = await node.request(find_and_work, TIMEOUT_S)
         except CqsError as error:
+            if isinstance(error, QueueDoesNotExist) and self._history.partitions:
+                await self._create_again()  # The other data centre has deleted it.
             trace.add("client", f"{what} failed", subject, f"{type(error).__name__} {error}")
             if what not in OPERATIONS and not (isinstance(call, Delete | Change) and isinstance(error, REFUSALS)):
                 self._history.failures.append(replace(call, began=began, ended=self._loop.ms))

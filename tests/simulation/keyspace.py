@@ -2,7 +2,7 @@
 
 A replica behaves as a quorum does. A write takes effect in its own data centre, and in the others after a lag of its
 own, so in any order; as in Cassandra, each write is of a kind for which order does not matter. Conditional writes are
-decided within one data centre, except those of queue definitions.
+decided within one data centre, except those of queue definitions while all are connected.
 """
 
 from __future__ import annotations
@@ -10,16 +10,20 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import count, permutations
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.queue import Queue
+from cqs.errors import StoreUnavailable
+from cqs.queue import Queue, QueueName
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS
 from cqs.store.coordination import MemoryCluster, MemoryCoordination
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
+from cqs.store.global_store import QueueChange
 from cqs.store.interface import Claim, Lease, Stored, Wanted
 from cqs.store.memory import MemoryStore
 from tests.simulation.network import Network, finish
@@ -50,6 +54,10 @@ class Replica(MemoryStore):
         self._sequences: dict[int, int] = defaultdict(int)
         self._confirmed: set[int] = set()
         self.fenced: set[int] = set()
+        self.changes: dict[int, QueueChange | None] = {}
+        self._defined: dict[QueueName, int] = defaultdict(int)
+        self._collected_ms: dict[int, int] = defaultdict(int)
+        self.on_garbage: Callable[[Queue], None] = super()._forget
 
     def list_messages(self):
         """Of all queues, without those that were purged."""
@@ -57,8 +65,37 @@ class Replica(MemoryStore):
         return [one for shard in shards for one in self._messages.get(shard.storage_id, {}).values()]
 
     async def append(self, queue, messages) -> None:
-        self._insert(queue, messages)
+        self._insert(queue, [one for one in messages if ids.ms_of(one.address) > self._collected_ms[queue.storage_id]])
         self._confirmed |= {one.address for one in messages} - self.fenced
+
+    def _forget(self, queue: Queue) -> None:
+        self.on_garbage(queue)
+
+    async def collect(self, queue: Queue, until_ms: int) -> None:
+        """A tombstone for all that was sent until then."""
+        for shard in queue.list_shards():
+            self._collected_ms[shard.storage_id] = max(until_ms, self._collected_ms[shard.storage_id])
+            self._delete(shard, [one for one in self._messages.get(shard.storage_id, {}) if ids.ms_of(one) <= until_ms])
+
+    async def put_queue(self, key: QueueName, stamp: int, queue: Queue | None) -> None:
+        """The last write wins."""
+        if stamp > self._defined[key]:
+            self._defined[key] = stamp
+            self._queues = {name: one for name, one in (self._queues | {key: queue}).items() if one}
+
+    async def put_change(self, number: int, change: QueueChange | None) -> None:
+        self.changes[number] = self.changes.get(number, change) and change
+
+    def repair_queue(self, other: Replica, key: QueueName) -> None:
+        finish(self.put_queue(key, other._defined[key], other._queues.get(key)))
+
+    def repair_changes(self, other: Replica) -> None:
+        for row in other.changes.items():
+            finish(self.put_change(*row))
+
+    def repair_messages(self, other: Replica, shard: Queue) -> None:
+        finish(self.append(shard, list(other._messages.get(shard.storage_id, {}).values())))
+        self._delete(shard, [one for one in self._messages[shard.storage_id] if one in other._tombstones])
 
     async def head(self, queue, row, limit, start=0):
         held = self._messages.get(queue.storage_id, {})
@@ -157,6 +194,24 @@ class Keyspace:
         """Whether appends and deletes are acknowledged only once all data centres have them."""
         self.is_parted = False
         self._hints: list[tuple] = []
+        self._stamps = count(1)
+        for replica in self.replicas.values() if len(clocks) > 1 else ():
+            replica.on_garbage = partial(self._collect, replica)
+
+    def _collect(self, origin: Replica, queue: Queue) -> None:
+        self.write(origin, Replica.collect, queue, origin.clock.now_ms())
+
+    def repair(self, copy, *args) -> None:
+        """A read of all data centres, after which each has run `copy(replica, other, *args)`."""
+        if self.is_parted:
+            raise StoreUnavailable("The data centres are parted.")
+        for replica, other in permutations(self.replicas.values(), 2):
+            copy(replica, other, *args)
+
+    def define(self, origin: Replica, key: QueueName, queue: Queue | None) -> None:
+        self.write(origin, Replica.put_queue, key, next(self._stamps), queue)
+        if not self.is_parted:
+            self.repair(Replica.repair_queue, key)
 
     def write(self, origin: Replica, change, *args):
         """Applies the coroutine `change(replica, *args)` here, and later in the other data centres."""

@@ -26,7 +26,7 @@ from cqs.store.coordination import Node
 from tests.simulation.cache import LinkConnector
 from tests.simulation.history import PopListener
 from tests.simulation.loop import Process
-from tests.simulation.store import SimulatedCoordination, SimulatedStore, StoreLink
+from tests.simulation.store import SimulatedCoordination, SimulatedGlobalStore, SimulatedStore, StoreLink
 
 if TYPE_CHECKING:
     from tests.simulation.world import World
@@ -104,7 +104,7 @@ class SimulatedNode:
             store = SimulatedStore(link, self.clock)
             await store.open()
             stack.push_async_callback(store.close)
-            engine = await self._build_engine(store, SimulatedCoordination(link), stack)
+            engine = await self._build_engine(store, link, stack)
             await bootstrap.start(engine)
             async with asyncio.TaskGroup() as group:
                 loops = [group.create_task(loop) for loop in build_loops(engine)]
@@ -125,7 +125,7 @@ class SimulatedNode:
         with contextlib.suppress(CqsError):
             await heartbeat.leave(engine)
 
-    async def _build_engine(self, store, coordination, stack: contextlib.AsyncExitStack) -> Engine:
+    async def _build_engine(self, store, link, stack: contextlib.AsyncExitStack) -> Engine:
         world, clock = self._world, self.clock
         rng = random.Random(world.rng.getrandbits(64))
         registry, waiters = Registry(), Waiters()
@@ -138,12 +138,13 @@ class SimulatedNode:
         wakeups.attach(LocalWaiters(registry, waiters))
         others = [one for one in world.hosts if one != self.datacenter]
         cluster = build_clustered(
-            coordination,
+            SimulatedCoordination(link),
             clock,
             Node(name=self.name, started_ms=clock.now_ms(), beat_ms=clock.now_ms()),
             f"{rng.getrandbits(64):x}",
             datacenter=self.datacenter if others else "",
             remote_datacenters=others,
+            global_store=SimulatedGlobalStore(link) if others else None,
             router=router,
             deep_scan=store.scan,
             filter_confirmed=store.filter_confirmed,

@@ -67,6 +67,9 @@ class Plan:
 def draw_plan(seed: int) -> Plan:
     rng = random.Random(f"plan {seed}")
     plan = _add_window(random.Random(f"window {seed}"), _draw_cluster(rng))
+    if plan.datacenters > 1 and random.Random(f"partition {seed}").random() < 0.4:
+        faults = (*plan.faults, *["part_datacenters"] * 3)
+        plan = replace(plan, faults=faults, operations=12, lengths_s=(0.5, 7.0, 14.0))
     kind = rng.random()
     if kind < 0.6:
         return plan

@@ -137,6 +137,7 @@ STEPS = {
     "FIFO sends at home": Step(
         "coherence.cross_dc.CrossDatacenter.check_fifo_sender", answers(), (TWO_DATACENTERS, FIFO)
     ),
+    "reconciliation": Step("service.queue_merge.list_orphans", returns([]), ("part_datacenters", OPERATOR)),
     "failover": Step("cluster.failover.Failover.step", answers(), ("kill_cache for good",)),
     "terms": Step(
         "sharding.server_list.ServerList.place",

@@ -26,7 +26,7 @@ TIMEOUT_S, TORN_S_MAX, POLL_S = 2.0, 8.0, 0.1
 READS = {
     "read", "filter_stored", "head", "occupied", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
     "dropped_ms", "move_tasks", "now_ms", "is_reached", "nodes", "home", "dirty_marks", "read_announcements",
-    "highest_address", "read_server_list", "activity_marks", "home_everywhere", "describe",
+    "highest_address", "read_server_list", "activity_marks", "home_everywhere", "describe", "list_changes",
 }  # fmt: skip
 CONDITIONAL = {"claim", "release", "create", "save", "drop", "lead", "resign", "take_home", "replace_server_list"}
 """These take effect before they fail, or never."""
@@ -215,15 +215,61 @@ class SimulatedStore:
         return await self._define("drop", queue, now_ms)
 
     async def _define(self, name: str, *args):
-        """All data centres decide together."""
-        keyspace = self._link.keyspace
+        """All data centres decide together; while they are parted each decides alone, if its writes may."""
+        keyspace, replica, key = self._link.keyspace, self._replica, args[0].key
 
         def decide():
-            if keyspace.is_parted:
-                raise StoreUnavailable("The data centres are parted.")
-            return [finish(getattr(replica, name)(*args)) for replica in keyspace.replicas.values()][-1]
+            if keyspace.is_each or not keyspace.is_parted:
+                keyspace.repair(Replica.repair_queue, key)
+            before, result = finish(replica.find(key)), finish(getattr(replica, name)(*args))
+            if (after := finish(replica.find(key))) != before:
+                keyspace.define(replica, key, after)
+            return result
 
         return await self._call(name, args, decide)
+
+
+class SimulatedGlobalStore:
+    def __init__(self, link: StoreLink) -> None:
+        self._link, self._replica, self._keyspace = link, link.replica, link.keyspace
+
+    async def add_change(self, change) -> None:
+        await self._link.call("add_change", (), lambda: self._link.write(Replica.put_change, change.id, change))
+
+    async def remove_change(self, change) -> None:
+        await self._link.call("remove_change", (), lambda: self._link.write(Replica.put_change, change.id, None))
+
+    async def list_changes(self, key=None):
+        await self._repair("list_changes", Replica.repair_changes)
+        return [one for one in self._replica.changes.values() if one and key in (None, one.key)]
+
+    async def find(self, key):
+        await self._repair("find", Replica.repair_queue, key)
+        return await self._replica.find(key)
+
+    async def replace(self, old, new) -> bool:
+        def decide():
+            self._keyspace.repair(Replica.repair_queue, new.key)
+            if is_same := finish(self._replica.find(new.key)) == old:
+                self._keyspace.define(self._replica, new.key, new)
+            return is_same
+
+        return await self._link.call("save", (new,), decide)
+
+    async def announce(self, news) -> None:
+        await self._repair("announce", lambda replica, _, news: replica.cluster.news.append(news), news)
+
+    async def scan(self, queue, start):
+        await self._repair("scan", Replica.repair_messages, queue)
+        async for page in self._replica.scan(queue, start):
+            yield page
+
+    async def read(self, queue, addresses):
+        await self._repair("read", Replica.repair_messages, queue)
+        return await self._replica.read(queue, addresses)
+
+    async def _repair(self, name: str, copy, *args) -> None:
+        await self._link.call(name, args, lambda: self._keyspace.repair(copy, *args))
 
 
 class SimulatedCoordination:

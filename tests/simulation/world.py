@@ -144,6 +144,9 @@ class World:
                 "a send never succeeds": not all(task.done() for task in producers),
                 "a mark keeps stopping the FIFO queue": self._is_fifo_marked(),
                 "a node never learns of a change of a queue": self._is_any_outdated(),
+                "changes are never reconciled": any(
+                    any(one.changes.values()) for one in self.keyspace.replicas.values()
+                ),
                 "a queue keeps shards that it does not need": self._has_spare_shards(),
             }
             if self._list_errors() or not any(problems.values()):

@@ -68,10 +68,10 @@ class Catalog:
             del self._in_doubt[key]
 
     async def _decide(
-        self, key: QueueName, write: Write, is_ours: Callable[[], Awaitable[bool]], *, needs_all: bool = False
+        self, key: QueueName, write: Write, is_ours: Callable[[], Awaitable[bool]]
     ) -> tuple[bool, Decision]:
         try:
-            return await decide(self._session, [write], is_ours, needs_all=needs_all)
+            return await decide(self._session, [write], is_ours)
         except OutcomeUnknown:
             self._in_doubt[key] = write
             raise
@@ -84,16 +84,14 @@ class Catalog:
         return self._queues.one(decision.found[0]["definition"], queue.account, queue.name)
 
     async def save(self, queue: Queue) -> Queue | None:
-        """The version that was replaced; None when the condition did not hold. A data centre adds no shards alone: a
-        later change in the other one would replace the layout, and nobody would know of their messages."""
+        """The version that was replaced; None when the condition did not hold."""
         known = await self.find(queue.key)
         if known is None or known.uid != queue.uid or known.version != queue.version - 1:
             return None
         definition = encode_queue(queue)
         condition = (queue.account, queue.name, queue.uid, queue.version - 1)
-        write = Write(cql.SAVE_QUEUE, (queue.version, queue.generation, definition, *condition))
-        adds_shards = queue.shard_count > known.shard_count
-        is_saved, _ = await self._decide(queue.key, write, lambda: self._is_now(queue), needs_all=adds_shards)
+        write = Write(cql.SAVE_QUEUE, (queue.uid, queue.version, queue.generation, definition, *condition))
+        is_saved, _ = await self._decide(queue.key, write, lambda: self._is_now(queue))
         return known if is_saved else None
 
     async def _is_now(self, queue: Queue) -> bool:

@@ -4,9 +4,8 @@ The storage id is recorded first, so that another start can continue where a kil
 partitions any more, and their messages would end by TTL anyway: this frees the space days earlier, at one tombstone per
 row.
 
-The tombstones cover everything up to LATE_MS from now, so that a storage id that turns out to be in use keeps what is
-sent after that: if two data centres purge and change a queue at the same moment, the later write wins, and may restore
-the generation.
+The tombstones cover only what was sent until `late_ms` after the purge or deletion. With several data centres that is
+0: one that is cut off goes on sending to the storage id, and those messages are moved when they meet again.
 """
 
 from __future__ import annotations
@@ -41,27 +40,29 @@ class GarbageCollector:
         self._messages = messages
         self._clock = clock
         self._rows = rows
+        self.late_ms = LATE_MS
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def sweep(self, storage_id: int, *, is_queue_gone: bool = False) -> None:
         """Records the storage id and starts deleting. Never raises: if it can't be recorded, the data ends by TTL."""
+        since_ms = self._clock.now_ms()
         try:
-            await self._session.write([Write(cql.NOTE_GARBAGE, (storage_id, self._clock.now_ms()))])
+            await self._session.write([Write(cql.NOTE_GARBAGE, (storage_id, since_ms))])
         except CqsError as error:
             _log.warning("garbage_not_noted", queue=storage_id, reason=str(error))
-        self._start(storage_id, is_queue_gone)
+        self._start(storage_id, since_ms, is_queue_gone)
 
     async def adopt(self, storage_ids: Callable[[], Awaitable[set[int]]]) -> None:
         """Continues the work other nodes left, except for storage ids that are in use again; `storage_ids` returns
         those of the existing queues. Raises StoreUnavailable."""
         oldest_ms = self._clock.now_ms() - ADOPT_AFTER_MS
         garbage = whole(await self._session.all(cql.ALL_GARBAGE))
-        left = [storage_id for storage_id, since_ms in garbage if since_ms < oldest_ms]
+        left = {storage_id: since_ms for storage_id, since_ms in garbage if since_ms < oldest_ms}
         living = await storage_ids() if left else set[int]()
         uids = {storage_id >> GENERATION_BITS for storage_id in living}
-        for storage_id in left:
+        for storage_id, since_ms in left.items():
             if storage_id not in living:
-                self._start(storage_id, storage_id >> GENERATION_BITS not in uids)
+                self._start(storage_id, since_ms, storage_id >> GENERATION_BITS not in uids)
 
     async def rest(self) -> None:
         """Returns when no work is left."""
@@ -74,13 +75,13 @@ class GarbageCollector:
             task.cancel()
         await self.rest()
 
-    def _start(self, storage_id: int, is_queue_gone: bool) -> None:
-        task = asyncio.ensure_future(self._delete(storage_id, is_queue_gone))
+    def _start(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
+        task = asyncio.ensure_future(self._delete(storage_id, since_ms, is_queue_gone))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _delete(self, storage_id: int, is_queue_gone: bool) -> None:
-        stamp = (self._clock.now_ms() + LATE_MS) * 1_000
+    async def _delete(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
+        stamp = (since_ms + self.late_ms) * 1_000
         try:
             for row in range(self._rows):
                 await self._messages.drop(storage_id, row, stamp)

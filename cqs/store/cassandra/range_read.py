@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from cqs.clock import Clock
 from cqs.store.cassandra.addresses import END_AT, INCARNATION_MASK, Place, at_of_ms
+from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Row, Statement
@@ -29,12 +30,20 @@ class RangeRead:
     stop before, and a limit; its first two columns are the place."""
 
     def __init__(
-        self, session: Session, clock: Clock, statement: Statement, queue_id: int, row: int, *, start_at: int
+        self,
+        session: Session,
+        clock: Clock,
+        statement: Statement,
+        queue_id: int,
+        row: int,
+        *,
+        start_at: int,
+        profile: str = PLAIN,
     ) -> None:
         self.narrowings = 0
         self._session = session
         self._top = at_of_ms(clock.now_ms() + _AHEAD_MS)
-        self._statement = statement
+        self._statement, self._profile = statement, profile
         self._key = (queue_id, row)
         self._after: Place = (start_at - 1, INCARNATION_MASK)
         self._span = 0
@@ -51,7 +60,9 @@ class RangeRead:
             if self._span and start_at + self._span < self._top:
                 before_at = start_at + self._span
             try:
-                rows = await self._session.read(self._statement, (*self._key, *self._after, before_at, limit))
+                rows = await self._session.read(
+                    self._statement, (*self._key, *self._after, before_at, limit), self._profile
+                )
             except TooMuchToRead as error:
                 self.narrowings += 1
                 timeouts = timeouts + 1 if error.is_timeout else 0

@@ -22,6 +22,7 @@ from cqs.clock import Clock
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import join_address
+from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LowWaterMarks
@@ -67,6 +68,7 @@ class Scanner:
     marks: LowWaterMarks
     clock: Clock
     rows: int
+    profile: str = PLAIN
 
     async def read_head(self, queue: Queue, row: int, limit: int, start: int) -> list[Stored]:
         await self.marks.load(queue)
@@ -113,7 +115,7 @@ class Scanner:
         """For each row that may hold messages, an address that none of them is below."""
         start_at = ids.key_of(start) if start else min(self.marks.floor(queue, row) for row in rows)
         try:
-            found = await self.session.read(cql.OCCUPIED_ROWS, (queue.storage_id, list(rows), start_at))
+            found = await self.session.read(cql.OCCUPIED_ROWS, (queue.storage_id, list(rows), start_at), self.profile)
         except TooMuchToRead:
             return dict.fromkeys(rows, start)
         late = {} if start else {row: 0 for row in rows if self.marks.late(queue, row)}
@@ -124,7 +126,9 @@ class Scanner:
     ) -> AsyncIterator[tuple[list[Stored], int]]:
         """Pages, each with the address below which the row has been read; only the last one may be empty."""
         start_at = ids.key_of(start) if start else self.marks.floor(queue, row)
-        walk = RangeRead(self.session, self.clock, cql.SCAN_MESSAGES, queue.storage_id, row, start_at=start_at)
+        walk = RangeRead(
+            self.session, self.clock, cql.SCAN_MESSAGES, queue.storage_id, row, start_at=start_at, profile=self.profile
+        )
         is_at_mark, limit_at, size = not start, self.marks.limit(), ROW_PAGE_MIN
         if is_at_mark and (late := await self._read_late(queue, row)):
             yield late, late[-1].address + 1

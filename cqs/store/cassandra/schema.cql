@@ -201,7 +201,7 @@ CREATE TABLE IF NOT EXISTS identities (
 );
 
 -- Recent changes (queues, homes): one row per change, so that every node learns of it by reading one small partition a
--- second.
+-- second. Negative minutes hold the changes of queues that data centres have yet to reconcile (global_store.py).
 CREATE TABLE IF NOT EXISTS news (
     minute bigint,
     stamp timeuuid,

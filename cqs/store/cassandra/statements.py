@@ -158,10 +158,11 @@ PROBE = _read("SELECT account FROM queues WHERE account = ? AND name = ?")
 CREATE_QUEUE = _decide(
     "INSERT INTO queues (account, name, uid, version, generation, definition) VALUES (?, ?, ?, ?, ?, ?) IF NOT EXISTS"
 )
-SAVE_QUEUE = _decide(
-    "UPDATE queues SET version = ?, generation = ?, definition = ? WHERE account = ? AND name = ?"
-    " IF uid = ? AND version = ?"
-)
+QUEUE_ROW = _read("SELECT definition, uid, version, generation FROM queues WHERE account = ? AND name = ?")
+_SET_QUEUE = "UPDATE queues SET uid = ?, version = ?, generation = ?, definition = ? WHERE account = ? AND name = ?"
+"""All columns, or a partition of data centres could leave a row with those of two queues."""
+SAVE_QUEUE = _decide(f"{_SET_QUEUE} IF uid = ? AND version = ?")
+REPLACE_QUEUE = _decide(f"{_SET_QUEUE} IF definition = ?")
 DROP_QUEUE = _decide("DELETE FROM queues WHERE account = ? AND name = ? IF uid = ? AND version = ?")
 SETTLE_QUEUE = _decide("UPDATE queues SET version = 0 WHERE account = ? AND name = ? IF uid < 0")
 """Never applied; its Paxos round completes an unfinished write of the queue, or rules it out."""
@@ -211,6 +212,9 @@ READ_ACTIVE = _read("SELECT queue_id FROM dirty_marks WHERE datacenter = ?")
 ANNOUNCE = _write("INSERT INTO news (minute, stamp, kind, subject) VALUES (?, now(), ?, ?)")
 NEWS_STAMPS = _read("SELECT stamp FROM news WHERE minute = ?")
 READ_NEWS = _read("SELECT stamp, kind, subject FROM news WHERE minute = ? AND stamp IN ?")
+ADD_CHANGE = _write("INSERT INTO news (minute, stamp, subject) VALUES (?, ?, ?) USING TTL 0")
+REMOVE_CHANGE = _write("DELETE FROM news USING TIMESTAMP ? WHERE minute = ? AND stamp = ?")
+READ_CHANGES = _read("SELECT stamp, subject FROM news WHERE minute = ?")
 
 IDENTITIES_VERSION = _read("SELECT version FROM identities WHERE realm = ? LIMIT 1")
 READ_IDENTITIES = _read(
@@ -252,7 +256,9 @@ VITAL = frozenset(
 """Vital to a node: without heartbeats other nodes take it for dead, and without marks it can't trust its cache."""
 EVEN_IN_SILENCE = frozenset([READ_NOW, BEAT, PROBE])
 """They find out whether Cassandra answers."""
-CATALOGUE = frozenset([CREATE_QUEUE, SAVE_QUEUE, DROP_QUEUE, SETTLE_QUEUE, SAVE_TOPIC, DROP_TOPIC, KEEP_META])
+CATALOGUE = frozenset(
+    [CREATE_QUEUE, SAVE_QUEUE, REPLACE_QUEUE, DROP_QUEUE, SETTLE_QUEUE, SAVE_TOPIC, DROP_TOPIC, KEEP_META]
+)
 """These decide what a name refers to; all data centres may have to take part in the decision."""
 
 _EVERY = [value for value in globals().values() if isinstance(value, Statement)]

@@ -49,8 +49,8 @@ async def test_looking_up_unknown_names_is_bounded_and_news_still_come() -> None
     for number in range(LOOKUPS_BURST):
         with pytest.raises(QueueDoesNotExist):
             await b.engine.coherence.registry_sync.find(QueueName(ACCOUNT, f"none-{number}"))
-    town.store.fail("find", StoreUnavailable("asked too often"))
     await a.create("orders")
+    town.store.fail("find", StoreUnavailable("asked too often"))
 
     with pytest.raises(QueueDoesNotExist):
         await b.engine.coherence.registry_sync.find(ORDERS)
@@ -443,3 +443,12 @@ async def test_a_slow_read_does_not_pass_a_deleted_queue_off_as_current(monkeypa
     monkeypatch.setattr(town.store, "find", find_beside_a_slow_read)
 
     assert await b.engine.coherence.registry_sync.read_current(queue.key) is None
+
+
+async def test_creating_a_queue_that_only_another_node_knows_needs_no_conditional_write():
+    town = Town()
+    a, b = await town.node("a"), await town.node("b")
+    queue = await a.create("orders")
+    town.store.fail("create", StoreUnavailable("The data centres are parted."))
+
+    assert await b.create("orders") == queue

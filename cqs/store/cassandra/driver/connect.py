@@ -64,6 +64,7 @@ DECIDE = "decide"
 MESSAGES = "messages"
 CATALOGUE = "catalogue"
 REPLICAS = "replicas"
+EVERYWHERE = "everywhere"
 SERIAL_READ = "serial read"
 """For a read that must see the conditional writes of all data centres."""
 _ALL = "all"
@@ -108,6 +109,7 @@ def make_cluster(
             DECIDE: profile(is_decision=True),
             MESSAGES: profile(is_each=options.is_each),
             CATALOGUE: profile(is_decision=True, is_each=options.is_each, is_everywhere=True),
+            EVERYWHERE: profile(is_each=True),
             REPLICAS: profile(level=ConsistencyLevel.ALL),
             SERIAL_READ: profile(level=ConsistencyLevel.SERIAL),
             **every,

@@ -30,6 +30,7 @@ from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
 from cqs.store.cassandra.driver.connect import (
     CATALOGUE,
     DECIDE,
+    EVERYWHERE,
     HEDGE_S,
     MESSAGES,
     PLAIN,
@@ -119,7 +120,9 @@ class Session(ClusterConnection):
         counts = statement is not statements.READ_NOW and profile == PLAIN
         return (await self._call(Kind.READ, lambda: self._bound(statement, values), profile, is_of_quorum=counts)).rows
 
-    async def pages(self, statement: Statement, values: Sequence[object] = ()) -> AsyncIterator[list[Row]]:
+    async def pages(
+        self, statement: Statement, values: Sequence[object] = (), profile: str = PLAIN
+    ) -> AsyncIterator[list[Row]]:
         """The rows of an unbounded query, PAGE_ROWS at a time."""
         paging_state: bytes | None = None
 
@@ -130,14 +133,14 @@ class Session(ClusterConnection):
 
         while True:
             self._admitted([Write(statement, values)])
-            answer = await self._call(Kind.READ, make, paging_state=paging_state, tries=1)
+            answer = await self._call(Kind.READ, make, profile, paging_state, tries=1)
             yield answer.rows
             if (paging_state := answer.paging_state) is None:
                 return
 
-    async def all(self, statement: Statement, values: Sequence[object] = ()) -> list[Row]:
+    async def all(self, statement: Statement, values: Sequence[object] = (), profile: str = PLAIN) -> list[Row]:
         """All pages of a query."""
-        return [row async for page in self.pages(statement, values) for row in page]
+        return [row async for page in self.pages(statement, values, profile) for row in page]
 
     async def write(self, writes: Sequence[Write], since_s: float | None = None) -> None:
         """Durable when it returns. Several: an unlogged batch for one partition key, hence atomic. `since_s`: when the
@@ -151,6 +154,11 @@ class Session(ClusterConnection):
             return
         make = partial(self._build_write, writes)
         await self._call(Kind.WRITE, make, profile, began_s=began_s, since_s=since_s, was_sent=attempt is Attempt.SENT)
+
+    async def write_everywhere(self, write: Write) -> None:
+        """Durable in every data centre when it returns."""
+        self._admitted([write])
+        await self._call(Kind.WRITE, partial(self._bound, *write), EVERYWHERE, tries=1)
 
     @property
     def may_decide_alone(self) -> bool:

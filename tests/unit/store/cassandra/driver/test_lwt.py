@@ -108,14 +108,12 @@ async def test_all_else_is_decided_once() -> None:
     assert await decided_of(cql.RENEW_LEAD, too_few()) == [False]
 
 
-@pytest.mark.parametrize(("extent", "asked"), [(2, [False, True]), (3, [False])])
-async def test_a_data_centre_that_is_alone_saves_a_queue_unless_it_gains_shards(extent, asked) -> None:
+@pytest.mark.parametrize("extent", [2, 3])
+async def test_a_data_centre_that_is_alone_saves_a_queue_also_with_more_shards(extent) -> None:
     known = Queue(account="a", name="q", region="r", uid=1, created_ms=0, modified_ms=0, layout=Layout(extent=2))
     session = Scripted(too_few(), DONE)
     catalog = Catalog(cast(Session, session), ManualClock())
     catalog.find = AsyncMock(return_value=known)
 
-    with suppress(StoreUnavailable):
-        await catalog.save(replace(known, version=1, layout=Layout(extent=extent)))
-
-    assert session.asked == asked
+    assert await catalog.save(replace(known, version=1, layout=Layout(extent=extent))) == known
+    assert session.asked == [False, True]

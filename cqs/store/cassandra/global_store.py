@@ -1,0 +1,87 @@
+"""`GlobalStore` by EACH_QUORUM. A read at that level repairs the replicas that it finds behind, so nothing here waits
+for hints or for a repair.
+
+Changes of queues are rows of `news` without a TTL. Their partitions have negative numbers in place of minutes, and
+there are several, since each change leaves two tombstones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from itertools import chain
+from uuid import UUID
+from zlib import crc32
+
+import msgspec
+
+from cqs import ids
+from cqs.clock import Clock
+from cqs.message import Message
+from cqs.queue import Queue, QueueName
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.addresses import FAR_STAMP
+from cqs.store.cassandra.coordination import MINUTE_MS
+from cqs.store.cassandra.driver.connect import EVERYWHERE, SERIAL_READ
+from cqs.store.cassandra.statements import Write, whole
+from cqs.store.cassandra.store import CassandraStore
+from cqs.store.coordination import Announcement
+from cqs.store.definitions import Definitions, decode_queue, encode_queue
+from cqs.store.global_store import QueueChange
+from cqs.store.interface import Stored
+
+PARTITIONS = range(-16, 0)
+
+
+class CassandraGlobalStore:
+    """Uses the session of an open store."""
+
+    def __init__(self, store: CassandraStore, clock: Clock) -> None:
+        self._session, self._messages, self._clock = store.session, store.messages, clock
+        self._scanner = replace(store.scanner, profile=EVERYWHERE)
+        self._changes, self._queues = Definitions(QueueChange), Definitions(Queue, decode_queue)
+
+    async def add_change(self, change: QueueChange) -> None:
+        await self._session.write([Write(cql.ADD_CHANGE, (*_to_key(change), msgspec.json.encode(change).decode()))])
+
+    async def remove_change(self, change: QueueChange) -> None:
+        await self._session.write([Write(cql.REMOVE_CHANGE, (FAR_STAMP, *_to_key(change)))])
+
+    async def list_changes(self, key: QueueName | None = None) -> list[QueueChange]:
+        wanted = PARTITIONS if key is None else [_to_partition(key)]
+        found = await asyncio.gather(*(self._session.all(cql.READ_CHANGES, (one,), EVERYWHERE) for one in wanted))
+        return [one for one in self._changes.all(chain(*found)) if key in (None, one.key)]
+
+    async def find(self, key: QueueName) -> Queue | None:
+        return (await self._read_definition(key))[0]
+
+    async def replace(self, old: Queue | None, new: Queue) -> bool:
+        present, text = await self._read_definition(new.key)
+        values = (new.uid, new.version, new.generation, encode_queue(new), new.account, new.name, text)
+        return present == old and (await self._session.decide([Write(cql.REPLACE_QUEUE, values)])).is_applied
+
+    async def _read_definition(self, key: QueueName) -> tuple[Queue | None, str | None]:
+        """The serial read completes a conditional write that the partition interrupted, or rules it out."""
+        values = key.account, key.name
+        await self._session.read(cql.QUEUE_ROW, values, SERIAL_READ)
+        rows = whole(row[:1] for row in await self._session.read(cql.QUEUE_ROW, values, EVERYWHERE))
+        return (self._queues.one(rows[0][0], *values), rows[0][0]) if rows else (None, None)
+
+    async def announce(self, news: Announcement) -> None:
+        minute = self._clock.now_ms() // MINUTE_MS
+        await self._session.write_everywhere(Write(cql.ANNOUNCE, (minute, news.kind, news.subject)))
+
+    def scan(self, queue: Queue, start: int) -> AsyncIterator[list[Stored]]:
+        return self._scanner.scan(queue, start, ids.END)
+
+    async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
+        return await self._messages.read(queue.storage_id, addresses, EVERYWHERE)
+
+
+def _to_key(change: QueueChange) -> tuple[int, UUID]:
+    return _to_partition(change.key), UUID(int=change.id, version=1)
+
+
+def _to_partition(key: QueueName) -> int:
+    return PARTITIONS[crc32(key.name.encode()) % len(PARTITIONS)]

@@ -1,0 +1,69 @@
+"""What it takes to reconcile data centres after a partition (`cqs.service.reconciliation`): a log of the changes of
+queues, and calls that involve a quorum of every data centre."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Protocol
+
+import msgspec
+
+from cqs.message import Message
+from cqs.queue import Queue, QueueName
+from cqs.store.coordination import Announcement
+from cqs.store.interface import Stored
+
+
+class QueueChange(msgspec.Struct, frozen=True, kw_only=True):
+    """A change that was made, or may have been. `before` is None for a creation and `after` for a deletion; otherwise
+    both leave out the tenants whose limits stay the same. Nodes of other versions read it."""
+
+    id: int
+    """Random, below 2**60."""
+    datacenter: str
+    at_ms: int
+    before: Queue | None
+    after: Queue | None
+    is_destructive: bool = False
+    """A purge or a deletion."""
+    is_intent: bool = False
+    """It is under way, or its outcome is not known."""
+    is_shared: bool = False
+    """All data centres had the change and its announcement before it was acknowledged."""
+
+    @property
+    def queues(self) -> list[Queue]:
+        return [queue for queue in (self.before, self.after) if queue is not None]
+
+    @property
+    def key(self) -> QueueName:
+        return self.queues[0].key
+
+
+class GlobalStore(Protocol):
+    """Calls raise as those of a `Store`. All but the first two fail while a data centre is unreachable. What a read
+    returns is in every data centre afterwards."""
+
+    async def add_change(self, change: QueueChange) -> None:
+        """Durable in this data centre when it returns."""
+
+    async def remove_change(self, change: QueueChange) -> None:
+        """Idempotent."""
+
+    async def list_changes(self, key: QueueName | None = None) -> list[QueueChange]:
+        """Those of one name, or all; in no order."""
+
+    async def find(self, key: QueueName) -> Queue | None:
+        """The definition that was written last, in any data centre."""
+
+    async def replace(self, old: Queue | None, new: Queue) -> bool:
+        """False if the name does not stand for `old` any more. Removes no messages."""
+
+    async def announce(self, news: Announcement) -> None:
+        """As `Coordination.announce`."""
+
+    def scan(self, queue: Queue, start: int) -> AsyncIterator[list[Stored]]:
+        """As the store's, without leases, and whatever their age. `start` is above 0."""
+
+    async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
+        """As the store's."""
