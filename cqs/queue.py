@@ -24,6 +24,7 @@ from cqs.layout import Layout, derive_uid
 from cqs.pool import Pool
 
 GENERATION_BITS = 15
+EXPIRED_TAG, DEAD_LETTER = "cqs:expired", "dead-letter"
 SHARED_MAX = 256
 """How many recent settings, and sets of tags, are kept to be shared."""
 
@@ -155,6 +156,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def pool_version(self) -> int:
         """0 = it is no pool."""
         return 0 if self.pool is None else self.pool.version
+
+    @property
+    def dead_letters_expired(self) -> bool:
+        """Whether it asks that expired messages be moved. Read from the tag, which older versions keep."""
+        return self.settings.redrive is not None and self.tags.get(EXPIRED_TAG) == DEAD_LETTER
 
     @property
     def arn(self) -> str:

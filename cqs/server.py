@@ -144,6 +144,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         partial(statistics.run, engine),
         coherence.sweep.run,
         coherence.idle.run,
+        coherence.expiry.run,
     ]
     return [keep_running(engine.clock, loop) for loop in loops]
 
@@ -198,7 +199,7 @@ async def serve(
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
         is_interrupted = await stop.interrupts(_fill(engine, loaded))
-        readiness = Readiness(config, store, cache, engine.cluster.membership, journal)
+        readiness = Readiness(config, store, cache, engine.cluster.membership, journal, engine.coherence.expiry)
         mounted = await mounts.build_mounts(
             engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles
         )

@@ -173,8 +173,16 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
     """The shard has older settings than `pool_version`, or disagrees on whether it is a pool; nothing was taken."""
     is_low: bool = False
     """The shard is partial, and nothing was received or fewer than LOW_WATER messages are ready."""
+    revealed: int = 0
+    """How many due messages of a FIFO shard became ready first."""
+
+    @property
+    def is_unfinished(self) -> bool:
+        """It was busy with expired or due messages, so another take may find what this one did not."""
+        return bool(self.expired) or self.revealed >= REVEALED_MAX
 
 
+REVEALED_MAX = 100
 DEAD_LEASE_MS = 30_000
 DEAD_BATCH_MAX = 100
 
@@ -300,7 +308,10 @@ class QueueCache(Protocol):
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """ready → in flight, at most `count_max`; counts and numbers each receive. With `visibility_ms` 0 the messages
-        are counted and become ready again at once."""
+        are counted and become ready again at once.
+
+        A FIFO shard with delayed messages first reveals what is due, or one that was put after its delay would
+        overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken."""
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         """Those of a queue's shards on which this take would do or report something, or that can't be reached, in their

@@ -10,6 +10,7 @@
     activity                   which queues are swept, counted and kept in the cache
     idle                       on a standalone node, empty queues that are not in use have no shard
     epochs, entries, expiry    fence late puts; build cache entries and leases; apply retention to the store
+    clock_guard, dead_letters  doubt a clock that jumped; move messages to their dead-letter queue
     registry, registry_sync    the queues that this node knows, and their changes on other nodes
     cross_dc, home_cache       several data centres
 

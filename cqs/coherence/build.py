@@ -1,9 +1,10 @@
-"""Builds the mechanisms of this package and connects them. Each gets only those built before it."""
+"""Builds the mechanisms of this package and connects them. Each gets only those built before it, except that
+expiry calls back."""
 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
@@ -12,6 +13,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.cross_dc import CrossDatacenter
+from cqs.coherence.dead_letters import DeadLetters
 from cqs.coherence.dirty_marks import DirtyMarks
 from cqs.coherence.dirty_set import DirtySet
 from cqs.coherence.entries import Entries
@@ -38,6 +40,7 @@ from cqs.coherence.windows import Windows
 from cqs.coherence.write_path import WritePath
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
+from cqs.message import Attribute
 from cqs.metrics.node import NodeMetrics
 from cqs.store.interface import Store
 from cqs.util.tasks import Background
@@ -62,8 +65,9 @@ class Coherence:
         metrics: NodeMetrics,
         background: Background,
         on_queue_gone: Callable[[], None],
+        read_pool_sequence: Callable[[Sequence[Attribute]], int],
         is_leases_on: bool,
-        is_hint_on: bool,
+        is_strict: bool,
         window_size: int,
     ) -> None:
         self.activity = Activity(clock=clock, cluster=cluster, registry=registry)
@@ -100,6 +104,11 @@ class Coherence:
             listener=listener,
             background=background,
             marks=self.marks,
+            registry_sync=self.registry_sync,
+            entries=self.entries,
+            is_tag_on=not is_strict,
+            move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
+            reload=lambda queue: self.filler.reload(queue),
         )
         loader = Loader(
             store=store,
@@ -122,7 +131,7 @@ class Coherence:
             windows=self.windows,
             loader=loader,
         )
-        self.filler = Filler(
+        self.filler: Filler = Filler(
             clock=clock,
             store=store,
             cache=cache,
@@ -148,7 +157,7 @@ class Coherence:
             marks=self.marks,
             leases=self.fallback_leases,
             row_heads=RowHeads(clock=clock, store=store, registry=registry, leases=self.fallback_leases),
-            is_hint_on=is_hint_on,
+            is_hint_on=not is_strict,
         )
         self.repair = Repair(
             clock=clock,
@@ -281,4 +290,13 @@ class Coherence:
             filler=self.filler,
             write_path=self.write_path,
             idle=self.idle,
+        )
+        self.dead_letters: DeadLetters = DeadLetters(
+            clock=clock,
+            addresses=addresses,
+            store=store,
+            entries=self.entries,
+            expiry=self.expiry,
+            transfer=self.transfer,
+            read_pool_sequence=read_pool_sequence,
         )

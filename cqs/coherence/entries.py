@@ -86,6 +86,8 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
     delayed_until_ms = _delayed_until_ms(queue, stored.sent_ms, stored.visible_ms)
     if lease is None and delayed_until_ms > now_ms:
         entry.state, entry.visible_ms = State.DELAYED, delayed_until_ms
+    elif lease is None and queue.settings.is_fifo:
+        entry.visible_ms = delayed_until_ms  # The cache's clock, which may be behind, ends all delays of a group.
     return entry
 
 

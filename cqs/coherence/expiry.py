@@ -1,17 +1,26 @@
-"""Deletes messages past their retention from the store. Deletion is permanent, so no single clock decides it:
+"""Removes messages past their retention from the store: deletes them or, with the tag `cqs:expired`, moves them to the
+dead-letter queue. Nothing else removes a message for its age. Deletion is permanent, so no single clock decides it:
 
     a node whose clock jumped ahead       fills a shard: every message looks too old ┐
     a Redis whose clock jumped ahead      drops every message that is requested      ┴─► and the store still has them
 
 The earlier of this node's clock and the store's decides, with a tolerance of SKEW_MS_MAX for messages dropped by a
 cache. A message expired by neither clock becomes dirty and is put back; one expired by only one of them is left to the
-next fill or sweep.
+next fill or sweep. A standalone node takes its second clock from `cqs.coherence.clock_guard`.
+
+While that clock disagrees, or the dead-letter queue is missing, messages are held: they are in the store, and in no
+cache. Only their shard is remembered. When the reason ends, the sweep finds them, or on a standalone node a refill.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import islice
+from typing import NamedTuple
 
 import structlog
 
@@ -19,9 +28,13 @@ from cqs import ids
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
+from cqs.coherence.clock_guard import ClockGuard
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.dirty_marks import DirtyMarks
+from cqs.coherence.entries import Entries
 from cqs.coherence.registry import Registry
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CqsError
 from cqs.event_listener import EventListener
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -33,12 +46,23 @@ PENDING_MAX = 100_000
 RETRY_MS = 10_000
 SKEW_MS_MAX = 2 * AHEAD_MS_MAX
 """The most that two acceptable clocks may differ by."""
+CHECK_S = 1.0
+MOVE_LEASE_MS = 30_000
+REASON = "the retention period ended"
 _log = structlog.get_logger("cqs.expiry")
+
+
+class _Hold(NamedTuple):
+    """The circumstances under which messages of a shard were held."""
+
+    retention_ms: int
+    ahead_ms: int
+    lacks_target: bool
 
 
 @dataclass(eq=False, kw_only=True)
 class Expiry:
-    """Deletes in the background, one batch at a time, so that a million messages expiring at once delay no send."""
+    """Works in the background, one batch at a time, so that a million messages expiring at once delay no send."""
 
     clock: Clock
     store: Store
@@ -47,25 +71,39 @@ class Expiry:
     listener: EventListener
     background: Background
     marks: DirtyMarks
+    registry_sync: RegistrySync
+    entries: Entries
+    is_tag_on: bool
+    move: Callable[[Queue, Queue, Mapping[int, str]], Awaitable[None]]
+    """`DeadLetters.move_stored`."""
+    reload: Callable[[Queue], Awaitable[None]]
+    """`Filler.reload`."""
 
     def __post_init__(self) -> None:
         self.pending: dict[int, tuple[Queue, dict[int, None]]] = {}
-        """The addresses to delete, by storage id, in FIFO order. In memory only: a fill finds what is lost here."""
+        """The addresses to remove, by storage id, in order. In memory only: a fill or sweep finds what is lost."""
         self._failed_ms: int | None = None
+        self.guard = ClockGuard(self.clock, self.store)
+        self._held: dict[int, _Hold] = {}
+        self._removing = asyncio.Lock()
+
+    def is_dead_lettering(self, queue: Queue) -> bool:
+        return self.is_tag_on and queue.dead_letters_expired
 
     async def read_earlier_clock_ms(self) -> int:
         """The earlier of this node's clock and the store's. Raises StoreUnavailable."""
-        return min(await self._read_clocks_ms())
+        return self.clock.now_ms() if self.cluster.is_standalone else min(await self._read_clocks_ms())
 
     async def _read_clocks_ms(self) -> tuple[int, int]:
-        here_ms = self.clock.now_ms()
-        return here_ms, here_ms if self.cluster.is_standalone else await self.cluster.coordination.now_ms()
+        if self.cluster.is_standalone:
+            return self.guard.read_ms()
+        return self.clock.now_ms(), await self.cluster.coordination.now_ms()
 
     def schedule(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Starts deleting messages that the cache dropped or a fill found expired."""
+        """Starts removing messages that the cache dropped, or a fill or sweep found expired."""
         if addresses:
             self.pending.setdefault(queue.storage_id, (queue, {}))[1].update(dict.fromkeys(addresses))
-            self.background.start_in_turn("delete_expired", self._delete_pending)
+            self.background.start_in_turn("delete_expired", self.remove_pending)
 
     def is_behind(self, queue: Queue) -> bool:
         """Whether so many of its messages wait to be deleted that nobody should look for more."""
@@ -75,27 +113,85 @@ class Expiry:
         """Resumes deleting if the last failure is RETRY_MS ago, or the clock was set back. Cheap; call it often."""
         if self._failed_ms is not None and not 0 <= self.clock.now_ms() - self._failed_ms < RETRY_MS:
             self._failed_ms = None
-            self.background.start_in_turn("delete_expired", self._delete_pending)
+            self.background.start_in_turn("delete_expired", self.remove_pending)
 
-    async def _delete_pending(self) -> None:
-        """A batch that fails goes behind all other queues, so that it holds up none."""
-        while self.pending:
-            queue, addresses = next(iter(self.pending.values()))
-            batch = [addresses.popitem()[0] for _ in range(min(DELETED_AT_ONCE, len(addresses)))][::-1]
-            if not addresses:
-                del self.pending[queue.storage_id]
-            try:
-                await self._delete_if_expired(queue, batch)
-            except Exception:
-                _, others = self.pending.pop(queue.storage_id, (queue, {}))
-                self.pending[queue.storage_id] = queue, dict.fromkeys(batch) | others
-                self._failed_ms = self.clock.now_ms()
-                raise
+    async def run(self) -> None:
+        """Checks for ever."""
+        while True:
+            await self.clock.sleep(CHECK_S)
+            with suppress(CqsError):
+                await self.check()
 
-    async def _delete_if_expired(self, queue: Queue, addresses: Sequence[int]) -> None:
+    async def check(self) -> None:
+        """Watches the clock, and has held messages found again once something has changed for them. Raises
+        CacheUnavailable, StoreUnavailable, OutcomeUnknown; they stay held then."""
+        await self.guard.save()
+        for storage_id, hold in list(self._held.items()):
+            queue, (now_ms, believed_ms) = self.registry.of_storage(storage_id), self.guard.read_ms()
+            if queue is None:
+                del self._held[storage_id]
+            elif hold != self._build_hold(queue, now_ms - believed_ms):
+                del self._held[storage_id]
+                try:
+                    await self.reload(queue)
+                except Exception:
+                    self._held[storage_id] = hold
+                    raise
+
+    def list_troubles(self) -> list[str]:
+        """Why messages are held, as sentences."""
+        troubles = []
+        if ahead_ms := max([hold.ahead_ms for hold in self._held.values()], default=0):
+            troubles.append(
+                f"The clock may be {ahead_ms // 1_000} s ahead. Messages that expired by it are kept for another "
+                f"{math.ceil(self.guard.left_s / 60)} min, and return if it is set back."
+            )
+        if any(hold.lacks_target for hold in self._held.values()):
+            troubles.append("Expired messages wait because a dead-letter queue is missing. The log names their queue.")
+        return troubles
+
+    async def remove_pending(self) -> None:
+        """Queues take turns batch by batch, so that a slow or failing one holds up no other. What is left over waits
+        for `retry`."""
+        async with self._removing:
+            postponed: set[int] = set()
+            while (storage_id := next((one for one in self.pending if one not in postponed), None)) is not None:
+                queue, addresses = self.pending[storage_id]
+                batch, is_done = list(islice(addresses, DELETED_AT_ONCE)), False
+                for address in batch:
+                    del addresses[address]
+                try:
+                    is_done = await self._remove(queue, batch)
+                finally:
+                    del self.pending[storage_id]
+                    if not is_done:
+                        addresses, self._failed_ms = dict.fromkeys(batch) | addresses, self.clock.now_ms()
+                        postponed.add(storage_id)
+                    if addresses:
+                        self.pending[storage_id] = queue, addresses
+
+    async def _remove(self, known: Queue, addresses: Sequence[int]) -> bool:
+        """Goes by the queue as it is stored: another node may just have tagged it, or lengthened its retention.
+        Idempotent. False: to be repeated later."""
+        await self.registry_sync.read_current(known.key)
+        queue = self.registry.of_storage(known.storage_id)
+        if queue is None or not (expired := await self._filter_expired(queue, addresses)):
+            return True
+        if queue.settings.redrive is None or not self.is_dead_lettering(queue):
+            await self.delete(queue, expired)
+            return True
+        await self.registry_sync.load_by_arn(target_arn := queue.settings.redrive.target_arn)
+        if target := self.registry.dead_letter_queue(queue):
+            return await self._move_alone(queue, target, expired)
+        if queue.storage_id not in self._held:
+            _log.error("dead_letter_queue_missing", queue=queue.name, target=target_arn)
+            now_ms, believed_ms = self.guard.read_ms()
+            self._held[queue.storage_id] = self._build_hold(queue, now_ms - believed_ms)
+        return True
+
+    async def _filter_expired(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
         """The address shows a message's age, but a moved message may be older, so messages with recent addresses are
-        read. Idempotent."""
-        queue = self.registry.of_storage(queue.storage_id) or queue
+        read."""
         clocks_ms, kept_ms = await self._read_clocks_ms(), queue.settings.retention_ms - SKEW_MS_MAX
         oldest_ms, recent_ms = min(clocks_ms) - kept_ms, max(clocks_ms) - kept_ms
         expired = [address for address in addresses if ids.ms_of(address) <= oldest_ms]
@@ -103,12 +199,38 @@ class Expiry:
         if recent:
             stored = await self.store.describe(queue, recent)
             expired += [message.address for message in stored if message.sent_ms <= oldest_ms]
+            if self.cluster.is_standalone and any(oldest_ms < message.sent_ms <= recent_ms for message in stored):
+                self._held.setdefault(queue.storage_id, self._build_hold(queue, recent_ms - oldest_ms))
             early = [message.address for message in stored if message.sent_ms > recent_ms]
             if early:
                 _log.warning("expired_too_early", queue=queue.name, count=len(early), hint="a clock may be wrong")
                 await self.marks.record_unconfirmed(shard_of(queue), early)
-        if expired:
-            await self.delete(queue, expired)
+        return expired
+
+    def _build_hold(self, queue: Queue, ahead_ms: int) -> _Hold:
+        lacks_target = self.is_dead_lettering(queue) and self.registry.dead_letter_queue(queue) is None
+        return _Hold(queue.settings.retention_ms, ahead_ms, lacks_target)
+
+    async def _move_alone(self, queue: Queue, target: Queue, addresses: Sequence[int]) -> bool:
+        """Moves under a lease on the shard's expiry; False if another node has it. Without the lease:
+
+        node A: the cache drops m ──► m is stored ──► copies it ──► deletes it
+        node B: the sweep finds m ─────► m is stored ──► copies it: two dead letters, and so for a whole backlog
+        """
+        coordination = self.cluster.coordination
+        name, holder = f"expiry {queue.storage_id}", self.cluster.membership.me.incarnation
+        if not await coordination.lead(name, holder, MOVE_LEASE_MS):
+            return False
+        try:
+            if queue.settings.is_fifo:
+                addresses = sorted(await self.cluster.filter_confirmed(queue, addresses))
+            await self.move(queue, target, dict.fromkeys(addresses, REASON))
+            left = await self.store.filter_stored(queue, addresses)
+            if damaged := left.difference(await self.entries.filter_intact(queue, sorted(left))):
+                await self.delete(queue, sorted(damaged))
+        finally:
+            await coordination.resign(name, holder)
+        return True
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown."""

@@ -99,6 +99,15 @@ class Filler:
                     await self.cache.drop(shard)
             raise
 
+    async def reload(self, queue: Queue) -> None:
+        """For a shard that lacks stored messages: a standalone node refills it, and in a cluster the sweep's next pass
+        looks at it. Raises as `fill`."""
+        await self.activity.mark(queue)
+        if self.cluster.is_standalone:
+            await self.idle.activate(queue)
+            await self.cache.drop(shard_of(queue))
+            await self.fill(queue)
+
     async def fill_for_peek(self, queue: Queue) -> None:
         """As `fill`, but it does not take a queue's home from a data centre with live nodes, whose senders and
         receivers would be refused for a while."""

@@ -89,6 +89,9 @@ class ReadPath:
                 if taken.residency is Residency.READY:
                     if not request.visibility_ms:
                         self.waiters.wake(queue.uid, len(taken.received), queue.shard)
+                    if taken.revealed:
+                        self.waiters.wake(queue.uid, taken.revealed, queue.shard)
+                        self.listener.revealed(queue, taken.revealed)
                     if taken.expired:
                         self.expiry.schedule(queue, taken.expired)
                     if taken.is_low:

@@ -210,6 +210,9 @@ class Sweep:
         async for page in self.cluster.deep_scan(queue, end=end):
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             missing += await self._filter_uncached(queue, [one.address for one in page if one.sent_ms > oldest_ms])
+            expired = [one.address for one in page if one.sent_ms <= oldest_ms]
+            if expired and not self.expiry.is_behind(queue):
+                self.expiry.schedule(queue, await self._filter_uncached(queue, expired))
             if len(missing) >= MISSING_MAX:
                 break
             count += len(page)

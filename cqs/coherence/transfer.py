@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from cqs.cache.interface import QueueCache, Received, Residency, State, Taken, TakeRequest
+from cqs.cache.interface import Entry, QueueCache, Received, Residency, State, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.coherence.activity import Activity
@@ -97,6 +97,9 @@ class Transfer:
         if taken.residency is not Residency.READY:
             self.filler.start(source)
             raise CacheUnavailable(f"{source.name} is being filled")
+        if taken.revealed:
+            self.waiters.wake(source.uid, taken.revealed, source.shard)
+            self.listener.revealed(source, taken.revealed)
         self.expiry.schedule(source, taken.expired)
         return taken
 
@@ -106,7 +109,7 @@ class Transfer:
             count = await self.cache.give_back(shard_of(source), [one.ticket for one in received])
             self.waiters.wake(source.uid, count, source.shard)
 
-    async def read_contents(self, source: Queue, received: Sequence[Received]) -> AsyncIterator[list[Message]]:
+    async def read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> AsyncIterator[list[Message]]:
         """The messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no longer
         in the store are removed from the cache."""
         part: list[Message] = []
@@ -118,7 +121,7 @@ class Transfer:
         if part:
             yield part
 
-    async def _read_contents(self, source: Queue, received: Sequence[Received]) -> list[Message]:
+    async def _read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> list[Message]:
         known = {one.address: one.message for one in received if one.message is not None}
         wanted = [one.address for one in received if one.message is None]
         if wanted:

@@ -11,6 +11,7 @@ from cqs.errors import ConfigError
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_MAX, RETENTION_S_MAX
 
 _TAG, _DELIVERY_TAG = "cqs:pool", "cqs:delivery"
+_NEW_TAGS = {_TAG: "true", "cqs:expired": "dead-letter"}
 _DEAD = "-dead"
 
 
@@ -40,7 +41,7 @@ def locate(pool: str, endpoint: str | None) -> Location:
 
 async def open_pool(client: AsyncClient, location: Location, *, needs_leases: bool = False) -> str:
     """The pool's URL. A missing one is created, with the dead-letter queue NAME-dead; both keep messages as long as
-    SQS allows. Raises NotAPool or CallFailed."""
+    SQS allows, and a job that expires is dead-lettered. Raises NotAPool or CallFailed."""
     try:
         url = await _get_url(client, location)
     except CallFailed as error:
@@ -78,4 +79,4 @@ async def _create(client: AsyncClient, name: str) -> None:
     dead = await client.find_queue(dead_name) or await client.create_queue(dead_name, attributes=retention)
     arn = (await client.get_queue_attributes(dead, ["QueueArn"]))["QueueArn"]
     policy = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": REDRIVE_COUNT_MAX})
-    await client.create_queue(name, attributes={**retention, "RedrivePolicy": policy}, tags={_TAG: "true"})
+    await client.create_queue(name, attributes={**retention, "RedrivePolicy": policy}, tags=_NEW_TAGS)

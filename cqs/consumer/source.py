@@ -24,6 +24,8 @@ REASON_LENGTH_MAX = 1_000
 CHANGES_MAX = 100
 """In one call."""
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
+KEPT_DELAY_S = 300
+"""How long a job waits whose dead-letter queue is missing."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -141,6 +143,9 @@ class Source:
                 again.append((handle, change))
             elif change.kind == "extend":
                 self.on_lost(handle)
+            elif change.kind == "dead-letter" and entry["Code"].endswith("NonExistentQueue"):
+                _log.error("dead_letter_queue_missing", pool=self._location.name, reason=change.reason)
+                self.change(handle, Change("requeue", KEPT_DELAY_S))
             else:
                 _log.warning("lease_change_refused", pool=self._location.name, change=change.kind, code=entry["Code"])
         if again:

@@ -38,6 +38,7 @@ async def start(engine: Engine) -> None:
     for queue in await _read_queues(engine):
         engine.registry.put(queue)
     if engine.cluster.is_standalone:
+        await engine.coherence.expiry.guard.start()
         await engine.coherence.filler.refill_all()
     else:
         await _join(engine)

@@ -3,7 +3,7 @@
     fatal      /ready answers 503               the data file vanished, Cassandra is unreachable, a duplicate node name
     degraded   /ready answers 200, `degraded`   a full disk, a Redis that is unreachable, unhealthy or persistent,
                and the reasons (`troubles`)     clock skew, lost heartbeats, a journal that can't be written, a
-                                                Cassandra node that refuses the password
+                                                Cassandra node that refuses the password, expired messages that are held
 
 Each degradation is logged once when it begins and once when it ends, even if numbers in its text change meanwhile.
 """
@@ -18,6 +18,7 @@ from typing import NamedTuple
 import structlog
 
 from cqs.cluster.membership import Membership
+from cqs.coherence.expiry import Expiry
 from cqs.config import Config
 from cqs.errors import CqsError
 from cqs.journal.journal import Journal
@@ -56,6 +57,7 @@ class Readiness:
         cache: CacheServers,
         membership: Membership,
         journal: Journal | None = None,
+        expiry: Expiry | None = None,
     ) -> None:
         self._file = resolve_data_dir(config.storage) / FILE_NAME
         self._config = config
@@ -63,6 +65,7 @@ class Readiness:
         self._cache = cache
         self._membership = membership
         self._journal = journal
+        self._expiry = expiry
         self.fatal = ""
         self._troubles: dict[str, Degradation] = {}
 
@@ -82,6 +85,8 @@ class Readiness:
         found = [*await self._redis(), *find_clock_skew(self._membership)]
         if self._journal is not None and self._journal.trouble:
             found.append(make_degradation("journal", self._journal.trouble))
+        if self._expiry is not None:
+            found += [make_degradation("expiry", text) for text in self._expiry.list_troubles()]
         if problem := self._membership.clock_problem():
             found.append(Degradation("clock", problem))
         self.fatal = self._membership.name_problem()

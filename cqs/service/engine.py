@@ -19,6 +19,7 @@ from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
 from cqs.service.move_table import MoveTable
+from cqs.service.pool_rules import read_sequence
 from cqs.service.topics.registry import TopicRegistry
 from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter
@@ -99,7 +100,8 @@ class Engine:
             background=self.background,
             on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             is_leases_on=self.tuning.is_leases_on,
-            is_hint_on=not self.tuning.is_strict,
+            read_pool_sequence=read_sequence,
+            is_strict=self.tuning.is_strict,
             window_size=self.tuning.window_size,
         )
         object.__setattr__(self, "coherence", coherence)

@@ -13,11 +13,12 @@ from contextlib import nullcontext
 import msgspec
 
 from cqs import digests, limits
+from cqs.coherence.dead_letters import REASON
 from cqs.coherence.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue, Settings
-from cqs.service import message_rules, pool_rules, pool_send
+from cqs.service import message_rules, pool_send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.sharding.routing import find_shard
@@ -36,7 +37,7 @@ class Imported(msgspec.Struct, frozen=True, kw_only=True):
 
 def check(given: MessageInput, settings: Settings) -> None:
     """As `message_rules.check`, without the rules that a queue may have got after it took the message."""
-    own = tuple(one for one in given.attributes if one.name != pool_rules.REASON)
+    own = tuple(one for one in given.attributes if one.name != REASON)
     is_too_many = len(given.attributes) == limits.ATTRIBUTES_MAX + 1  # a dead letter's reason is added to any
     message_rules.check(msgspec.structs.replace(given, attributes=own) if is_too_many else given, _relax(settings))
 

@@ -7,6 +7,7 @@ A lease is first made to last (`cqs.service.delete` shows why), and then ended.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from enum import Enum, StrEnum
 from functools import partial
 
@@ -15,14 +16,14 @@ import msgspec
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.shard_router import call_by_shard
 from cqs.coherence.write_path import QueuePurged
-from cqs.errors import SqsError
+from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.service import redrive
 from cqs.service.delete import FENCE_MS
 from cqs.service.engine import Engine
 from cqs.service.pool_rules import require_pool
 from cqs.service.visibility import reporting_changes
+from cqs.store.interface import TargetGone
 from cqs.util.aio import run_concurrently
 
 _AT_ONCE = 100
@@ -38,7 +39,7 @@ class Kind(StrEnum):
 class Result(Enum):
     DONE = "done"
     DROPPED = "dropped"
-    """Deleted, for want of a dead-letter queue."""
+    """Deleted, since the pool has no redrive policy."""
     LOST = "lost"
     """The lease is somebody else's, or the message is gone."""
 
@@ -68,8 +69,8 @@ async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Seq
     return await call_by_shard(queue, numbers, changes, partial(_change, engine))
 
 
-async def _change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
-    results: dict[Change, Result] = {}
+async def _change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result | SqsError]:
+    results: dict[Change, Result | SqsError] = {}
     try:
         for kind, act in _ACTS.items():
             if some := list(dict.fromkeys(one for one in changes if one.kind is kind)):
@@ -114,18 +115,21 @@ async def _requeue(engine: Engine, queue: Queue, changes: Sequence[Change]) -> l
     return await run_concurrently([partial(requeue, one, outcome) for one, outcome in fenced], _AT_ONCE)
 
 
-async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
-    if queue.settings.redrive is not None:
-        await engine.coherence.registry_sync.load_by_arn(queue.settings.redrive.target_arn)
-    target = engine.registry.dead_letter_queue(queue)
-    if target is None:
+async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
+    """If the configured dead-letter queue is missing, the changes fail, and the messages stay leased."""
+    registry_sync = engine.coherence.registry_sync
+    newest = queue if engine.registry.dead_letter_queue(queue) else await registry_sync.reread(queue)
+    if (redrive := newest.settings.redrive) is None:
         return [Result.DROPPED if one is Result.DONE else one for one in await _complete(engine, queue, changes)]
+    await registry_sync.load_by_arn(redrive.target_arn)
     results = await _extend(engine, queue, [msgspec.structs.replace(one, for_ms=FENCE_MS) for one in changes])
-    pairs = zip(changes, results, strict=True)
-    await redrive.reject(
-        engine, queue, target, {one.receipt.address: one.reason for one, r in pairs if r is Result.DONE}
-    )
-    return results
+    if target := engine.registry.dead_letter_queue(newest):
+        reasons = {one.receipt.address: one.reason for one, r in zip(changes, results, strict=True) if r is Result.DONE}
+        with suppress(QueueDoesNotExist, TargetGone):
+            await engine.coherence.dead_letters.move_stored(queue, target, reasons)
+            return results
+    missing = QueueDoesNotExist(f"The dead-letter queue {redrive.target_arn} is missing. The message stays.")
+    return [missing if one is Result.DONE else one for one in results]
 
 
 async def _fence(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Outcome]:

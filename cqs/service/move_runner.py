@@ -150,7 +150,7 @@ async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_m
     shards = await _list_oldest_first(engine, source)
     for shard in shards:
         taken = await engine.coherence.transfer.take(shard, request)
-        if taken.received or taken.expired:
+        if taken.received or taken.is_unfinished:
             failure = await move_batch(engine, shard, task, taken.received)
             return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
         if await engine.coherence.read_path.wait_for_more(shard, taken):

@@ -145,7 +145,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
         taken = await read_path.take(queue, take)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
-        may_have_more = await redrive.dead_letter(engine, queue, taken.dead) if taken.dead else bool(taken.expired)
+        may_have_more = await redrive.dead_letter(engine, queue, taken.dead) if taken.dead else taken.is_unfinished
         if taken.received:
             leasing = read_path.lease(queue, taken.received, request.attempt_id)
             received = await (_lend_room(request, taken.received, leasing) if queue.settings.is_fifo else leasing)
@@ -167,7 +167,7 @@ async def _pop_shard(
             taken = await coherence.pop_path.take(queue, take)
             if isinstance(taken, FromStore):
                 return Polled([], is_from_store=True)
-            if not taken.received and not taken.expired:
+            if not taken.received and not taken.is_unfinished:
                 if await coherence.read_path.wait_for_more(queue, taken):
                     continue
                 return Polled([], is_over_limit=taken.is_over_limit)

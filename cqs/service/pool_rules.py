@@ -15,7 +15,7 @@ from cqs.pool import PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
 from cqs.queue import Queue
 
 POOL_TAG = "cqs:pool"
-PRIORITY, DELIVER_AT, KEY, REASON = "cqs.priority", "cqs.deliver-at", "cqs.key", "cqs.reason"
+PRIORITY, DELIVER_AT, KEY = "cqs.priority", "cqs.deliver-at", "cqs.key"
 LIMIT_MAX = 1_000_000
 KEY_LENGTH_MAX = 256
 RETENTION_MARGIN_MS = 3_600_000

@@ -1,6 +1,7 @@
 """Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
-exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`) and those of pools, shards and single delivery
-(`cqs.service.pool_rules`, `cqs.service.shard_rules`, `cqs.service.delivery_update`)."""
+exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`), `cqs:expired` (`cqs.coherence.expiry`) and
+those of pools, shards and single delivery (`cqs.service.pool_rules`, `cqs.service.shard_rules`,
+`cqs.service.delivery_update`)."""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ import msgspec
 from cqs import limits
 from cqs.coherence import consistency_hint
 from cqs.errors import InvalidParameterValue
-from cqs.queue import Queue
+from cqs.queue import DEAD_LETTER, EXPIRED_TAG, Queue
 from cqs.service import delivery_update, pool_rules, shard_rules
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
@@ -41,6 +42,8 @@ def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
         pool_rules.parse_tags(tags)
         delivery_update.parse_tags(tags)
         shard_rules.parse_range(tags)
+        if tags.get(EXPIRED_TAG, DEAD_LETTER) != DEAD_LETTER:
+            raise _invalid(tags[EXPIRED_TAG], "TagValue", f"The only value of {EXPIRED_TAG} is {DEAD_LETTER}.")
     value = tags.get(consistency_hint.TAG)
     if value is not None and not engine.tuning.is_strict and consistency_hint.parse(value) is None:
         raise _invalid(

@@ -260,6 +260,12 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
     async def close(self) -> None:
         """Completes accepted work. Idempotent."""
 
+    async def read_time_ms(self) -> int:
+        """When a node that has the store to itself last ran, as far as it is known; 0 = it is not."""
+
+    async def save_time_ms(self, now_ms: int) -> None:
+        """For the next run's `read_time_ms`."""
+
     async def list_nonempty(self) -> Collection[int] | None:
         """For the start of a node that has the store to itself: the storage ids that may have messages. None = the
         store can't tell cheaply."""

@@ -63,6 +63,12 @@ class MemoryStore:
         self._is_open = False
         self._claims.release_all()
 
+    async def read_time_ms(self) -> int:
+        return 0
+
+    async def save_time_ms(self, now_ms: int) -> None:
+        """No later run has this store."""
+
     async def list_nonempty(self) -> list[int]:
         self._check_open()
         return [storage_id for storage_id, held in self._messages.items() if held]

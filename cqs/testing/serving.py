@@ -145,6 +145,8 @@ async def _catch_up(engine: Engine) -> None:
     for queue in engine.registry.list_shards():
         while await revisibility.reveal(engine, shard_of(queue)):
             pass
+    await engine.coherence.expiry.check()
+    await engine.coherence.expiry.remove_pending()
     waiters = engine.waiters
     for uid in waiters.queues():
         waiters.wake_all(uid)

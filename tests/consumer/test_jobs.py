@@ -295,3 +295,40 @@ async def test_a_handler_runs_in_the_senders_trace(app, seen):
 
     await app.run_until_idle()
     assert seen == [span.get_span_context().trace_id] * 2
+
+
+async def test_a_failed_job_stays_until_its_dead_letter_queue_exists_again(app, client, cqs_server):
+    @app.task()
+    def fail():
+        raise PermanentError("no such user")
+
+    await fail.enqueue()
+    client.call("DeleteQueue", QueueUrl=client.queue_url("jobs-dead"))
+    with capture_logs() as logs:
+        await app.run_until_idle()
+    assert count_messages(client) == (0, 0, 1)
+    assert "dead_letter_queue_missing" in [one["event"] for one in logs]
+
+    client.create_queue("jobs-dead")
+    cqs_server.advance(300)
+    await app.run_until_idle()
+
+    assert read_reasons(client) == ["PermanentError: no such user"]
+
+
+async def test_jobs_that_expire_while_paused_or_snoozing_are_dead_lettered(app, client, cqs_server):
+    @app.task()
+    def wait():
+        raise Snooze(7_200)
+
+    await wait.enqueue()
+    client.call("SetTenant", QueueUrl=client.queue_url("jobs"), Tenant="paused", Paused=True)
+    await wait.with_options(zone="paused").enqueue()
+    cqs_server.advance(timedelta(days=13, hours=23))
+    assert await app.run_until_idle() == {"snoozed": 1}
+
+    cqs_server.advance(3_600)
+    assert count_messages(client, "jobs-dead") == (1, 0, 0)
+    cqs_server.advance(timedelta(days=13))
+
+    assert (count_messages(client), read_reasons(client)) == ((0, 0, 0), ["the retention period ended"] * 2)

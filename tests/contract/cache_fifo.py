@@ -242,3 +242,25 @@ class FifoRules:
         assert await fifo.numbers() == (0, 0, 1)
         await fifo.run_out(4_000)
         assert await fifo.numbers() == (1, 0, 0)
+
+    async def test_a_message_put_after_its_delay_does_not_overtake_one_that_is_due(self, fifo: CacheBench) -> None:
+        await fifo.put(1, group="a", delay_ms=1_000)
+        await fifo.advance(1_000 + fifo.tolerance_ms)
+        await fifo.put(2, group="a")
+
+        taken = await fifo.take(1)
+
+        assert of(taken) == [1]
+        assert (taken.revealed, of(await fifo.take())) == (1, [])
+
+    async def test_nothing_is_taken_until_all_that_is_due_has_been_revealed(self, fifo: CacheBench) -> None:
+        await fifo.put(*range(1, 151), group="a", delay_ms=1_000)
+        await fifo.put(151, group="b", delay_ms=1_000)
+        await fifo.advance(1_000 + fifo.tolerance_ms)
+        assert await fifo.is_named()
+        await fifo.put(152, group="b")
+
+        first, second = await fifo.take(2), await fifo.take(2)
+
+        assert (of(first), of(second)) == ([], [151, 152])
+        assert (first.is_unfinished, second.is_unfinished) == (True, False)

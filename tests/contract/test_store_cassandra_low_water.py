@@ -5,10 +5,11 @@ from __future__ import annotations
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
 from cqs import ids
 from cqs.message import Message
-from cqs.queue import Queue
+from cqs.queue import Queue, Redrive
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.driver.errors import TooMuchToRead
@@ -33,6 +34,20 @@ async def fill_with_tombstones(store: CassandraStore, queue: Queue, make: Maker,
         await store.delete(queue, addresses_of(messages))
         clock.advance_ms(300)
     await store.swept()
+
+
+class TestExpired(OnCassandra):
+    async def test_scans_find_a_message_beyond_any_retention_that_is_to_be_dead_lettered(
+        self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
+    ) -> None:
+        settings = replace(queue.settings, redrive=Redrive("dead", 1))
+        queue = replace(queue, settings=settings, tags={"cqs:expired": "dead-letter"})
+        await store.append(queue, [message := make.message("old")])
+        clock.advance_ms(20 * 24 * HOUR_MS)
+
+        with patch("cqs.store.cassandra.clock.EarlierClock.now_ms", lambda _: clock.now_ms()):
+            for scan in (store.scan, store.deep_scan):
+                assert [one.address async for page in scan(queue) for one in page] == [message.address]
 
 
 class TestTombstones(OnCassandra):

@@ -81,9 +81,9 @@ def test_an_address_is_found_again_in_its_columns() -> None:
 
 
 @pytest.mark.parametrize(
-    "age_ms, ttl_s", [(0, 1_209_600), (DAY_MS, 1_123_200), (-DAY_MS, 1_209_600), (15 * DAY_MS, 60)], ids=str
+    "age_ms, ttl_s", [(0, 2_419_200), (DAY_MS, 2_332_800), (-DAY_MS, 2_419_200), (29 * DAY_MS, 60)], ids=str
 )
-def test_a_message_lives_for_fourteen_days_less_its_age(age_ms: int, ttl_s: int) -> None:
+def test_a_message_lives_for_four_weeks_less_its_age(age_ms: int, ttl_s: int) -> None:
     assert remaining_ttl_s(ids.pack(1_790_000_000_000 << 20, 0), 1_790_000_000_000 + age_ms) == ttl_s
 
 

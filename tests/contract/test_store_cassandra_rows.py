@@ -57,7 +57,7 @@ class TestStamps(OnCassandra):
         query = f"SELECT TTL(body), WRITETIME(body) FROM messages WHERE queue_id = {queue.storage_id} AND row = 0"
         ((ttl_s, stamp),) = await ask(home.options, query)
 
-        assert 13 * 86_400 - 60 < ttl_s <= 13 * 86_400
+        assert 27 * 86_400 - 60 < ttl_s <= 27 * 86_400
         assert stamp == ids.ms_of(message.address) * 1_000
 
 

@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable
 from copy import copy
 
-from cqs.cache.interface import Residency, ServerReport, State, Taken
+from cqs.cache.interface import Residency, ServerReport, Taken
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis.cache import FILL_LEASE_MS
 from cqs.clock import Clock
@@ -40,10 +40,8 @@ class SharedCache(MemoryCache):
     def is_used(self) -> bool:
         return bool(self._shards)
 
-    def describe(self, shard: Shard) -> Origin:
-        delayed = finish(self.peek(shard, State.DELAYED, None, 1_000)).entries if shard.is_fifo else ()
-        is_overdue = any(entry.visible_ms <= self._clock.now_ms() for entry in delayed)
-        return Origin(round(self._clock.monotonic_s() * 1_000), round(self._filled_s[shard] * 1_000), is_overdue)
+    def describe(self, shard: Shard, server: str) -> Origin:
+        return Origin(round(self._clock.monotonic_s() * 1_000), round(self._filled_s[shard] * 1_000), server)
 
     def end_abandoned_fills(self) -> None:
         for shard, end_ms in list(self._fill_ends_ms.items()):
@@ -94,10 +92,12 @@ class CacheHost:
         self.flush()
 
     def kill(self) -> None:
+        self.network.touch(self.name)
         self.run_id = ""
         self.backlog.clear()
 
     def flush(self) -> None:
+        self.network.touch(self.name)
         self.network.trace.add(FAULT, "empty", self.name)
         self.cache = SharedCache(self._clock, self.network.rng, self._body_budget_bytes)
         self.cache.capacity = self._capacity
@@ -112,8 +112,8 @@ class CacheHost:
         result = finish(getattr(self.cache, name)(*args, **named))
         self.network.trace.add(caller.node, f"{self.name}.{name}", (*args, named) if named else args, result)
         if name == "take" and (result.received or result.dead):
-            self.on_take(result, self.cache.describe(args[0]))
-        elif name in _FREEING:
+            self.on_take(result, self.cache.describe(args[0], self.name))
+        if name in _FREEING or (name == "take" and result.revealed):
             for link in self.links:
                 if link is not caller:
                     link.notify(args[0])
@@ -146,10 +146,11 @@ class CacheLink:
 
     async def _call(self, name: str, args: tuple, named: dict):
         if not self.is_reached:
+            self._network.touch(self.node)
             raise CacheUnavailable(self.trouble)
         network, host, connection = self._network, self._host, self._connection
         network.calls[CACHE, name] += 1
-        fate = network.draw_fate(network.cache_weather, name)
+        fate = network.draw_fate(network.cache_weather, self.node, name)
         now_ms = network.trace.get_ms()
         delay_ms = network.rng.randrange(TIMEOUT_MS) if fate is Fate.SLOW else network.rng.choice(network.cache_ms)
         self._free_ms = max(self._free_ms, now_ms + delay_ms)
@@ -173,6 +174,7 @@ class CacheLink:
 
     async def _call_paused(self, connection: int, name: str, args: tuple, named: dict):
         results = []
+        self._network.touch(self.node)
         self._host.backlog.append(lambda: results.append(self._host.execute(self, name, args, named)))
         for _ in range(4):
             await asyncio.sleep(TIMEOUT_MS / 4_000)
@@ -182,6 +184,7 @@ class CacheLink:
 
     def _give_up(self, connection: int, name: str, args: tuple, fate: Fate) -> CacheUnavailable:
         self._network.trace.add(self.node, f"{self._host.name}.{name}", args, fate)
+        self._network.touch(self.node)
         if connection == self._connection:
             self._disconnect()
             asyncio.get_running_loop().call_later(RECONNECT_S, lambda: self in self._host.links and self._look())

@@ -9,7 +9,7 @@ from math import inf
 from typing import NamedTuple
 
 from cqs.cluster.homes import GRACE_MS, GRACE_UNANNOUNCED_MS, HOLD_MS, RETURN_MS
-from tests.simulation.history import Call, Delivery, History, Send
+from tests.simulation.history import HOMES, Call, Delivery, History, Send
 from tests.simulation.store import TIMEOUT_S
 
 DEAD = "dead-"
@@ -51,11 +51,15 @@ def find_failures(history: History) -> Iterator[Violation]:
 
 
 def find_lost(history: History) -> Iterator[Violation]:
-    """At the end the store is empty. So every acknowledged message was deleted or popped by a client, purged, or lost
-    by a pop."""
+    """At the end the store is empty. So every acknowledged message was deleted or popped by a client, purged, lost
+    by a pop, or deleted after its retention from a queue that does not dead-letter it."""
     deleted = {one.of.body for one in history.deletes} | {one.of.message_id for one in history.deletes}
     deleted |= {one.body for one in history.popped}
+    sends = {send.body: send for send in history.sends}
     for send in history.sends:
+        stored = sends[history.bodies.get(send.message_id, send.body)]
+        if not history.is_expiry_tagged and history.expired.get(stored.body, -inf) >= _find_expiry(history, stored):
+            continue
         is_missing = send.message_id and not {send.body, send.message_id} & deleted
         if is_missing and not _may_be_purged(history, send, inf) and not _may_be_lost_by_pop(history, send):
             yield Violation(inf, "lost", (send.body,))
@@ -64,16 +68,29 @@ def find_lost(history: History) -> Iterator[Violation]:
 def _may_be_lost_by_pop(history: History, send: Send) -> bool:
     """The pop that took and deleted it met a fault, and then either failed or reported this message as withheld."""
     return any(
-        _meets_fault(history, pop.began, pop.ended) and (not pop.is_answered or send.message_id in history.withheld)
-        for taken in history.takes[send.message_id]
+        (
+            _meets_fault(history, pop.began, pop.ended, pop.node, take.server, HOMES)
+            or _is_parted(history, pop.began, pop.ended)
+        )
+        and (not pop.is_answered or send.message_id in history.withheld)
+        for take in history.takes[send.message_id]
         for pop in history.pops
-        if pop.queue == send.queue and pop.began <= taken <= pop.ended and pop.node in history.deleters[send.message_id]
+        if pop.queue == send.queue
+        and pop.began <= take.taken <= pop.ended
+        and pop.node in history.deleters[send.message_id]
     )
 
 
-def _meets_fault(history: History, began: float, ended: float) -> bool:
-    """A call that a fault has lost holds up its node until it times out."""
-    return any(fault.began <= ended and began <= fault.ended + TIMEOUT_S * 1_000 for fault in history.faults)
+def _meets_fault(history: History, began: float, ended: float, *parts: str) -> bool:
+    """Whether a fault touched one of these parts, which a call used. A call that a fault has lost holds up its node
+    until it times out."""
+    touches = (one for part in parts for one in history.touches[part])
+    return any(one.began <= ended and began <= one.ended + TIMEOUT_S * 1_000 for one in touches)
+
+
+def _find_expiry(history: History, send: Send) -> float:
+    """When its retention ends at the earliest."""
+    return send.began + history.retention_ms - history.skew_ms
 
 
 def find_popped_twice(history: History) -> Iterator[Violation]:
@@ -101,7 +118,7 @@ def find_returned(history: History) -> Iterator[Violation]:
 def _may_miss_purge(history: History, delivery: Delivery, purge: Call) -> bool:
     """Another data centre goes on delivering until it has read the announcement."""
     is_elsewhere = purge.datacenter not in ("", delivery.datacenter)
-    is_late = is_elsewhere and _meets_fault(history, delivery.taken, delivery.taken)
+    is_late = is_elsewhere and _meets_fault(history, delivery.taken, delivery.taken, delivery.node)
     return is_late or _is_parted(history, purge.began, delivery.ended)
 
 
@@ -178,18 +195,18 @@ def _may_duplicate(history: History, first: Delivery, second: Delivery) -> bool:
 
 def find_overtaking(history: History) -> Iterator[Violation]:
     """A FIFO message is delivered only together with, or after the delete of, every earlier one of its group that is
-    no dead letter. That is order, and also one consumer at a time. A pop deletes what it takes."""
+    no dead letter and has not expired. That is order, and also one consumer at a time. A pop deletes what it takes."""
     fifo = [send for send in history.sends if send.queue.endswith(".fifo")]
     sends, groups = {send.body: send for send in fifo}, _group(fifo, lambda send: (send.queue, send.group))
-    gone = {send.body: history.exhausted.get(send.message_id, inf) for send in fifo}
+    gone = {send.body: min(history.exhausted.get(send.message_id, inf), _find_expiry(history, send)) for send in fifo}
     for delete in history.deletes:
         gone[delete.of.body] = min(delete.began, gone.get(delete.of.body, inf))
     for send in fifo if history.pops else ():
-        gone[send.body] = min([gone[send.body], *history.takes[send.message_id][-1:]])
+        gone[send.body] = min([gone[send.body], *(take.taken for take in history.takes[send.message_id][-1:])])
     answered = defaultdict(set)
     for one in history.deliveries:
         answered[one.receive].add(one.body)
-        if one.body not in sends or one.queue.startswith(DEAD) or (one.origin and one.origin.is_overdue):
+        if one.body not in sends or one.queue.startswith(DEAD):
             continue
         for earlier in groups[one.queue, one.group]:
             if earlier.body == one.body:

@@ -48,7 +48,7 @@ class Clients:
         self._rng, self._history, self._loop = world.rng, world.history, world.loop
         self.is_fifo = name == FIFO
         self._numbers = itertools.count(1)
-        self._has_dead_letters = world.rng.random() < 0.5
+        self._has_dead_letters = world.rng.random() < 0.5 or world.plan.is_expiry_tagged
         self._visibility_ms = world.rng.choice((1_000, 3_000, 8_000))
         self._delay_ms = world.plan.fifo_delay_ms if name == FIFO else 0
         self._pause_s = world.plan.pause_s
@@ -66,8 +66,18 @@ class Clients:
         given |= self._draw_layout()
         if self._world.plan.single_delivery == BY_TAG:
             given["cqs:delivery"] = "single"
+        if self._world.plan.retention_ms:
+            settings |= {"retention_ms": self._world.plan.retention_ms}
+        if self._world.plan.is_expiry_tagged:
+            given["cqs:expired"] = "dead-letter"
         self._create_again = partial(self._create, self._name, settings | {"delay_ms": self._delay_ms}, given)
         await self._create_again()
+
+    async def lengthen_retention(self) -> None:
+        """Returns when all nodes have heard that nothing is to expire any more."""
+        queue = await self._create_again()
+        await self._insist(lambda engine: queues.change_settings(engine, queue, {"retention_ms": LONG_MS}))
+        await asyncio.sleep(3.0)
 
     async def _create(self, name: str, settings: dict, given: dict):
         queue = await self._insist(lambda engine: queues.create(engine, QueueName(ACCOUNT, name), settings, given))

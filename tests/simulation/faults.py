@@ -54,7 +54,9 @@ def stop_node(world: World, node: SimulatedNode):
 def pause_node(world: World, node: SimulatedNode):
     if process := node.process:
         process.suspend()
+    world.history.touches[node.name].append(pause := Call(queue="", began=world.loop.ms))
     yield
+    pause.ended = world.loop.ms
     if process and process is node.process:
         process.resume()
 

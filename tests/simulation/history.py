@@ -16,6 +16,9 @@ from cqs.store.coordination import Home
 from cqs.store.interface import Lease
 from tests.simulation.trace import Step
 
+HOMES = "homes"
+"""What a move of a home touches."""
+
 
 class Origin(NamedTuple):
     """Of a receive that came from a cache."""
@@ -23,8 +26,7 @@ class Origin(NamedTuple):
     taken: int
     filled: int
     """When the fill of the shard began."""
-    is_overdue: bool
-    """The shard had a message whose delay had ended, and that was not ready yet."""
+    server: str
 
 
 @dataclass(kw_only=True)
@@ -90,6 +92,14 @@ class History:
     """The most that two clocks differ by."""
     has_homes: bool = False
     """There are several data centres."""
+    retention_ms: float = inf
+    is_expiry_tagged: bool = False
+    expired: dict[str, int] = field(default_factory=dict)
+    """When a node first asked the store to delete a message for its age, by its body."""
+    bodies: dict[str, str] = field(default_factory=dict)
+    """By message id. A send with a pool's key may be answered with the id of an earlier message."""
+    touches: defaultdict[str, list[Call]] = field(default_factory=lambda: defaultdict(list))
+    """When a fault affected a node or a cache server, by its name."""
     sends: list[Send] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)
     deletes: list[Delete] = field(default_factory=list)
@@ -108,7 +118,7 @@ class History:
     faults: list[Call] = field(default_factory=list)
     partitions: list[Call] = field(default_factory=list)
     origins: dict[tuple[int, int, int], Origin] = field(default_factory=dict)
-    takes: defaultdict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    takes: defaultdict[str, list[Origin]] = field(default_factory=lambda: defaultdict(list))
     """When a cache gave a message to a receive, by its id."""
     exhausted: dict[str, int] = field(default_factory=dict)
     """When a message was first found to be a dead letter, by its id."""
@@ -117,11 +127,14 @@ class History:
     chosen: defaultdict[int, dict[int, int]] = field(default_factory=lambda: defaultdict(dict))
     """Of each lease that was given from the store, by address and receive number: when its node last looked there."""
 
+    def record_touch(self, name: str, ms: int) -> None:
+        self.touches[name].append(Call(queue="", began=ms, ended=ms))
+
     def record_take(self, taken: Taken, origin: Origin) -> None:
         for one in (*taken.received, *taken.dead):
             self.origins[one.address, one.receive_number, one.received_ms] = origin
         for one in taken.received:
-            self.takes[ids.text_of(one.address)].append(origin.taken)
+            self.takes[ids.text_of(one.address)].append(origin)
         for one in taken.dead:
             self.exhausted.setdefault(ids.text_of(one.address), origin.taken)
 
@@ -141,10 +154,15 @@ class History:
                 taken[key] = step.ms
 
     def record_moves(self, steps: list[Step]) -> None:
-        """A fault moves shards to another cache, even long after its end. It lasts until the nodes have heard."""
+        """A fault moves shards to another cache, even long after its end. It lasts until the nodes have heard. It also
+        has shards dropped, to be filled again."""
         for step in steps if self.faults else ():
             if step.what in ("store.replace_server_list", "store.take_home") and step.result:
                 self.faults.append(Call(queue="", began=step.ms, ended=step.ms + GRACE_MS))
+                if step.what == "store.take_home":
+                    self.touches[HOMES].append(self.faults[-1])
+            elif step.what.endswith(".drop"):
+                self.record_touch(step.what.removesuffix(".drop"), step.ms)
 
     def record_deleters(self, steps: list[Step]) -> None:
         for step in steps if self.pops else ():

@@ -57,10 +57,13 @@ class Network:
     """Nodes, and what they can't reach: a cache server, the store, or the rows of one of its calls."""
     calls: Counter[tuple[str, str]] = field(default_factory=Counter)
     """How many were made, by "store" or "cache" and name."""
+    touch: Callable[[str], None] = lambda _: None
+    """Is told the node or cache server that a fault affects now."""
 
-    def draw_fate(self, weathers: list[Weather], call: str) -> Fate:
+    def draw_fate(self, weathers: list[Weather], node: str, call: str) -> Fate:
         for weather in weathers:
             if (not weather.calls or call in weather.calls) and self.rng.random() < weather.chance:
+                self.touch(node)
                 return self.rng.choice(weather.fates)
         return Fate.FINE
 

@@ -64,6 +64,7 @@ class SimulatedNode:
 
     def kill(self) -> None:
         if self.process is not None:
+            self._world.network.touch(self.name)
             self.process.suspend()
             self.process = self.engine = None
             for answer in self._requests.values():
@@ -105,6 +106,7 @@ class SimulatedNode:
             await store.open()
             stack.push_async_callback(store.close)
             engine = await self._build_engine(store, link, stack)
+            self._watch_expiry(engine)
             await bootstrap.start(engine)
             async with asyncio.TaskGroup() as group:
                 loops = [group.create_task(loop) for loop in build_loops(engine)]
@@ -112,6 +114,17 @@ class SimulatedNode:
                 for loop in loops:
                     loop.cancel()
             await engine.background.drain()
+
+    def _watch_expiry(self, engine: Engine) -> None:
+        """Fills `History.expired`. A listener would not hear of a delete whose answer is lost."""
+        world, delete = self._world, engine.coherence.expiry.delete
+
+        async def record_and_delete(queue, addresses) -> None:
+            for address in addresses:
+                world.history.expired.setdefault(world.trace.names[address].strip("<>"), world.loop.ms)
+            await delete(queue, addresses)
+
+        engine.coherence.expiry.delete = record_and_delete
 
     async def _accept(self, engine: Engine) -> None:
         self.engine = engine
@@ -121,6 +134,7 @@ class SimulatedNode:
         if self._requests:
             await asyncio.wait(list(self._requests), timeout=self._world.rng.choice(STOP_TIMEOUTS_S))
             for late in self._requests:
+                self._world.network.touch(self.name)
                 late.cancel()
         with contextlib.suppress(CqsError):
             await heartbeat.leave(engine)

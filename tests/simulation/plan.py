@@ -57,6 +57,9 @@ class Plan:
     """Empty shards are retired at once, so that sends come late, as they would from a node that stalls for long."""
     single_delivery: str = ""
     """How consumers get it: BY_TAG, BY_POP, or "" = they don't."""
+    retention_ms: int = 0
+    """Until the queues are drained; 0 = longer than any run."""
+    is_expiry_tagged: bool = False
 
     @property
     def is_each(self) -> bool:
@@ -70,6 +73,7 @@ def draw_plan(seed: int) -> Plan:
     if plan.datacenters > 1 and random.Random(f"partition {seed}").random() < 0.4:
         faults = (*plan.faults, *["part_datacenters"] * 3)
         plan = replace(plan, faults=faults, operations=12, lengths_s=(0.5, 7.0, 14.0))
+    plan = _add_retention(random.Random(f"retention {seed}"), plan)
     kind = rng.random()
     if kind < 0.6:
         return plan
@@ -78,6 +82,12 @@ def draw_plan(seed: int) -> Plan:
     if kind < 0.85:
         plan = _add_shards(rng, plan)
     return _add_single_delivery(rng, plan) if kind >= 0.8 else plan
+
+
+def _add_retention(rng: random.Random, plan: Plan) -> Plan:
+    if rng.random() < 0.8:
+        return plan
+    return replace(plan, retention_ms=rng.choice((2_000, 4_000, 12_000)), is_expiry_tagged=rng.random() < 0.6)
 
 
 def _add_window(rng: random.Random, plan: Plan) -> Plan:

@@ -24,6 +24,7 @@ RUNS_MAX = 300
 TWO_DATACENTERS, BUSY = "two data centres", "busy"
 DELAY, SKEW, OPERATOR = "delay", "skew", "operator"
 SHARDS, SINGLE, WINDOW = "shards", "single delivery", "window"
+EXPIRY_TAG = "expiry tag"
 
 
 @dataclass(frozen=True)
@@ -48,6 +49,7 @@ class Step:
             OPERATOR: plan.operations > 5,
             WINDOW: plan.capacity or plan.window < 100,
             SHARDS: plan.shards > 1,
+            EXPIRY_TAG: plan.is_expiry_tagged,
             SINGLE: plan.single_delivery,
         }
         if plan.single_delivery and SINGLE not in self.needs:
@@ -138,6 +140,7 @@ STEPS = {
         "coherence.cross_dc.CrossDatacenter.check_fifo_sender", answers(), (TWO_DATACENTERS, FIFO)
     ),
     "reconciliation": Step("service.queue_merge.list_orphans", returns([]), ("part_datacenters", OPERATOR)),
+    "dead letters for age": Step("coherence.expiry.Expiry.is_dead_lettering", returns(False), (EXPIRY_TAG,)),
     "failover": Step("cluster.failover.Failover.step", answers(), ("kill_cache for good",)),
     "terms": Step(
         "sharding.server_list.ServerList.place",

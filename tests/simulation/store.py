@@ -44,7 +44,7 @@ class StoreLink:
         network, node = self.keyspace.network, self._node
         rng = network.rng
         network.calls[STORE, name] += 1
-        fate = network.draw_fate(network.store_weather, name)
+        fate = network.draw_fate(network.store_weather, node, name)
         delay_s = rng.random() * TIMEOUT_S if fate is Fate.SLOW else rng.choice(network.store_ms) / 1_000
         is_answer_late = rng.random() < 0.5
         if not is_answer_late:
@@ -52,6 +52,7 @@ class StoreLink:
         if network.traps:
             await network.spring_traps(node, name, is_after=False)
         if (node, STORE) in network.cuts or (node, name) in network.cuts:
+            network.touch(node)
             fate = rng.choice((Fate.REFUSED, Fate.LOST))
         if fate in (Fate.FINE, Fate.SLOW, Fate.UNANSWERED):
             result = self._apply(name, args, work)

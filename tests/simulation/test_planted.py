@@ -38,7 +38,7 @@ def test_a_fault_does_not_excuse_a_cache_that_delivers_a_hidden_message():
     message = {"queue": STANDARD, "body": "m", "message_id": "m", "group": None}
     history = History(faults=[FAULT], sends=[Send(**message, began=0, ended=1)])
     for ms in (10, 20):
-        taken = {"began": ms, "ended": ms, "taken": ms, "number": ms, "receive": ms, "origin": Origin(ms, 0, False)}
+        taken = {"began": ms, "ended": ms, "taken": ms, "number": ms, "receive": ms, "origin": Origin(ms, 0, "r")}
         history.deliveries.append(Delivery(**message, **taken, address=1, visibility_ms=5_000))
     history.deletes.append(Delete(queue=STANDARD, began=30, ended=31, of=history.deliveries[0]))
 
@@ -46,17 +46,34 @@ def test_a_fault_does_not_excuse_a_cache_that_delivers_a_hidden_message():
 
 
 @pytest.mark.parametrize(
-    ("node", "is_answered", "withheld", "rules"),
-    [("a", True, set(), ["lost"]), ("b", False, set(), ["lost"]), ("a", False, set(), []), ("a", True, {"m"}, [])],
+    ("node", "touched", "is_answered", "withheld", "rules"),
+    [
+        ("a", "a", True, set(), ["lost"]),
+        ("b", "b", False, set(), ["lost"]),
+        ("a", "a", False, set(), []),
+        ("a", "r", True, {"m"}, []),
+        ("a", "b", False, set(), ["lost"]),
+        ("a", "other r", True, {"m"}, ["lost"]),
+    ],
 )
-def test_a_pop_loses_a_message_only_if_it_deleted_it_and_failed_or_withheld_it(node, is_answered, withheld, rules):
+def test_a_pop_loses_a_message_only_if_it_deleted_it_and_failed_or_withheld_it(
+    node, touched, is_answered, withheld, rules
+):
     history = History(
         faults=[FAULT],
         sends=[Send(queue=STANDARD, began=0, ended=1, body="m", group=None, message_id="m")],
         pops=[Pop(queue=STANDARD, node=node, began=10, ended=20, is_answered=is_answered)],
         withheld=withheld,
     )
-    history.takes["m"].append(15)
+    history.takes["m"].append(Origin(15, 0, "r"))
+    history.record_touch(touched, 16)
     history.deleters["m"].add("a")
 
     assert list_rules(history) == rules
+
+
+@pytest.mark.parametrize(("ms", "is_tagged", "rules"), [(99, False, ["lost"]), (100, False, []), (100, True, ["lost"])])
+def test_age_excuses_a_loss_only_after_the_retention_and_without_the_tag(ms, is_tagged, rules):
+    sends = [Send(queue=STANDARD, began=0, ended=1, body="m", group=None, message_id="m")]
+
+    assert list_rules(History(sends=sends, retention_ms=100, is_expiry_tagged=is_tagged, expired={"m": ms})) == rules

@@ -12,8 +12,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from unittest import mock
 
+from cqs import ids
 from cqs.errors import CqsError
 from cqs.queue import QueueName
 from cqs.service.shard_rules import read_sla
@@ -46,6 +48,8 @@ class World:
         self.trace = Trace(lambda: loop.ms)
         self.history = history = History(plan.skew_ms, plan.datacenters > 1)
         self.network = Network(rng, self.trace, plan.store_ms, plan.cache_ms)
+        self.network.touch = lambda name: history.record_touch(name, loop.ms)
+        history.retention_ms, history.is_expiry_tagged = plan.retention_ms or inf, plan.is_expiry_tagged
         names = [f"dc{number + 1}" for number in range(plan.datacenters)]
         self.keyspace = Keyspace(self.network, {name: self.make_clock() for name in names}, Process(loop).start)
         self.keyspace.lag_ms, self.keyspace.is_each = plan.lag_ms, plan.is_each
@@ -124,9 +128,13 @@ class World:
             return violations
         self.is_drained = True
         await asyncio.wait(consumers)
+        for some in clients if self.plan.retention_ms else ():
+            await some.lengthen_retention()
         return self._check() or await progress.demand(self, clients) or self._check()
 
     def _check(self) -> list[Violation]:
+        names = self.trace.names.items()
+        self.history.bodies = {ids.text_of(address): name.strip("<>") for address, name in names if name[0] == "<"}
         self.history.record_moves(self.trace.steps)
         self.history.record_choices(self.trace.steps)
         self.history.record_deleters(self.trace.steps)

@@ -123,7 +123,7 @@ class MemoryCache:
         for shard in shards:
             held = self._shards.get(shard)
             is_replay = held is not None and held.would_replay(request, now_ms)
-            if held is None or is_replay or not held.is_empty_for(request):
+            if held is None or is_replay or not held.is_empty_for(request, now_ms):
                 found[shard] = is_replay
         return found
 

@@ -12,11 +12,14 @@ from copy import copy
 from heapq import nsmallest
 from itertools import chain
 
+from msgspec.structs import replace
+
 from cqs import ids
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
     DEAD_BATCH_MAX,
     DEAD_LEASE_MS,
+    REVEALED_MAX,
     Counts,
     Entry,
     Outcome,
@@ -179,6 +182,24 @@ class MemoryShard:
             repeated = self._replays.repeat(request, now_ms)
             if repeated:
                 return Taken(received=repeated)
+        if not self._must_reveal(now_ms):
+            return self._take_ready(request, now_ms)
+        due: list[Entry] = []
+        while len(due) < REVEALED_MAX and (entry := ledger.due.first()) and entry.visible_ms <= now_ms:
+            due.append(entry)
+            ledger.unhide(entry, now_ms)
+        ledger.enqueue(due, now_ms)
+        taken = self._take_ready(request, now_ms) if len(due) < REVEALED_MAX else Taken(received=[])
+        return replace(taken, revealed=len(due))
+
+    def _must_reveal(self, now_ms: int) -> bool:
+        if not (self.shard.is_fifo and self._ledger.delayed and self.residency is Residency.READY):
+            return False
+        first = self._ledger.due.first()
+        return first is not None and first.visible_ms <= now_ms
+
+    def _take_ready(self, request: TakeRequest, now_ms: int) -> Taken:
+        ledger = self._ledger
         room = min(request.count_max, request.in_flight_max - ledger.in_flight)
         if self.residency is not Residency.READY or not ledger.ready or room <= 0:
             return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
@@ -193,12 +214,12 @@ class MemoryShard:
     def would_replay(self, request: TakeRequest, now_ms: int) -> bool:
         return self._replays is not None and bool(self._replays.find(request.request_id, now_ms))
 
-    def is_empty_for(self, request: TakeRequest) -> bool:
+    def is_empty_for(self, request: TakeRequest, now_ms: int) -> bool:
         """Whether a take that is no replay would do and report nothing."""
         ledger = self._ledger
         if self.residency is not Residency.READY or self._is_outdated(request) or (self.skips and not ledger.ready):
             return False
-        return ledger.in_flight < request.in_flight_max and not ledger.order.has_next()
+        return ledger.in_flight < request.in_flight_max and not (self._must_reveal(now_ms) or ledger.order.has_next())
 
     def hide(self, ticket: Ticket, until_ms: int, now_ms: int) -> Outcome:
         ledger = self._ledger

@@ -162,6 +162,7 @@ class RedisCache:
             request.pool_version,
         )
         freed = 0 if request.visibility_ms else request.count_max
+        revealed = 0
         for _ in range(LOOKS_MAX):
             try:
                 reply = await self._free(_TAKE, shard, freed, *words)
@@ -169,7 +170,10 @@ class RedisCache:
                 if not await self.server.regained():
                     raise
                 reply = await self._free(_TAKE, shard, freed, *words)
-            residency, is_over, is_unfinished, received_ms, received, dead, expired, *low = cast("list[int]", reply)
+            residency, is_over, is_unfinished, received_ms, received, dead, expired, due, *low = cast(
+                "list[int]", reply
+            )
+            revealed += due
             if not is_unfinished:
                 break
         if cast(bytes, residency) == b"o":
@@ -181,6 +185,7 @@ class RedisCache:
             residency=codec.RESIDENCY[cast(bytes, residency)],
             is_over_limit=bool(is_over),
             is_low=bool(low),
+            revealed=revealed,
         )
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:

@@ -21,6 +21,8 @@ END_AT = 1 << 62
 FAR_STAMP = 1 << 62
 """Greater than any timestamp: for partitions that nobody will ever write to again."""
 TTL_S_MIN = 60
+TTL_S_MAX = 2 * RETENTION_S_MAX
+"""A row outlives any retention, so that an expired message can still be dead-lettered, also after an outage."""
 
 Place = tuple[int, int]
 """(at, incarnation)"""
@@ -45,8 +47,8 @@ def write_timestamp(address: int) -> int:
 
 
 def remaining_ttl_s(address: int, now_ms: int) -> int:
-    """Seconds until the address is older than any retention."""
-    return max(TTL_S_MIN, min(RETENTION_S_MAX, RETENTION_S_MAX - (now_ms - ids.ms_of(address)) // 1_000))
+    """Seconds until the address is TTL_S_MAX old."""
+    return max(TTL_S_MIN, min(TTL_S_MAX, TTL_S_MAX - (now_ms - ids.ms_of(address)) // 1_000))
 
 
 def by_row(addresses: Iterable[int]) -> dict[int, list[int]]:

@@ -9,8 +9,9 @@ little after its address was made: up to LATE_MS until its write is requested, W
 until it is answered, and clocks may differ. A writer that stores a message later than that (a move that had to wait for
 Cassandra) first writes the address into `late_arrivals`, and readers look those up one by one.
 
-A row without a mark is read from where the queue's retention ends: anything older has expired. Normally nobody reads
-rows, as the cache answers; so each row that lost ADVANCE_AFTER messages is looked at once, in the background.
+A row without a mark is read from where the queue's retention ends, or the TTL if expired messages are to be
+dead-lettered. Normally nobody reads rows, as the cache answers; so each row that lost ADVANCE_AFTER messages is
+looked at once, in the background.
 
 A deep scan does not trust the marks, since a message can also get below one unannounced: replicated late by another
 data centre, by a hint or by a repair, or written by a node that was paused. It starts where the last deep scan found
@@ -18,7 +19,7 @@ each row's first message, or some way before that scan's time if that is earlier
 tombstones again, so it is done rarely:
 
     once in    1   2    4    8   16   32   64 minutes, and in a node's first deep scan of the queue
-    back by    4   8   16   32   64  128   to the oldest message that any retention could keep
+    back by    4   8   16   32   64  128   to the oldest message that the TTL could keep
 
 So a message is found within about as long as it was late, and within FULL_MINUTES at most.
 """
@@ -38,7 +39,7 @@ from cqs.errors import CqsError
 from cqs.limits import RETENTION_S_MAX
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import at_of_ms, by_row, join_address, split_address
+from cqs.store.cassandra.addresses import TTL_S_MAX, at_of_ms, by_row, join_address, split_address
 from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.range_read import RangeRead
@@ -117,7 +118,8 @@ class LowWaterMarks:
 
     def floor(self, queue: Queue, row: int) -> int:
         """The `at` from which to read the row."""
-        oldest_ms = max(queue.created_ms, self._time.now_ms() - queue.settings.retention_ms) - TRAIL_MS
+        kept_ms = TTL_S_MAX * 1_000 if queue.dead_letters_expired else queue.settings.retention_ms
+        oldest_ms = max(queue.created_ms, self._time.now_ms() - kept_ms) - TRAIL_MS
         return max(at_of_ms(oldest_ms), self._of(queue.storage_id).marks.get(row, 0))
 
     def late(self, queue: Queue, row: int) -> list[int]:
@@ -132,7 +134,7 @@ class LowWaterMarks:
         """For a deep scan that begins now. Reads no marks."""
         await self._time.look()
         now_ms = self._time.now_ms()
-        oldest_at = at_of_ms(max(queue.created_ms, now_ms - RETENTION_S_MAX * 1_000) - TRAIL_MS)
+        oldest_at = at_of_ms(max(queue.created_ms, now_ms - TTL_S_MAX * 1_000) - TRAIL_MS)
         last = self._of(queue.storage_id).deep
         if last is None or (minutes := _longest_period(last[0], now_ms)) >= FULL_MINUTES:
             return DeepStart(now_ms, oldest_at, {})

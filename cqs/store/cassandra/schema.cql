@@ -16,7 +16,7 @@
 --   * No TimeWindowCompactionStrategy: deletes would land in today's window, and never meet their messages.
 --     UnifiedCompactionStrategy with parameter N is between tiered and leveled: a tombstone meets its message after few
 --     compactions, at a write amplification that a queue can bear.
---   * Every table that holds something per message has a TTL of 14 days (the longest retention of SQS) from the time of
+--   * Messages and their receives are written with a TTL of 28 days (twice the longest retention) from the time of
 --     the address, as a safety net. The retention of a queue is applied by readers.
 --   * `cqs schema apply` adds speculative_retry = '50ms' to each table: a read that waits for a lost replica then asks
 --     another. By default it does so after 2.5 s if the table has not been read lately.

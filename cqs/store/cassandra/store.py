@@ -107,6 +107,12 @@ class CassandraStore:
         await self.marks.rest()
         await self.session.close()
 
+    async def read_time_ms(self) -> int:
+        return 0
+
+    async def save_time_ms(self, now_ms: int) -> None:
+        """Cassandra has a clock of its own."""
+
     async def list_nonempty(self) -> None:
         return None
 

@@ -115,3 +115,12 @@ def save_move_task(connection: sqlite3.Connection, task: MoveTask) -> None:
         " ORDER BY started_ms DESC, handle DESC LIMIT -1 OFFSET ?)",
         (*source, MOVE_TASKS_KEPT),
     )
+
+
+def read_time_ms(connection: sqlite3.Connection) -> int:
+    row = connection.execute("SELECT value FROM meta WHERE name = 'time_ms'").fetchone()
+    return int(row[0]) if row else 0
+
+
+def save_time_ms(connection: sqlite3.Connection, now_ms: int) -> None:
+    connection.execute("INSERT OR REPLACE INTO meta VALUES ('time_ms', ?)", (now_ms,))

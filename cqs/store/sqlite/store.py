@@ -108,6 +108,13 @@ class SqliteStore:
         self._claims.release_all()
         self._folder.give_up()
 
+    async def read_time_ms(self) -> int:
+        """Older versions store none: then it is the time of the newest message."""
+        return await self.executors.read(catalog.read_time_ms) or ids.ms_of(await self.highest_address())
+
+    async def save_time_ms(self, now_ms: int) -> None:
+        await self.executors.write(partial(catalog.save_time_ms, now_ms=now_ms))
+
     async def list_nonempty(self) -> list[int] | None:
         """From the pass at start, until a message is added."""
         return self._nonempty

@@ -20,6 +20,7 @@ from cqs.runtime.readiness import Readiness
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import Store, StoreHost, StoreReport
 from cqs.testing.clock import ManualClock
+from tests.engine import make_bench
 
 
 class Place:
@@ -154,3 +155,18 @@ async def test_a_password_that_cassandra_refuses_is_named(place: Place, monkeypa
     for _ in range(MISSED_MAX):
         await place.check()
     assert "user or password is wrong." in place.surroundings.fatal
+
+
+async def test_messages_held_after_a_jump_of_the_clock_are_a_trouble() -> None:
+    bench = await make_bench()
+    engine, cache = bench.engine, SimpleNamespace(reports=Place().reports)
+    ready = Readiness(Config(), bench.store, cache, engine.cluster.membership, expiry=engine.coherence.expiry)
+    queue = await bench.create("orders", retention_ms=60_000)
+    await bench.send(queue, "one")
+    bench.clock.set_ms(bench.clock.now_ms() + 600_000)
+    await bench.receive(queue)
+    await engine.background.drain()
+
+    await ready.check()
+
+    assert (ready.fatal, [one.split(".")[0] for one in ready.troubles]) == ("", ["The clock may be 600 s ahead"])

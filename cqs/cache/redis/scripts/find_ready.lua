@@ -20,6 +20,9 @@ local function is_empty(s, messages)
     local pointers = make_pointers()
     return version <= pointers.version and not pointers.head()
   end
+  if s.is_fifo and s.delayed > 0 and call('ZCOUNT', DUE, '-inf', now) > 0 then
+    return false
+  end
   if s.is_fifo and messages > hidden then
     -- include: ages fifo
     return not fifo_line(s).has_next()

@@ -1,7 +1,7 @@
 -- include: common transitions
 -- ready -> in flight. The answer is kept, and replayed to the same request with its leases restarted, as long as all of
 -- them are current and unchanged. Messages past their retention are dropped; those received too often go in flight as
--- dead.
+-- dead. A FIFO shard with delayed messages first reveals what is due, and takes nothing if more may be.
 -- Keys: state, meta, body, hidden, due, the line's, replays and replayed or attempt:ID, cqs:vesting.
 -- ARGV: count_max, visibility_ms, retention_ms, receive_count_max (0 = no limit), in_flight_max, request id, replay_ms,
 -- slot, is_waiting 1|0, the pool's version (0 = no pool).
@@ -11,11 +11,11 @@
 -- A take that waits and finds nothing registers its node for notifications in the same step, so no message can slip
 -- between the look and the registration.
 -- Returns {residency (o = the shard's settings are outdated),
--- is_over_limit, is_unfinished, received_ms, received, dead, expired, and 1 if is_low}: for each received or dead
--- one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items were in front.
+-- is_over_limit, is_unfinished, received_ms, received, dead, expired, revealed, and 1 if is_low}: for each received or
+-- dead one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items were in front.
 
 local DEAD_LEASE_MS, DEAD_BATCH_MAX, EXPIRED_BATCH_MAX = 30000, 100, 1000
-local LOW_WATER = 1000
+local LOW_WATER, REVEALED_MAX = 1000, 100
 local count_max, visibility, retention = tonumber(ARGV[5]), tonumber(ARGV[6]), tonumber(ARGV[7])
 local receive_count_max, in_flight_max = tonumber(ARGV[8]), tonumber(ARGV[9])
 local request, replay, slot, is_waiting = ARGV[10], tonumber(ARGV[11]), ARGV[12], ARGV[13] == '1'
@@ -23,7 +23,7 @@ local request, replay, slot, is_waiting = ARGV[10], tonumber(ARGV[11]), ARGV[12]
 use(KEYS[1])
 local s = open()
 if not s then
-  return { 'a', 0, 0, now, {}, {}, {} }
+  return { 'a', 0, 0, now, {}, {}, {}, 0 }
 end
 
 local function told(messages)
@@ -94,7 +94,7 @@ end
 -- include: order
 local version = tonumber(ARGV[14])
 if s.is_pool ~= (version > 0) or (s.is_pool and version > line.pointers.version) then
-  return { 'o', 0, 0, now, {}, {}, {} }
+  return { 'o', 0, 0, now, {}, {}, {}, 0 }
 end
 set_retention(s, line, retention)
 local again, received_ms = repeated()
@@ -103,21 +103,30 @@ if again then
     hide(s, m, now + visibility)
   end
   close(s)
-  return { s.residency, 0, 0, received_ms, told(again), {}, {}, flag_low(again) }
+  return { s.residency, 0, 0, received_ms, told(again), {}, {}, 0, flag_low(again) }
+end
+local due = {}
+if s.is_fifo and s.is_ready and s.delayed > 0 then
+  for _, m in ipairs(load(call('ZRANGEBYSCORE', DUE, '-inf', now, 'LIMIT', 0, REVEALED_MAX))) do
+    due[#due + 1] = m or nil
+  end
+  unhide(s, line, due)
+  line_up(s, line, due)
+  s.freed = #due
 end
 local in_flight = call('ZCARD', DUE) - 1 - s.delayed
 local room = math.min(count_max, in_flight_max - in_flight)
-local is_over = in_flight >= in_flight_max and 1 or 0
+local is_over = in_flight >= in_flight_max and #due < REVEALED_MAX and 1 or 0
 local function wait()
   if is_waiting and s.is_ready and s.heard ~= string.match(ARGV[4], '^%S+') then
     -- include: waiters
     listen(s)
   end
 end
-if not s.is_ready or room <= 0 then
+if not s.is_ready or room <= 0 or #due == REVEALED_MAX then
   wait()
   close(s)
-  return { s.residency, is_over, 0, now, {}, {}, {}, flag_low({}) }
+  return { s.residency, is_over, 0, now, {}, {}, {}, #due, flag_low({}) }
 end
 
 local received, dead, expired, leased = {}, {}, {}, {}
@@ -158,7 +167,7 @@ if #leased > 0 then
   write_leases(leased)
 end
 forget(expired)
-local answer = { s.residency, is_over, is_unfinished, now, told(received), told(dead), expired,
+local answer = { s.residency, is_over, is_unfinished, now, told(received), told(dead), expired, #due,
   flag_low(received) }
 if ends == 0 then
   for _, m in ipairs(received) do
@@ -166,7 +175,7 @@ if ends == 0 then
     expect_expiry(s, m)
   end
   line_up(s, line, received)
-  s.freed = #received
+  s.freed = #due + #received
 elseif request ~= '' and #received > 0 then
   keep_answer(received)
 end
