@@ -27,7 +27,7 @@ from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options, schema
-from cqs.store.interface import Store
+from cqs.store.interface import Lease, Store
 from cqs.store.sqlite.store import SqliteStore
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
@@ -157,6 +157,19 @@ class Place:
     async def rows_left(self, names: Sequence[str]) -> dict[str, int]:
         """Counts each queue's messages by reading the store directly. On SQLite the server must be stopped first."""
         return await self._rows_left_in(self._store(), names)
+
+    async def read_messages(self) -> dict[str, dict[str, tuple[Message, Lease | None]]]:
+        """By queue and id, of short queues with one shard. Reads the store as `rows_left` does."""
+        store, found = self._store(), {}
+        await store.open()
+        try:
+            for queue in await store.queues():
+                messages = await store.read(queue, [one.address async for page in store.scan(queue) for one in page])
+                leases = await store.leases(queue, [one.address for one in messages])
+                found[queue.name] = {one.message_id: (one, lease) for one, lease in zip(messages, leases, strict=True)}
+            return found
+        finally:
+            await store.close()
 
     async def _rows_left_in(self, store: Store, names: Sequence[str]) -> dict[str, int]:
         await store.open()

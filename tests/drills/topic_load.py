@@ -24,8 +24,8 @@ PUBLISHERS = 4
 """Of each topic; on the FIFO topic each has its own group."""
 MESSAGES = 12
 """Of each publisher, around each fault."""
-HIDDEN_S = round(PATIENCE_S / 2)
-"""Messages whose receive timed out come again while `check` still waits."""
+HIDDEN_S = 60
+"""Longer than a delete takes, so that a FIFO queue repeats nothing."""
 FILTERS: list[tuple[dict[str, str], Callable[[int], bool]]] = [
     ({}, lambda number: True),
     ({"FilterPolicy": '{"parity": ["odd"]}'}, lambda number: number % 2 == 1),
@@ -43,6 +43,17 @@ class Listener:
     is_raw: bool
     is_wanted: Callable[[int], bool]
     received: list[list[int]] = field(default_factory=lambda: [[] for _ in range(PUBLISHERS)])
+    message_ids: set[str] = field(default_factory=set)
+
+    @property
+    def name(self) -> str:
+        return self.url.rpartition("/")[2]
+
+    def read(self, body: str) -> tuple[int, int]:
+        """The publisher and the number of a copy."""
+        message = json.loads(body if self.is_raw else json.loads(body)["Message"])
+        assert message["topic"] == self.topic
+        return message["publisher"], message["number"]
 
 
 class TopicRun:
@@ -50,10 +61,12 @@ class TopicRun:
 
     def __init__(self, ports: Callable[[], Sequence[int]], rng: random.Random) -> None:
         self.history = History()
+        self.publish_ids: dict[tuple[str, int, int], str] = {}
+        """By topic, publisher and number."""
         self._ports = ports
         self._rng = rng
         self._topics: list[str] = []
-        self._listeners: list[Listener] = []
+        self.listeners: list[Listener] = []
         self._numbers = range(0)
         self._acknowledged = 0
         self._progress = asyncio.Condition()
@@ -83,20 +96,29 @@ class TopicRun:
     async def check(self) -> None:
         """Empties the queues. Raises AssertionError unless each has delivered what matches and nothing else, a FIFO
         queue once and in order."""
-        await asyncio.gather(*map(self._drain, self._listeners))
-        for listener in self._listeners:
+        await asyncio.gather(*map(self._drain, self.listeners))
+        for listener in self.listeners:
             is_fifo = listener.topic.endswith(".fifo")
             found = [numbers if is_fifo else sorted(set(numbers)) for numbers in listener.received]
             assert found == [self._list_wanted(listener)] * PUBLISHERS, f"{listener.url}: {listener.received}"
+
+    def list_missing(self, listener: Listener) -> list[tuple[int, int]]:
+        """The publishers and numbers of the acknowledged messages that it has yet to get."""
+        return [
+            (publisher, number)
+            for topic, publisher, number in self.publish_ids
+            if topic == listener.topic and listener.is_wanted(number) and number not in listener.received[publisher]
+        ]
 
     def count_repeats(self) -> int:
         return sum(call.action == "Publish" and not call.is_done for call in self.history.calls)
 
     def __str__(self) -> str:
-        copies = [numbers for listener in self._listeners for numbers in listener.received]
+        copies = [numbers for listener in self.listeners for numbers in listener.received]
         return (
             f"faults {len(self.history.faults)} acknowledged {self._numbers.stop * PUBLISHERS * len(self._topics)} "
             f"repeats {self.count_repeats()} copies {sum(map(len, copies))} "
+            f"unanswered receives {sum(len(self._list_unanswered_s(one)) for one in self.listeners)} "
             f"duplicates {sum(len(numbers) - len(set(numbers)) for numbers in copies)}"
         )
 
@@ -107,7 +129,7 @@ class TopicRun:
         (attributes, is_wanted), is_raw = FILTERS[number % len(FILTERS)], number % 2 == 0
         attributes = attributes | {"RawMessageDelivery": json.dumps(is_raw)}
         await self._call("Subscribe", TopicArn=topic, Protocol="sqs", Endpoint=arn, Attributes=attributes)
-        self._listeners.append(Listener(topic, url, is_raw, is_wanted))
+        self.listeners.append(Listener(topic, url, is_raw, is_wanted))
 
     async def _publish(self, topic: str, publisher: int) -> None:
         for count, number in enumerate(self._numbers, 1):
@@ -115,7 +137,8 @@ class TopicRun:
             members = {"Message": json.dumps(message), "MessageAttributes": {"parity": ("even", "odd")[number % 2]}}
             if topic.endswith(".fifo"):
                 members |= {"MessageGroupId": str(publisher), "MessageDeduplicationId": f"{publisher}-{number}"}
-            await self._call("Publish", TopicArn=topic, **members)
+            answer = await self._call("Publish", TopicArn=topic, **members)
+            self.publish_ids[topic, publisher, number] = answer["MessageId"]
             async with self._progress:
                 self._acknowledged = max(self._acknowledged, count)
                 self._progress.notify_all()
@@ -123,23 +146,33 @@ class TopicRun:
     def _list_wanted(self, listener: Listener) -> list[int]:
         return list(filter(listener.is_wanted, range(self._numbers.stop)))
 
+    def _list_unanswered_s(self, listener: Listener) -> list[float]:
+        failed = (call for call in self.history.calls if not call.is_done)
+        return [call.ended_s for call in failed if (call.action, call.queue) == ("ReceiveMessage", listener.name)]
+
     async def _drain(self, listener: Listener) -> None:
-        wanted, give_up_s = set(self._list_wanted(listener)), time.monotonic() + PATIENCE_S
-        while time.monotonic() < give_up_s:
+        """Gives up only at an empty answer, and PATIENCE_S after the last unanswered receive, which may have hidden
+        messages."""
+        began_s = time.monotonic()
+        while True:
+            asked_s = time.monotonic()
             answer = await self._call(
                 "ReceiveMessage", QueueUrl=listener.url, MaxNumberOfMessages=BATCH, WaitTimeSeconds=1
             )
             entries = []
             for place, one in enumerate(answer.get("Messages", [])):
-                message = json.loads(one["Body"] if listener.is_raw else json.loads(one["Body"])["Message"])
-                assert message["topic"] == listener.topic
-                listener.received[message["publisher"]].append(message["number"])
+                publisher, number = listener.read(one["Body"])
+                listener.received[publisher].append(number)
+                listener.message_ids.add(one["MessageId"])
                 entries.append({"Id": str(place), "ReceiptHandle": one["ReceiptHandle"]})
             if entries:
                 assert not (await self._call("DeleteMessageBatch", QueueUrl=listener.url, Entries=entries)).get(
                     "Failed"
                 )
-            elif all(map(wanted.issubset, listener.received)):
+            elif (
+                not self.list_missing(listener)
+                or asked_s > max([began_s, *self._list_unanswered_s(listener)]) + PATIENCE_S
+            ):
                 return
 
     async def _call(self, action: str, **members: Any) -> dict[str, Any]:
