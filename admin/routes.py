@@ -168,6 +168,8 @@ ROUTES: tuple[Page | Action, ...] = (
         bytes_max=FORM_BYTES_MAX,
     ),
     Action(_TOPIC + "/unsubscribe", manage_topics.unsubscribe, "Unsubscribe", bytes_max=FORM_BYTES_MAX),
+    Page(_TOPIC + "/kept", topics.show_kept),
+    Action(_TOPIC + "/redrive", manage_topics.redrive, "RedriveSubscription"),
     Page(_TOPIC + "/publish", topics.show_publish),
     Action(_TOPIC + "/publish", publish.act, "Publish", topics.show_publish, bytes_max=FORM_BYTES_MAX),
     Action(_TOPIC + "/match", publish.match, "Match", topics.show_publish, VIEW, FORM_BYTES_MAX, is_logged=False),

@@ -48,6 +48,7 @@ from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
 from cqs.service import autoscaler, move_runner, reconciliation, revisibility, shard_drain
 from cqs.service.engine import Engine
+from cqs.service.topics import kept
 from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
@@ -140,6 +141,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         partial(move_runner.run, engine),
         partial(reconciliation.run, engine),
         partial(shard_drain.run, engine),
+        partial(kept.run, engine),
         partial(autoscaler.run, engine),
         partial(statistics.run, engine),
         coherence.sweep.run,

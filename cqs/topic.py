@@ -14,6 +14,9 @@ from cqs import limits
 from cqs.message import Attribute
 from cqs.queue import GENERATION_BITS, Queue, Settings
 
+KEPT_ACCOUNT = "kept"
+"""Of the queues that hold refused copies (`cqs.service.topics.kept`)."""
+
 
 class TopicName(msgspec.Struct, frozen=True, order=True):
     """A topic's account and name."""
@@ -126,6 +129,7 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 class Outcome(StrEnum):
     DELIVERED = "delivered"
     DEAD_LETTERED = "dead_lettered"
+    KEPT = "kept"
     DROPPED = "dropped"
 
 

@@ -18,11 +18,12 @@ from ..context import ActionResult, LogItem, RequestContext
 from ..forms.edits import find_edits, read_shown
 from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
-from ..queries.topics import build_caller, find_topic
+from ..queries.topics import build_caller, build_recovery, find_topic
 from ..render.formats import counted
 from ..views.topics import write_filter
 from .undo import schedule
 
+REDRIVE_PAGES_MAX = 110
 _FILTER = ("FilterPolicy", "FilterPolicyScope")
 
 
@@ -99,6 +100,22 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
     await subscriptions.unsubscribe(context.console.engine, topic, subscription.id)
     detail = f"{subscription.endpoint} {json.dumps(subscription.attributes)}"
     return ActionResult("The queue was unsubscribed.", context.links.topic(topic), target=topic.arn, detail=detail)
+
+
+async def redrive(context: RequestContext, form: Form) -> ActionResult:
+    """Sends the kept copies of the subscription `id` again, or with `source=dead-letters` those."""
+    topic, subscription = await _find_subscription(context, "GetSubscriptionAttributes")
+    recovery, sent, refusals, after = build_recovery(context, topic, subscription), 0, list[str](), None
+    for _ in range(REDRIVE_PAGES_MAX):
+        page = await recovery.redrive(after, is_dead_letters=context.query("source") == "dead-letters")
+        sent, refusals, after = sent + page.sent, refusals + page.refusals, page.after
+        if after is None:
+            break
+    text = f"{counted(sent, 'copy', 'copies')} sent"
+    text += f", {len(refusals)} refused again: {refusals[0]}" if refusals else "."
+    text += " There may be more: `cqs topic redrive` sends all." if after is not None else ""
+    path = context.links.topic(topic, "kept", id=subscription.id)
+    return ActionResult(text, path, target=topic.arn, detail=f"{subscription.endpoint}: {sent} sent")
 
 
 async def _find_subscription(context: RequestContext, permission: str) -> tuple[Topic, Subscription]:

@@ -20,6 +20,7 @@ from ..context import RequestContext
 from ..render.formats import counted, duration, number, percent
 from ..state.probes import LocatedNode
 from .queue_list import get_ring
+from .topics import list_troubled
 
 SHOWN_MAX = 12
 ERROR_SHARE_MAX = 0.05
@@ -109,6 +110,15 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
         elif node.lost:
             name = f"{node.name} ({datacenter})" if datacenter else node.name
             yield Alarm(WARNING, -1e17, f"Node {name} can't reach {', '.join(node.lost)}.", path, "See")
+
+
+async def find_topic_alarms(context: RequestContext) -> list[Alarm]:
+    found = []
+    for topic, queue, problem in await list_troubled(context):
+        text = f"can't deliver: {queue.name} {problem}" if problem else f"keeps copies that {queue.name} has refused"
+        link = (context.links.topic(topic), "Look") if context.viewer.sees(topic.account) else ("", "")
+        found.append(Alarm(WARNING, -2.0, f"Topic {topic.name} {text}.", *link))
+    return found
 
 
 async def find_shard_alarms(context: RequestContext) -> list[Alarm]:

@@ -4,18 +4,20 @@ sees all accounts acts as a user of the topic's."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from cqs import limits
-from cqs.auth.topics import authorize, may_deliver
-from cqs.errors import CqsError, NotFound
+from cqs.auth.topics import authorize, find_problem
+from cqs.errors import AccessDenied, CqsError, NotFound
 from cqs.identity import Caller, Mode
 from cqs.queue import Queue, QueueName, name_of_arn
-from cqs.service.topics import topics
+from cqs.service.topics import kept, topics
+from cqs.service.topics.recovery import Recovery
 from cqs.service.topics.registry import CompiledTopic
-from cqs.topic import Topic, TopicName
+from cqs.topic import Subscription, Topic, TopicName
 
 from ..context import RequestContext
 from ..forms.queue import may_own
@@ -31,6 +33,14 @@ class Target(NamedTuple):
     label: str
     queue: Queue | None = None
     problem: str = ""
+
+
+class Trouble(NamedTuple):
+    """A subscription that needs attention. `problem` as in `Target`; without one, it has kept copies."""
+
+    topic: TopicName
+    queue: QueueName
+    problem: str
 
 
 async def find_topic(context: RequestContext, *permissions: str) -> CompiledTopic:
@@ -59,10 +69,50 @@ def find_target(context: RequestContext, topic: Topic, arn: str) -> Target:
         return Target(arn)
     label = name.name if name.account == topic.account else f"{name.account}/{name.name}"
     queue = context.console.engine.registry.get(name)
-    if queue is None:
-        return Target(label, None, "does not exist")
-    is_allowed = may_deliver(Mode(context.console.about.mode), topic, queue, context.now_ms)
-    return Target(label, queue, "" if is_allowed else "refuses this topic")
+    return Target(label, queue, find_problem(Mode(context.console.about.mode), topic, queue, context.now_ms))
+
+
+def build_recovery(context: RequestContext, topic: Topic, subscription: Subscription) -> Recovery:
+    """The viewer acts as a user of the subscribed queue's account. Raises AccessDenied if they do not see that."""
+    name, console = name_of_arn(subscription.endpoint), context.console
+    if name is None or not context.viewer.sees(name.account):
+        raise AccessDenied(f"{subscription.endpoint} is not a queue of your account.")
+    caller = replace(build_caller(context, topic), account=name.account)
+
+    def authorize_queue(permission: str, queue: Queue) -> None:
+        context.queue_named(queue.key, permission)
+
+    return Recovery(console.engine, Mode(console.about.mode), caller, authorize_queue, topic, subscription)
+
+
+async def count_kept(context: RequestContext, topic: Topic, subscription: Subscription) -> int:
+    """Raises StoreUnavailable."""
+    queue = context.console.engine.registry.get(kept.name_queue(topic, subscription))
+    return (await kept.estimate(context.console.engine, queue)).count if queue else 0
+
+
+async def list_troubled(context: RequestContext) -> list[Trouble]:
+    """The subscriptions of the viewed account's queues and topics that can't deliver, or have kept copies; none if
+    topics can't be read. All accounts share one cached result."""
+    engine, mode = context.console.engine, Mode(context.console.about.mode)
+
+    async def read() -> list[Trouble]:
+        found = []
+        with suppress(CqsError):
+            for topic in await topics.list_all(engine):
+                for one in topic.subscriptions:
+                    name, holder = name_of_arn(one.endpoint), engine.registry.get(kept.name_queue(topic, one))
+                    depth = engine.metrics.depths.get(holder.uid) if holder else None
+                    problem = find_problem(mode, topic, engine.registry.of_arn(one.endpoint), context.now_ms)
+                    if name and (problem or (depth and depth.messages)):
+                        found.append(Trouble(topic.key, name, problem))
+        return found
+
+    found = await context.console.result_cache.get(
+        "troubled subscriptions", read, is_fresh=False, weigh=lambda rows: 3 * _NAME_BYTES * len(rows)
+    )
+    seen = (one for one in found if context.viewer.sees(one.queue.account))
+    return [one for one in seen if context.account in (one.topic.account, one.queue.account)]
 
 
 async def list_feeding(context: RequestContext, queue: Queue) -> Sequence[TopicName]:

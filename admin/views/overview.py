@@ -9,7 +9,7 @@ from cqs.cache.interface import Counts
 from cqs.metrics.timeseries import Ring
 
 from ..context import RequestContext
-from ..queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms, find_shard_alarms
+from ..queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms, find_shard_alarms, find_topic_alarms
 from ..queries.queue_list import fullest
 from ..render.charts import RANGE_NAMES, parse_range
 from ..snippets import Snippets, snippets
@@ -47,7 +47,9 @@ async def show(context: RequestContext) -> web.StreamResponse:
     parts = list(
         find_cluster_alarms(context, locate_nodes(context.console.engine.cluster.datacenter, nodes or (), remote))
     )
-    alarms = sorted([*find_alarms(context, problem, parts), *await find_shard_alarms(context)])
+    alarms = sorted(
+        [*find_alarms(context, problem, parts), *await find_shard_alarms(context), *await find_topic_alarms(context)]
+    )
     totals = compute_totals(context)
     top = fullest(context.console.engine, context.account, TOP_MAX)
     return context.page(

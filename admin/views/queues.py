@@ -142,7 +142,8 @@ def list_accounts(context: RequestContext) -> list[str]:
     """The accounts that the viewer can choose from."""
     if not context.viewer.is_everywhere:
         return []
-    return sorted({*context.console.engine.registry.list_accounts(), context.viewer.account, context.account})
+    accounts = filter(context.viewer.sees, context.console.engine.registry.list_accounts())
+    return sorted({*accounts, context.viewer.account, context.account})
 
 
 def _chips(context: RequestContext, choice: QueueListOptions) -> list[tuple[str, str]]:

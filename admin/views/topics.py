@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from aiohttp import web
 
+from cqs import ids
 from cqs.errors import CqsError
 from cqs.service.topics import topics
 from cqs.topic import Published, Subscription, Topic, TopicName
@@ -16,7 +17,7 @@ from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.message import KINDS, typed_attributes
 from ..forms.parse import Form
-from ..queries.topics import READING, find_target, find_topic
+from ..queries.topics import READING, build_recovery, count_kept, find_target, find_topic
 from ..render.paging import paged
 from .new_queue import NAMES_MAX
 
@@ -57,7 +58,8 @@ async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | N
     rows, pages = paged(by_queue, context.number("page", 1, 1, len(by_queue)), PAGE_SIZE)
     names = [one.name for one in engine.registry.page(topic.account, "", "", NAMES_MAX)]
     stats = engine.metrics.topics.get(topic.key)
-    return _page(context, "topic.html", form, error, topic, rows=rows, pages=pages, stats=stats, names=names)
+    kept = {one.id: await count_kept(context, topic, one) for one in rows}
+    return _page(context, "topic.html", form, error, topic, rows=rows, pages=pages, stats=stats, names=names, kept=kept)
 
 
 async def show_subscription(
@@ -70,6 +72,16 @@ async def show_subscription(
     hidden = keep_shown(form) if error else write_shown(now)
     form = form if error else Form(list(now.items()))
     return _page(context, "subscription.html", form, error, topic, subscription=subscription, hidden=hidden)
+
+
+async def show_kept(context: RequestContext) -> web.StreamResponse:
+    """The kept copies of the subscription `id`. Also raises what `Recovery` raises."""
+    topic = (await find_topic(context, *READING)).topic
+    subscription, kept = topic.find_subscription(context.query("id")), None
+    if subscription is not None:
+        kept = await build_recovery(context, topic, subscription).peek(ids.parse(context.query("after")), PAGE_SIZE)
+    after = ids.text_of(kept.after) if kept and kept.after else ""
+    return _page(context, "kept.html", _EMPTY, None, topic, subscription=subscription, kept=kept, after=after)
 
 
 async def show_publish(

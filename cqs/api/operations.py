@@ -26,7 +26,7 @@ from cqs.api.actions import (
     shards,
     tags,
 )
-from cqs.api.actions.sns import publishing, subscriptions, topics
+from cqs.api.actions.sns import kept, publishing, subscriptions, topics
 from cqs.api.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
@@ -126,6 +126,9 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(pools.set_tenant),
     define(pools.purge_zone),
     define(shards.describe_shards),
+    define(kept.peek_kept_copies, is_on_queue=False),
+    define(kept.redrive_subscription, is_on_queue=False),
+    define(kept.purge_kept_copies, is_on_queue=False),
     define(extensions.health_check, is_on_queue=False),
     define(extensions.get_node_statistics, is_on_queue=False),
     define(extensions.drain_node, is_on_queue=False),

@@ -12,15 +12,18 @@ or policy counts for existing subscriptions.
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from cqs.auth.policy.actions import is_in_role, to_permission
 from cqs.auth.policy.model import Verdict
 from cqs.auth.policy.parser import read_stored
 from cqs.errors import AccessDenied
-from cqs.identity import Caller, Circumstances, Mode
+from cqs.identity import Caller, Circumstances, Mode, Role
 from cqs.queue import Queue, name_of_arn
-from cqs.topic import Topic
+from cqs.topic import Subscription, Topic
 
 SERVICE = "sns.amazonaws.com"
+MISSING, REFUSING = "does not exist", "refuses this topic"
 GRANTABLE = (
     "GetTopicAttributes",
     "SetTopicAttributes",
@@ -63,6 +66,22 @@ def authorize_endpoint(mode: Mode, caller: Caller, action: str, queue_arn: str) 
     name = name_of_arn(queue_arn)
     if mode is not Mode.OPEN and (name is None or name.account != caller.account):
         raise _deny(caller, action, queue_arn, "because only its own account can subscribe a queue")
+
+
+def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subscription: Subscription) -> None:
+    """Returns if the caller may use the action on what the subscribed queue has refused. That takes the queue's
+    account, and that it could subscribe today: else it would read here what a changed mode withholds from its queue.
+    Raises AccessDenied."""
+    authorize_role(mode, caller, action, topic.arn)
+    authorize_endpoint(mode, caller, action, subscription.endpoint)
+    authorize(mode, replace(caller, role=Role.OPERATOR), "Subscribe", topic.arn, topic)
+
+
+def find_problem(mode: Mode, topic: Topic, queue: Queue | None, now_ms: int) -> str:
+    """Why the queue takes no copy of the topic: MISSING or REFUSING; "" if it does."""
+    if queue is None:
+        return MISSING
+    return "" if may_deliver(mode, topic, queue, now_ms) else REFUSING
 
 
 def may_deliver(mode: Mode, topic: Topic, queue: Queue, now_ms: int) -> bool:

@@ -15,6 +15,7 @@ from cqs.api.shapes import (
     batches,
     cluster,
     extensions,
+    kept,
     move_tasks,
     permissions,
     pools,
@@ -284,3 +285,6 @@ class Actions(BatchCaller):
     list_zones = _derive(pools.ListZonesRequest, pools.ListZonesResult)
     set_tenant = _derive(pools.SetTenantRequest, pools.SetTenantResult)
     purge_zone = _derive(pools.PurgeZoneRequest, pools.PurgeZoneResult)
+    peek_kept_copies = _derive(kept.PeekKeptCopiesRequest, kept.PeekKeptCopiesResult)
+    redrive_subscription = _derive(kept.RedriveSubscriptionRequest, kept.RedriveSubscriptionResult)
+    purge_kept_copies = _derive(kept.PurgeKeptCopiesRequest, Output)

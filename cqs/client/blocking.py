@@ -129,6 +129,9 @@ class Client:
     list_zones = _block(Actions.list_zones)
     set_tenant = _block(Actions.set_tenant)
     purge_zone = _block(Actions.purge_zone)
+    peek_kept_copies = _block(Actions.peek_kept_copies)
+    redrive_subscription = _block(Actions.redrive_subscription)
+    purge_kept_copies = _block(Actions.purge_kept_copies)
 
 
 class _BlockingActions(Actions):

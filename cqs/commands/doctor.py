@@ -19,9 +19,10 @@ def command(form: str, **given: object) -> None:
     """Check a configuration, this machine and the servers it names. Changes nothing.
 
     Takes the flags of `cqs serve`. Checks whether a server with these settings would start (address, workers, users,
-    declared queues); the open-file limit, data directory, journal, disk and certificate; each Redis server (password,
-    version, role, persistence, eviction, memory, clock); and Cassandra (schema, replication, commit log, data centre,
-    clocks). Exits with 1 on errors, and with 0 if there are only warnings.
+    declared queues); whether each subscription could deliver; the open-file limit, data directory, journal, disk and
+    certificate; each Redis server (password, version, role, persistence, eviction, memory, clock); and Cassandra
+    (schema, replication, commit log, data centre, clocks). Exits with 1 on errors, and with 0 if there are only
+    warnings.
     """
     loaded = load_settings(given)
     with loading():

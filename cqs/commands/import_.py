@@ -14,7 +14,7 @@ from cqs.client import CallFailed, Client
 from cqs.commands.copying import BATCH_BYTES, to_import_entry
 from cqs.commands.export_format import BadLine, End, Line, MessageLine, QueueLine, TopicLine, decode_lines
 from cqs.commands.import_queues import Target, create_queues, translate_arns, warn
-from cqs.commands.import_topics import create_topics, subscribe_queues, translate_queue
+from cqs.commands.import_topics import create_topics, subscribe_queues, translate_queue, warn_of_refusals
 from cqs.commands.parameters import STDIN, STDIN_NAME
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
@@ -100,6 +100,7 @@ class _Importer:
         translated = {number: translate_queue(queue, created) for number, queue in queues.items()}
         self.targets = create_queues(self.client, translated)
         subscribe_queues(self.client, created, self.targets)
+        warn_of_refusals(self.client, created, self.targets)
 
     def _add(self, number: int, line: MessageLine) -> None:
         self._seen += 1

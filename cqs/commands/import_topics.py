@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -14,10 +15,13 @@ from msgspec.structs import replace
 from cqs.client import CallFailed, Client
 from cqs.commands.export_format import QueueLine, TopicLine
 from cqs.commands.import_queues import Target, blaming, rewrite_arns, warn
-from cqs.commands.topic_calls import create_topic, describe_topic, is_without_topics, list_topics
+from cqs.commands.topic_calls import create_topic, describe_topic, is_without_topics, list_subscriptions, list_topics
+from cqs.identity import ACCOUNT_ID
 from cqs.util.plural import counted
 
-_SOURCE_OWNER = re.compile(r'("aws:SourceOwner"\s*:\s*")([0-9]{12})', re.IGNORECASE)
+_VALUE = re.compile(r'"[^"]*"|[0-9]+')
+_TOPIC_ACCOUNT = re.compile(r":sns:[\w*?-]*:([0-9]{12}):")
+_SOURCE_ACCOUNTS = re.compile(r'"aws:Source(?:Owner|Account)"\s*:\s*(?:\[[^\]]*|"[0-9]+"|[0-9]+)', re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +61,11 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine]) -> dict[str, T
 
 
 def translate_queue(queue: QueueLine, topics: Mapping[str, TopicTarget]) -> QueueLine:
-    """The queue, with a policy that names the imported topics."""
+    """The queue, with a policy that names the imported topics and their account."""
     if not topics or "Policy" not in queue.attributes:
         return queue
     first = next(iter(topics.values()))
-    policy = rewrite_arns(queue.attributes["Policy"], "sns", first.line.arn, first.arn, topics)
+    policy = _rewrite_policy(queue.attributes["Policy"], first, topics)
     return replace(queue, attributes=queue.attributes | {"Policy": policy})
 
 
@@ -77,6 +81,24 @@ def subscribe_queues(client: Client, topics: Mapping[str, TopicTarget], queues: 
             different += _subscribe_missing(client, topic, found, queues)
         if different and not topic.is_new:
             warn(f"topic {found.name} exists and keeps its settings; the export has another {', '.join(different)}")
+
+
+def warn_of_refusals(client: Client, topics: Mapping[str, TopicTarget], queues: Mapping[str, Target]) -> None:
+    """Names each subscription that can't deliver, as far as the server tells; and each policy that was left with the
+    old account's topics, since the export has none. Raises BadLine."""
+    for queue in queues.values():
+        policy = queue.line.attributes.get("Policy", "")
+        sources = " ".join(_SOURCE_ACCOUNTS.findall(policy) + _TOPIC_ACCOUNT.findall(policy))
+        for old in ACCOUNT_ID.findall(queue.line.arn)[:1]:
+            if queue.is_new and old in sources and f":{old}:" not in queue.arn:
+                warn(f"the policy of {queue.line.name} still names topics of the account {old}")
+    for topic in topics.values():
+        with blaming(topic.number):
+            subscriptions = list_subscriptions(client, topic.arn)
+        for endpoint, arn in subscriptions.items():
+            with suppress(CallFailed):
+                if problem := client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)["Problem"]:
+                    warn(f"topic {topic.line.name} can't deliver: {endpoint} {problem}")
 
 
 def _subscribe_missing(client: Client, topic: TopicTarget, found: TopicLine, queues: Mapping[str, Target]) -> list[str]:
@@ -104,9 +126,16 @@ def _subscribe_missing(client: Client, topic: TopicTarget, found: TopicLine, que
 
 def _translate_policy(topic: TopicTarget, topics: Mapping[str, TopicTarget]) -> str:
     """SNS's default statement allows everything to the SourceOwner, which must not stay the old account."""
-    policy = rewrite_arns(topic.line.attributes.get("Policy", ""), "sns", topic.line.arn, topic.arn, topics)
-    account = topic.arn.split(":")[4]
-    return _SOURCE_OWNER.sub(lambda old: old[1] + account if f":{old[2]}:" in topic.line.arn else old[0], policy)
+    return _rewrite_policy(topic.line.attributes.get("Policy", ""), topic, topics)
+
+
+def _rewrite_policy(policy: str, topic: TopicTarget, topics: Mapping[str, TopicTarget]) -> str:
+    def rewrite(value: re.Match[str]) -> str:
+        is_old = value[0].strip('"') in ACCOUNT_ID.findall(topic.line.arn)[:1]
+        return f'"{topic.arn.split(":")[4]}"' if is_old else value[0]
+
+    policy = rewrite_arns(policy, "sns", topic.line.arn, topic.arn, topics)
+    return _SOURCE_ACCOUNTS.sub(lambda condition: _VALUE.sub(rewrite, condition[0]), policy)
 
 
 def _drop_region(arn: str) -> str:

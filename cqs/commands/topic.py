@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Sequence
 
 import click
 import msgspec
 
-from cqs.client import CallFailed
 from cqs.commands.create import find_or_create
 from cqs.commands.export_format import SubscriptionEntry
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_document, read_queue_attributes
 from cqs.commands.server_command import Session, confirmed, server_command, table
-from cqs.commands.topic_calls import create_topic, describe_topic, find_topic, list_subscriptions, list_topics
+from cqs.commands.topic_calls import create_topic, describe_topic, find_subscription, find_topic, list_topics
+from cqs.commands.topic_kept import kept, purge, redrive
 from cqs.config.topics import FILTER_SCOPES
 
 
@@ -112,13 +111,7 @@ def unsubscribe(session: Session, topic: str, queue: str) -> None:
 
     A queue of another account than the topic's is given by its URL or ARN.
     """
-    arn = find_topic(session.client, topic)
-    subscriptions = list_subscriptions(session.client, arn)
-    account, name = [arn.split(":")[4], *re.split("[:/]", queue)][-2:]
-    found = next((one for endpoint, one in subscriptions.items() if endpoint.endswith(f":{account}:{name}")), None)
-    if found is None:
-        raise CallFailed(f"{queue!r} is not subscribed; `cqs topic show {topic}` lists the queues that are", "NotFound")
-    session.client.call_sns("Unsubscribe", SubscriptionArn=found)
+    session.client.call_sns("Unsubscribe", SubscriptionArn=find_subscription(session.client, topic, queue))
 
 
 @server_command
@@ -162,7 +155,9 @@ def publish(
 
 
 command = click.Group(
-    commands={str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish)},
+    commands={
+        str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish, kept, redrive, purge)
+    },
     help="""SNS topics: a published message goes to every subscribed queue whose filter it matches.
 
     TOPIC is a name or an ARN.

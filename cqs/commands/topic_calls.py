@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from cqs.client import CallFailed, Client
@@ -41,6 +42,17 @@ def list_subscriptions(client: Client, arn: str) -> dict[str, str]:
     """The ARNs of a topic's subscriptions, by the ARN of their queue, sorted."""
     listed = _list_all(client, "ListSubscriptionsByTopic", "Subscriptions", TopicArn=arn)
     return dict(sorted((one["Endpoint"], one["SubscriptionArn"]) for one in listed if one["Protocol"] == "sqs"))
+
+
+def find_subscription(client: Client, topic: str, queue: str) -> str:
+    """The ARN of a queue's subscription. A queue of another account than the topic's is given by its URL or ARN."""
+    arn = find_topic(client, topic)
+    subscriptions = list_subscriptions(client, arn)
+    account, name = [arn.split(":")[4], *re.split("[:/]", queue)][-2:]
+    found = next((one for endpoint, one in subscriptions.items() if endpoint.endswith(f":{account}:{name}")), None)
+    if found is None:
+        raise CallFailed(f"{queue!r} is not subscribed; `cqs topic show {topic}` lists the queues that are", "NotFound")
+    return found
 
 
 def describe_topic(client: Client, arn: str) -> TopicLine:

@@ -9,7 +9,9 @@ from cqs.doctor.finding import Finding, error, ok, warning
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.start_checks import check_start
 from cqs.doctor.stored import read_stored
+from cqs.doctor.topic_checks import check_subscriptions
 from cqs.errors import ConfigError
+from cqs.identity import Mode
 from cqs.runtime.backends import cassandra_options
 from cqs.runtime.redis_process import find_program
 
@@ -21,6 +23,8 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     findings += check_host(config)
     stored = await read_stored(config, clock)
     findings += await check_start(loaded, stored, clock)
+    if stored is not None:
+        findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
     if config.backends.redis:
         check_client()
     if "spawn" in config.backends.redis:

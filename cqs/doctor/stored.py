@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from cqs.clock import Clock
@@ -12,11 +13,13 @@ from cqs.queue import Queue
 from cqs.runtime.backends import cassandra_options, resolve_data_dir
 from cqs.sharding.server_list import ServerList
 from cqs.store.sqlite import probe as sqlite_probe
+from cqs.topic import Topic
 
 
 class Stored(NamedTuple):
     queues: list[Queue]
     identities: Identities
+    topics: Sequence[Topic] = ()
     servers: ServerList | None = None
     """A cluster's list of Redis servers."""
 

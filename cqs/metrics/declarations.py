@@ -119,7 +119,7 @@ TOPIC_COUNTERS: dict[str, Metric] = {
 """By the field of `TopicStats` that feeds them."""
 TOPIC_COPIES = _of_topic(
     "copies",
-    "Copies for matching subscriptions: delivered; or, if the queue is gone or refuses, dead_lettered or dropped.",
+    "Copies for matching subscriptions: delivered; or, if refused, dead_lettered, kept or dropped.",
     "outcome",
 )
 

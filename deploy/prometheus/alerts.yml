@@ -195,12 +195,12 @@ groups:
       # The second part finds drops in a topic's first publishes, whose series has no earlier value to compare with.
       - alert: CqsTopicDropsCopies
         expr: >-
-          sum by (account, topic) (increase(cqs_topic_copies_total{outcome="dropped"}[15m]) > 0 or (cqs_topic_copies_total{outcome="dropped"} > 0 unless last_over_time(cqs_topic_copies_total{outcome="dropped"}[1h] offset 15m)))
+          sum by (account, topic) (increase(cqs_topic_copies_total{outcome=~"kept|dropped"}[15m]) > 0 or (cqs_topic_copies_total{outcome=~"kept|dropped"} > 0 unless last_over_time(cqs_topic_copies_total{outcome=~"kept|dropped"}[1h] offset 15m)))
         for: 0m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.topic }} drops messages for a subscription"
+          summary: "{{ $labels.topic }} cannot deliver to a subscription"
           description: "A subscribed queue is gone or refuses them, and no dead-letter queue took them."
           runbook: deploy/prometheus/README.md#cqstopicdropscopies
       - alert: CqsJournalIncomplete

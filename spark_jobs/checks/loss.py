@@ -24,6 +24,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import EventName
+from cqs.topic import KEPT_ACCOUNT
 from spark_jobs.checks.findings import COLUMNS, Kind, is_kind, to_findings
 from spark_jobs.checks.lifecycles import GONE_MS
 from spark_jobs.common.staging import broadcast_if_small, union_all
@@ -33,9 +34,9 @@ from spark_jobs.journal.tables import is_event
 
 def find_not_received(lifecycles: DataFrame, asked: DataFrame, skew_ms: int = 0) -> DataFrame:
     """Findings: acknowledged, never delivered, and not ended otherwise. `asked`: see `find_last_receives`; by a clock
-    that may be `skew_ms` ahead of the sender's."""
+    that may be `skew_ms` ahead of the sender's. No receiver can drain a topic's kept copies."""
     waiting = lifecycles.where("is_known AND deliveries = 0 AND fate = ''").join(F.broadcast(asked), "uid", "left")
-    is_early = f"greatest(sent_ms, visible_ms) + {skew_ms} > asked_ms"
+    is_early = f"greatest(sent_ms, visible_ms) + {skew_ms} > asked_ms OR account = '{KEPT_ACCOUNT}'"
     kind = F.expr(f"if({is_early}, '{Kind.NOT_DUE}', '{Kind.NOT_RECEIVED}')")
     return to_findings(waiting, kind, at_ms=F.col("sent_ms"), detail=F.lit(""))
 

@@ -3,10 +3,10 @@ other (`spark_jobs.checks.loss`).
 
     outcome                       in the queue that the event names
     delivered, dead-lettered ─┬─► sent
-                              ├─► deduplicated: a FIFO queue had its deduplication id, or a pool its key
+    or kept                   ├─► deduplicated: a FIFO queue had its deduplication id, or a pool its key
                               ├─► moved there: the pool's message of that key has the id of its first queue
                               └─► none of these: a violation
-    dropped                       nothing: counted and named, as the subscribed queue was gone or refused it
+    dropped                       nothing: counted and named, as it was refused and there was no room to keep it
 
 A node records the send of a copy before the publish, so a gap may explain a missing one, but a missing node does not.
 Which subscriptions matched is the server's word: the journal has neither filters nor bodies.
@@ -41,8 +41,9 @@ class Publishes:
     duplicate: int
     delivered: int
     dead_lettered: int
+    kept: int = 0
     dropped: int
-    """These three count copies."""
+    """These four count copies."""
     topics: list[dict[str, Any]]
     """The same by `topic`, largest first."""
     drops: list[dict[str, Any]]
@@ -53,7 +54,7 @@ class Publishes:
 
 def find_not_sent(publishes: DataFrame, events: DataFrame, began_ms: int) -> DataFrame:
     """Findings: one per copy. A pool may have answered with a message that was moved there before `began_ms`: OLDER."""
-    copies = publishes.where(F.col("outcome").isin(Outcome.DELIVERED.value, Outcome.DEAD_LETTERED.value))
+    copies = publishes.where(F.col("outcome").isin([one.value for one in Outcome if one is not Outcome.DROPPED]))
     sent = events.where(is_event(EventName.SENT, EventName.DEDUPLICATED)).select("uid", "address")
     moved = events.where(is_event(EventName.MOVED)).selectExpr("to_uid AS uid", "message_id AS address")
     missing = copies.join(union_all(sent, moved), ["uid", "address"], "left_anti")

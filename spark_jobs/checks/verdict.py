@@ -136,7 +136,7 @@ def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
         f"{counted(publishes.acknowledged, 'publish', 'publishes')}, of which {publishes.unmatched} matched no "
         f"subscription: {counted(publishes.delivered, 'copy', 'copies')} delivered, {publishes.dead_lettered} "
         f"dead-lettered, {publishes.dropped} dropped"
-    )
+    ) + (f", {publishes.kept} kept" if publishes.kept else "")
     drops = (
         f"{counted(row['copies'], 'copy', 'copies')} dropped for {row['endpoint']} "
         f"(first: publish {row['publish_id']} to {row['topic']}): {row['reason']}"

@@ -104,6 +104,7 @@ _TOPICS = {
     "duplicate": "duplicates",
     "delivered": "copies delivered",
     "dead_lettered": "dead-lettered",
+    "kept": "kept",
     "dropped": "dropped",
 }
 _DROPS = {"topic": "topic", "endpoint": "queue", "copies": "copies", "reason": "reason", "publish_id": "first publish"}

@@ -2,10 +2,21 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
-from tests.compat.server import Rejected, Server, copy_sample, create_keyspace, export
-from tests.compat.topic_sample import TOPICS, check_topics, receive_bodies, write_topics
+from tests.compat.kept_sample import check_kept, write_kept
+from tests.compat.server import Rejected, Server, copy_sample, create_keyspace, export, wait_until
+from tests.compat.topic_sample import (
+    TOPICS,
+    check_topics,
+    create_topic,
+    publish,
+    receive_bodies,
+    subscribe,
+    write_topics,
+)
 from tests.needs import needs
 from tests.redis_server import RedisProcess
 
@@ -52,3 +63,34 @@ def test_keyspace_without_the_table_serves_queues_and_gains_topics_without_a_res
             first.run("schema", "apply")
 
             check_topics(second, write_topics(first))
+
+
+@pytest.mark.slow
+def test_stored_kept_copies_are_sent_again(tmp_path):
+    expected = copy_sample(TOPICS / "kept-1", tmp_path)
+
+    with Server(tmp_path, {}, now_ms=expected["stopped_ms"] + 1_000) as server:
+        check_kept(server, server, expected)
+
+
+@pytest.mark.extended
+@needs("java", "mvn", "redis-server")
+def test_copies_are_kept_without_redis_and_beside_a_node_that_knows_nothing_of_them(tmp_path, cassandra_ring):
+    source, large = export("b89615e", tmp_path), "\x01" * 262_144
+    with RedisProcess() as redis:
+        settings = create_keyspace(cassandra_ring, source, tmp_path) | {"redis": redis.url}
+        old, new = Server(tmp_path / "old", settings, source), Server(tmp_path / "new", settings)
+        new.run("schema", "apply")
+        with old, new:
+            expected, topic = write_kept(new), create_topic(old, "large")
+            subscribe(old, topic, "gone")
+            redis.stop()
+            publish(new, topic, large)
+        redis.start()
+        with old, new:
+            assert [node.call("ListQueues").get("QueueUrls", []) for node in (old, new)] == [[], []]
+            assert ":late.fifo does not exist" in new.run("doctor", "--port", "0")
+            arn = old.call_sns("ListSubscriptionsByTopic", TopicArn=topic)["SubscriptionArn"]
+            (copy,) = wait_until(lambda: new.call("PeekKeptCopies", SubscriptionArn=arn)["Copies"])
+            assert json.loads(copy["Body"])["Message"] == large
+            check_kept(new, old, expected)

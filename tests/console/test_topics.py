@@ -107,12 +107,12 @@ async def test_a_publish_reports_each_copy_and_a_trial_delivers_nothing(open_des
     assert await desk.bench.bodies(red) == []
 
     report = await desk.post(EVENTS + "/publish", form)
-    for words in ("1 of 3 copies delivered", "red delivered in red", "gone dead-lettered", "in dead", "lost dropped"):
+    for words in ("1 of 3 copies delivered", "red delivered in red", "gone dead-lettered", "in dead", "lost kept"):
         assert words in report.words
     assert not let_through(report.text)
     assert [json.loads(body)["Subject"] for body in await desk.bench.bodies(red)] == [form["subject"]]
     assert (await desk.bench.bodies(dead), await desk.bench.bodies(blue)) == ([form["body"]], [])
-    figures = "Published 1 Duplicates 0 Matched nobody 0 Copies delivered 1 Dead-lettered 1 Dropped 1"
+    figures = "Published 1 Duplicates 0 Matched nobody 0 Copies delivered 1 Dead-lettered 1 Kept 1 Dropped 0"
     assert figures in (await desk.get(EVENTS)).words
     assert (await desk.get("/changes")).words.count("Publish arn:aws:sns") == 1
 
@@ -134,7 +134,7 @@ async def test_in_enforced_mode_a_queue_gets_only_what_its_policy_allows(open_de
     await make_topic(desk.bench.engine, "events", {"willing": RAW, "closed": RAW})
 
     assert "closed refuses this topic raw every message none Change willing raw" in (await desk.get(EVENTS)).words
-    assert "closed dropped" in (await desk.post(EVENTS + "/publish", body="x")).words
+    assert "closed kept" in (await desk.post(EVENTS + "/publish", body="x")).words
     assert (await desk.bench.bodies(willing), await desk.bench.bodies(closed)) == (["x"], [])
 
 
@@ -201,3 +201,23 @@ async def test_without_a_table_for_topics_other_pages_work(desk, monkeypatch):
 
     assert (await desk.get(f"/q/{ACCOUNT}/orders")).status == 200
     assert "cqs schema apply" in (await desk.get("/topics")).words
+
+
+async def test_the_overview_names_a_subscription_that_cannot_deliver_and_its_copies_are_sent_again(open_desk):
+    desk = await open_desk("enforced")
+    engine, closed = desk.bench.engine, await desk.bench.create("closed")
+    query = f"?id={(await make_topic(engine, 'events', {'closed': RAW})).subscriptions[0].id}"
+    assert "events can't deliver: closed refuses this topic" in (await desk.get("/")).words
+    for body in ("<b>tea</b>", "\x01"):
+        await desk.post(EVENTS + "/publish", body=body)
+
+    assert "2 kept" in (await desk.get(EVENTS)).words
+    assert "does not allow this topic to send to it. <b>tea</b>" in (await desk.get(f"{EVENTS}/kept{query}")).words
+    (hidden,) = engine.registry.of_account("kept")
+    assert (await desk.get(f"/q/kept/{hidden.name}")).status == 404
+    assert "refuses this topic" in (await desk.post(f"{EVENTS}/redrive{query}")).words
+    assert await desk.bench.stored(closed) == []
+
+    await queues.change_settings(engine, closed, {"policy": write_policy("Allow", "sqs:SendMessage")})
+    assert "1 copy sent, 1 refused again" in (await desk.post(f"{EVENTS}/redrive{query}")).words
+    assert await desk.bench.bodies(closed) == ["<b>tea</b>"]

@@ -45,10 +45,11 @@ async def test_messages_and_their_copies_are_counted_by_outcome_and_by_worker():
         'messages_unmatched_total{topic="t.fifo"}': 1,
         'copies_total{outcome="delivered",topic="t.fifo"}': 2,
         'copies_total{outcome="dead_lettered",topic="t.fifo"}': 2,
-        'copies_total{outcome="dropped",topic="t.fifo"}': 4,
+        'copies_total{outcome="kept",topic="t.fifo"}': 4,
+        'copies_total{outcome="dropped",topic="t.fifo"}': 0,
     }
     of_workers = samples_of(gathered({"1": text, "2": text}).decode())
-    assert of_workers['cqs_topic_copies_total{outcome="dropped",topic="t.fifo",worker="2"}'] == 4
+    assert of_workers['cqs_topic_copies_total{outcome="kept",topic="t.fifo",worker="2"}'] == 4
 
 
 async def test_topics_without_a_place_are_counted_together_until_one_has_been_idle_for_long():

@@ -62,7 +62,7 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
         context.engine,
         queue,
         _parse_state(request.state),
-        after=_parse_token(request.next_token, is_by_zone),
+        after=parse_token(request.next_token, is_by_zone),
         count_max=peek.COUNT_DEFAULT if request.max_results is None else request.max_results,
         scan_max=peek.SCAN_DEFAULT if request.scan_limit is None else request.scan_limit,
         wanted=wanted,
@@ -183,7 +183,7 @@ def _hide_ms(timeout_s: int | None) -> int:
     return timeout_s * 1_000
 
 
-def _parse_token(token: str | None, is_by_zone: bool) -> int | None:
+def parse_token(token: str | None, is_by_zone: bool = False) -> int | None:
     if not token:
         return None
     address = (int(token, 16) if _CURSOR.fullmatch(token) else None) if is_by_zone else ids.parse(token)

@@ -33,7 +33,10 @@ OWNER_ONLY = ADMINISTRATOR_ONLY | frozenset(
         "ListQueues",
         "ListTenants",
         "ListZones",
+        "PeekKeptCopies",
+        "PurgeKeptCopies",
         "PurgeZone",
+        "RedriveSubscription",
         "RemovePermission",
         "SetQueueAttributes",
         "SetTenant",
@@ -85,6 +88,7 @@ _READING = frozenset(
         "ListTenants",
         "ListTopics",
         "ListZones",
+        "PeekKeptCopies",
         "PeekMessages",
     }
 )

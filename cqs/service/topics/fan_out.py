@@ -2,7 +2,7 @@
 
     queue takes it ──────────────────────────────────────────────► delivered
     queue is gone, or refuses ──► dead-letter queue takes it ────► dead-lettered
-                                  there is none, or it refuses ──► dropped
+                                  there is none, or it refuses ──► kept (`kept`); without room, dropped
     a failure that may pass ─────────────────────────────────────► the publish fails; other queues keep their copies
 
 These are ordinary sends, so a queue may be of any kind. They start together in portions, and so share a commit where
@@ -25,6 +25,7 @@ from cqs.identity import Mode
 from cqs.queue import Queue, name_of_arn
 from cqs.service import send
 from cqs.service.engine import Engine
+from cqs.service.topics import kept
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.registry import CompiledTopic
 from cqs.store.group_commit import JOBS_MAX
@@ -66,10 +67,17 @@ class FanOut:
 
     async def _deliver(self, subscription: Subscription, envelopes: Sequence[Envelope]) -> list[Copy]:
         results = await self._send(subscription.endpoint, subscription, envelopes)
-        return [
+        copies = [
             await self._dead_letter(subscription, envelope, str(result)) if isinstance(result, SqsError) else result
             for envelope, result in zip(envelopes, results, strict=True)
         ]
+        left = [number for number, copy in enumerate(copies) if copy.queue is None]
+        if left:
+            refused = [(envelopes[number].build_input(subscription, None), copies[number].reason) for number in left]
+            stored = await kept.keep(self.engine, self.compiled.topic, subscription, refused)
+            for number, copy in zip(left, stored, strict=True):
+                copies[number] = copy
+        return copies
 
     async def _dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
         if subscription.id not in self.compiled.logged:

@@ -12,8 +12,10 @@ publish, and in return a change counts on all nodes once it is stored, with no a
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 
 from cachetools import LRUCache
@@ -73,6 +75,15 @@ class CompiledTopic:
         return unfiltered, PatternIndex(on_attributes), PatternIndex(on_body)
 
 
+@dataclass(slots=True)
+class KeptCount:
+    """The copies that are kept for a subscription; when they were counted, and a drop was logged (monotonic)."""
+
+    count: int = 0
+    counted_s: float = -math.inf
+    logged_s: float = -math.inf
+
+
 class TopicRegistry:
     """Methods raise what the store raises. Belongs to one event loop."""
 
@@ -85,6 +96,8 @@ class TopicRegistry:
         """By name, while a topic is read or changed; by uid and group, while a FIFO topic's group is published to."""
         self.large_portions = asyncio.Semaphore(LARGE_PORTIONS_MAX)
         """Shared by all publishes; see `fan_out`."""
+        self.kept_counts: LRUCache[int, KeptCount] = LRUCache(CACHED_MAX)
+        """By the storage id of their queue; see `kept`."""
 
     async def find(self, key: TopicName) -> CompiledTopic | None:
         """The topic with every change that was acknowledged before this call."""

@@ -18,6 +18,8 @@ from cqs.store.cassandra.driver.connect import ClusterConnection
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.cassandra.options import Options
+from cqs.store.cassandra.topics import Topics
+from cqs.topic import Topic
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"
 _SYNC = "SELECT value FROM system_views.settings WHERE name = 'commitlog_sync'"
@@ -75,17 +77,21 @@ async def look(options: Options, clock: Clock) -> ProbeResult:
         await link.close()
 
 
-async def read_definitions(options: Options, clock: Clock) -> tuple[list[Queue], Identities, ServerList | None]:
-    """The queues, the identities and the list of cache servers, without opening the store, which would write. Raises
+async def read_definitions(
+    options: Options, clock: Clock
+) -> tuple[list[Queue], Identities, list[Topic], ServerList | None]:
+    """Queues, identities, topics and the list of cache servers, without opening the store, which would write. Raises
     StoreUnavailable."""
     session = Session(options)
     await session.connect()
     try:
         await schema.check(session, options)
         await session.prepare()
+        has_topics = schema.TOPICS in await schema.graces_of(session, options)
         return (
             await Catalog(session, clock).queues(),
             await CassandraIdentities(session).identities(),
+            await Topics(session, options).list_all() if has_topics else [],
             await CassandraCoordination(session, clock).read_server_list(),
         )
     finally:

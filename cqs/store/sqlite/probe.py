@@ -11,10 +11,11 @@ from pathlib import Path
 from cqs.errors import StoreUnavailable
 from cqs.identity import Identities
 from cqs.queue import Queue
-from cqs.store.sqlite import catalog
+from cqs.store.sqlite import catalog, topics
 from cqs.store.sqlite.data_dir import wal_fault
 from cqs.store.sqlite.identity import read_identities
 from cqs.store.sqlite.schema import FILE_NAME, VERSIONS
+from cqs.topic import Topic
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,16 +44,18 @@ def look(folder: Path) -> ProbeResult | None:
         return ProbeResult(path, size, str(error))
 
 
-def read_definitions(folder: Path) -> tuple[list[Queue], Identities]:
-    """The queues and the identities; none if there is no database yet. Raises StoreUnavailable."""
+def read_definitions(folder: Path) -> tuple[list[Queue], Identities, list[Topic]]:
+    """The queues, the identities and the topics; none if there is no database yet. Raises StoreUnavailable."""
     path = folder / FILE_NAME
     if not os.path.exists(path):
-        return [], Identities(version=0)
+        return [], Identities(version=0), []
     try:
         if fault := wal_fault(path):
             raise StoreUnavailable(fault[0])
         with closing(_connect(path)) as connection:
-            return catalog.queues(connection), read_identities(connection)
+            has_topics = connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'topics'").fetchone()
+            found = topics.list_all(connection) if has_topics else []
+            return catalog.queues(connection), read_identities(connection), found
     except (sqlite3.Error, OSError) as error:
         raise StoreUnavailable(f"{path} can't be read: {error}") from error
 

@@ -76,6 +76,7 @@ def list_paths(eye: Eye) -> dict[str, str]:
     message = first_message(eye)
     change = eye.open(f"/t/{ACCOUNT}/events").get_by_role("link", name="Change", exact=True).first
     paths = {"subscription": str(change.get_attribute("href")).removeprefix("/ADMIN")}
+    paths["kept"] = paths["subscription"].replace("/subscription", "/kept")
     for path in filter(None, (*(concrete(one, message) for one in PATHS), *MORE)):
         name = path.split("?")[0].strip("/").replace("/", "-").replace(message, "message").replace(f"q-{ACCOUNT}-", "")
         variant = path.partition("?")[2].replace("=", "-").replace("&", "-")[:40]
@@ -121,7 +122,7 @@ def test_the_two_buttons_of_the_publish_form(eye: Eye, axe: str) -> None:
     page.get_by_label("Message", exact=True).fill("hello")
     for button, region, words in (
         ("Which subscriptions would it reach?", "Matches", "retired"),
-        ("Publish", "Copies", "dropped"),
+        ("Publish", "Copies", "kept"),
     ):
         page.get_by_role("button", name=button, exact=True).click()
         expect(page.get_by_role("region", name=region)).to_contain_text(words)

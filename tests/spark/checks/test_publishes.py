@@ -24,14 +24,16 @@ from tests.spark import streams
 from tests.spark.golden import store_rows
 from tests.unit.journal.publishing import Publishing, arn_of
 from tests.unit.service.dead_letters import bury
+from tests.unit.service.topics.publishing import recover
 
 POOL = {"cqs:pool": "true"}
 KEYED = {"attributes": (Attribute("cqs.key", "String", b"k"),)}
 GAP = Gap(GapKind.MISSING, "n", "i", "p", 12, 1, 2)
 
 
+@mock.patch("cqs.service.topics.kept.COUNT_MAX", 0)
 async def play(run):
-    """Every outcome, and every way in which a queue may have a copy. Returns the first publish with a dropped copy."""
+    """Every way in which a queue may have a copy; none is kept. Returns the first publish with a dropped copy."""
     await run.start()
     for name, tags in (("plain", {}), ("sharded", {"cqs:shards": "4"}), ("pool", POOL), ("dead", {})):
         await run.create(name, tags)
@@ -142,10 +144,43 @@ def test_copies_that_were_not_sent_or_were_lost_in_a_window_are_violations(spark
 )
 def test_missing_events_may_explain_a_copy_without_a_send_and_a_missing_node_does_not(integrity, state):
     totals = Totals(acknowledged=5, found={Kind.NOT_SENT.value: 1}, signs={"silent": 1})
-    counts = {"acknowledged": 6, "unmatched": 0, "duplicate": 0, "delivered": 6, "dead_lettered": 0, "dropped": 0}
+    counts = {
+        "acknowledged": 6,
+        "unmatched": 0,
+        "duplicate": 0,
+        "delivered": 6,
+        "dead_lettered": 0,
+        "kept": 0,
+        "dropped": 0,
+    }
     publishes = Publishes(**counts, topics=[], drops=[], not_sent=[{"detail": "publish p to t", "queue": "q"}])
 
     verdict = decide_verdict(totals, integrity, is_drained=True, publishes=publishes)
 
     assert verdict.state is state
     assert any("not sent (first: publish p to t, for the queue q)" in reason for reason in verdict.reasons)
+
+
+async def keep(run):
+    """One kept copy is sent again and received. Returns the other, as the store has it."""
+    await run.start()
+    for name in ("late", "absent"):
+        await run.subscribe("news", name)
+    absent, late = sorted((await run.publish("news")).copies, key=lambda one: one.subscription.endpoint)
+    await run.create("late")
+    (topic,) = await run.bench.store.list_topics()
+    await recover(run.bench, topic, late.subscription).redrive(None)
+    await run.drain()
+    return [(absent.queue, one) for one in await run.bench.stored(absent.queue)]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("count", "state"), [(1, State.PROVEN), (0, State.VIOLATED)])
+def test_a_kept_copy_is_lost_only_if_the_store_lacks_it(spark, tmp_path, count, state):
+    run = Publishing(tmp_path / "journal")
+    stored = store_rows(spark, asyncio.run(keep(run))[:count])
+    run.journal.finish()
+
+    found = audit(spark, [str(run.folder)], str(tmp_path / "audit"), Rules(has_all_nodes=True, is_drained=True), stored)
+
+    assert (found.verdict.state, found.verdict.lost, found.publishes.kept) == (state, 1 - count, 2)

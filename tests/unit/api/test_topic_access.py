@@ -270,3 +270,61 @@ async def test_call_must_be_signed_for_its_own_service(mode):
         assert code in (await world.send(world.sign("alice", headers=form, body=body, service="sns"))).body
     assert b"MissingAuthenticationToken" in (await world.send(unsigned)).body
     assert await accounts.list_reached() == []
+
+
+async def list_recoveries(accounts, user, subscription, **more):
+    """Tries the actions on refused copies, and returns the first words of those that are allowed."""
+    allowed = []
+    for word, rest in (("Peek", "KeptCopies"), ("Redrive", "Subscription"), ("Purge", "KeptCopies")):
+        reply = await accounts.world.call(user, word + rest, SubscriptionArn=subscription, **more)
+        assert reply.status in (200, 403), reply.body
+        allowed += [word] * (reply.status == 200)
+    return allowed
+
+
+async def test_kept_copies_are_for_the_account_of_their_queue_and_its_policy_guards_them():
+    accounts = await make_accounts()
+    world, subscription = accounts.world, await accounts.subscribe("orders")
+    await accounts.set_topic_policy(state("*", action="*"))
+    assert await accounts.publish() == []
+    assert (
+        b"refuses this topic" in (await world.call("alice", "RedriveSubscription", SubscriptionArn=subscription)).body
+    )
+    (hidden,) = world.bench.engine.registry.of_account("kept")
+    for user in ("alice", "bob"):
+        assert (await world.call(user, "ReceiveMessage", QueueUrl=f"/kept/{hidden.name}")).status == 400
+        assert (
+            await world.call(user, "GetQueueUrl", QueueName=hidden.name, QueueOwnerAWSAccountId="kept")
+        ).status == 400
+
+    denied = ["sqs:ReceiveMessage", "sqs:SendMessage", "sqs:PurgeQueue"]
+    await accounts.set_queue_policy("orders", state(SNS), state({"AWS": OURS}, "Deny", denied))
+    assert await list_recoveries(accounts, "alice", subscription) == []
+    await accounts.set_queue_policy("orders", state("*", action="*"))
+    assert await list_recoveries(accounts, "bob", subscription) == []
+    assert await list_recoveries(accounts, "probe", subscription) == ["Peek"]
+    assert await accounts.list_reached() == []
+    assert await list_recoveries(accounts, "alice", subscription) == ["Peek", "Redrive", "Purge"]
+    assert await accounts.list_reached() == ["orders"]
+
+
+async def test_another_accounts_subscriber_has_its_kept_copies_only_while_it_may_subscribe():
+    accounts = await make_accounts()
+    await accounts.set_topic_policy(state({"AWS": THEIRS}, action="sns:Subscribe"))
+    await accounts.set_queue_policy("bobs", state(SNS))
+    subscription = await accounts.subscribe("bobs")
+
+    assert await list_recoveries(accounts, "alice", subscription) == []
+    assert await list_recoveries(accounts, "bob", subscription) == ["Peek", "Redrive", "Purge"]
+    await accounts.set_topic_policy(state({"AWS": THEIRS}, action="sns:Publish"))
+    assert await list_recoveries(accounts, "bob", subscription) == []
+
+
+@pytest.mark.parametrize("denied", ["sqs:ReceiveMessage", "sqs:DeleteMessage"])
+async def test_sending_dead_letters_again_takes_the_right_to_take_them(denied):
+    accounts = await make_accounts()
+    subscription = await accounts.subscribe("orders", RedrivePolicy=redrive_to("dead"))
+    await accounts.set_queue_policy("orders", state(SNS))
+    await accounts.set_queue_policy("dead", state("*", "Deny", denied))
+
+    assert await list_recoveries(accounts, "alice", subscription, DeadLetters=True) == ["Peek", "Purge"]

@@ -203,7 +203,7 @@ tests:
         values: "0+1x30"
       - series: 'cqs_topic_copies_total{{account="1", topic="often", outcome="dropped", worker="2"}}'
         values: "0+1x30"
-      - series: 'cqs_topic_copies_total{{account="1", topic="new", outcome="dropped"}}'
+      - series: 'cqs_topic_copies_total{{account="1", topic="new", outcome="kept"}}'
         values: "_x25 1x5"
       - series: 'cqs_topic_copies_total{{account="1", topic="mended", outcome="dropped"}}'
         values: "7x30"

@@ -21,7 +21,8 @@ async def run(tmp_path):
     return run
 
 
-async def test_each_matching_subscription_has_an_event_that_names_its_copy(run):
+async def test_each_matching_subscription_has_an_event_that_names_its_copy(run, monkeypatch):
+    monkeypatch.setattr("cqs.service.topics.kept.COUNT_MAX", 0)
     await run.create("dead")
     await run.subscribe("news", "gone", dead_letters="dead")
     await run.subscribe("news", "absent")
@@ -39,6 +40,15 @@ async def test_each_matching_subscription_has_an_event_that_names_its_copy(run):
         ("delivered", "orders", orders.uid, orders.address, "", ""),
         ("dropped", "", 0, publish_id, arn_of("absent"), reason),
     ]
+
+
+async def test_the_event_of_a_kept_copy_names_its_send(run):
+    await run.subscribe("lonely", "absent")
+
+    await run.publish("lonely")
+
+    (line,), (sent,) = run.read("published"), run.read("sent")
+    assert (line.outcome, line.uid, line.address, line.endpoint) == ("kept", sent.uid, sent.address, arn_of("absent"))
 
 
 async def test_publish_without_copies_has_one_event_that_says_why(run):

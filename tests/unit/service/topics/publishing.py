@@ -5,6 +5,7 @@ import json
 from cqs.identity import Caller, Mode
 from cqs.service.topics import publish as publishing
 from cqs.service.topics import subscriptions, topics
+from cqs.service.topics.recovery import Recovery
 from cqs.topic import Notification, TopicName
 from tests.engine import ACCOUNT
 
@@ -56,3 +57,7 @@ async def take_bodies(bench, queue):
         for shard in queue.list_shards():
             await bench.engine.coherence.write_path.delete(shard, [one.message.address for one in found])
     return bodies
+
+
+def recover(bench, topic, subscription):
+    return Recovery(bench.engine, Mode.OPEN, Caller(account=ACCOUNT), lambda *_: None, topic, subscription)

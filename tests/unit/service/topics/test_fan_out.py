@@ -79,7 +79,7 @@ async def test_a_policy_is_parsed_once_however_often_its_topic_is_used_and_chang
     assert parse.call_count == 1
 
 
-async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_dropped(bench, topic):
+async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_kept(bench, topic):
     small, dead = await bench.create("small", message_size_max=1_024), await bench.create("dead")
     await subscribe(bench, topic, "small", dead_letters="dead")
     await subscribe(bench, topic, "gone", dead_letters="dead")
@@ -89,9 +89,9 @@ async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_dropped(ben
     long = "x" * 1_025
     published = await publish(bench, topic, long, "short")
     outcomes = [{copy.subscription.endpoint.split(":")[5]: copy.outcome for copy in one.copies} for one in published]
-    gone = {"gone": Outcome.DEAD_LETTERED, "gone-alone": Outcome.DROPPED, "gone-twice": Outcome.DROPPED}
+    gone = {"gone": Outcome.DEAD_LETTERED, "gone-alone": Outcome.KEPT, "gone-twice": Outcome.KEPT}
     assert outcomes == [
-        gone | {"small": Outcome.DEAD_LETTERED, "gone-to-small": Outcome.DROPPED},
+        gone | {"small": Outcome.DEAD_LETTERED, "gone-to-small": Outcome.KEPT},
         gone | {"small": Outcome.DELIVERED, "gone-to-small": Outcome.DEAD_LETTERED},
     ]
     assert all(bool(copy.reason) == (copy.outcome is not Outcome.DELIVERED) for copy in published[1].copies)
@@ -102,7 +102,7 @@ async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_dropped(ben
 async def test_a_dead_letter_queue_has_to_allow_the_topic_too(bench, topic):
     listeners = [await bench.create("dead"), await listen(bench, topic, "a", dead_letters="dead")]
     (published,) = await publish(bench, topic, "one", mode=Mode.ENFORCED)
-    assert [copy.outcome for copy in published.copies] == [Outcome.DROPPED]
+    assert [copy.outcome for copy in published.copies] == [Outcome.KEPT]
     assert [await bench.stored(queue) for queue in listeners] == [[], []]
 
 

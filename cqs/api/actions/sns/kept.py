@@ -1,0 +1,69 @@
+"""PeekKeptCopies, RedriveSubscription and PurgeKeptCopies. As extensions they are called, and fail, in SQS's way. They
+raise ResourceNotFound, and what `Recovery` raises."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from cqs import ids
+from cqs.api.actions.extensions import parse_token
+from cqs.api.actions.message_attributes import to_wire
+from cqs.api.context import Context
+from cqs.api.shapes import kept as shapes
+from cqs.errors import InvalidParameter, InvalidParameterValue, ResourceNotFound
+from cqs.service.peek import COUNT_DEFAULT
+from cqs.service.topics import rules, topics
+from cqs.service.topics.recovery import Recovery
+
+
+async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesRequest) -> shapes.PeekKeptCopiesResult:
+    recovery = await _find(context, request.subscription_arn)
+    count_max = COUNT_DEFAULT if request.max_results is None else request.max_results
+    page = await recovery.peek(parse_token(request.next_token), count_max)
+    copies = [
+        shapes.KeptCopy(
+            message_id=message.message_id,
+            refused_at=message.sent_ms,
+            reason=reason,
+            body=message.body,
+            message_group_id=message.group or "",
+            message_attributes=to_wire(message.attributes),
+        )
+        for message, reason in page.copies
+    ]
+    return shapes.PeekKeptCopiesResult(
+        kept=page.total, problem=await recovery.find_problem(), copies=copies, next_token=_write_token(page.after)
+    )
+
+
+async def redrive_subscription(
+    context: Context, request: shapes.RedriveSubscriptionRequest
+) -> shapes.RedriveSubscriptionResult:
+    recovery = await _find(context, request.subscription_arn)
+    sent, refusals, after = await recovery.redrive(
+        parse_token(request.next_token), is_dead_letters=request.dead_letters
+    )
+    return shapes.RedriveSubscriptionResult(
+        sent=sent, refused=len(refusals), reason=refusals[0] if refusals else "", next_token=_write_token(after)
+    )
+
+
+async def purge_kept_copies(context: Context, request: shapes.PurgeKeptCopiesRequest) -> None:
+    await (await _find(context, request.subscription_arn)).purge()
+
+
+async def _find(context: Context, arn: str) -> Recovery:
+    try:
+        topic_arn, subscription_id = rules.parse_subscription_arn(arn)
+        topic = await topics.find(context.engine, rules.parse_arn(topic_arn))
+    except InvalidParameter as error:
+        raise InvalidParameterValue.of(arn[:100], "SubscriptionArn", "It is no ARN of a subscription.") from error
+    subscription = topic.find_subscription(subscription_id) if topic else None
+    if topic is None or subscription is None:
+        raise ResourceNotFound("Subscription does not exist.")
+    access, caller = context.access, context.caller
+    return Recovery(context.engine, access.mode, caller, partial(access.authorize, caller), topic, subscription)
+
+
+def _write_token(after: int | None) -> str:
+    return "" if after is None else ids.text_of(after)

@@ -1,0 +1,130 @@
+"""Keeps the copies that neither a subscribed queue nor its dead-letter queue took.
+
+They are messages of an ordinary standard queue, one for each subscription, created at its first refusal. So retention,
+fill, journal and metrics need nothing new, and a node of an older version tends the queue like any other. Its account,
+KEPT_ACCOUNT, is no account id: no caller has it, and no queue URL names it. A copy's reason is an attribute.
+
+No queue knows its bytes, so the limit is a count that falls with the size of the copy that asks for room. The n-th copy
+has at most BYTES_MAX / n, which adds up to about six times BYTES_MAX if the copies get ever smaller.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import structlog
+from msgspec.structs import replace
+
+from cqs import digests
+from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUnavailable
+from cqs.message import Attribute, Message
+from cqs.queue import Queue, QueueName
+from cqs.service import counts, queues
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput, size_of
+from cqs.service.topics import topics
+from cqs.service.topics.registry import KeptCount
+from cqs.topic import KEPT_ACCOUNT, Copy, Outcome, Subscription, Topic, TopicName
+
+DAY_MS = 86_400_000
+RETENTION_MS = 14 * DAY_MS
+COUNT_MAX, BYTES_MAX, COPY_BYTES_MAX = 10_000, 128 << 20, 2 << 20
+RECOUNT_S = 5
+"""For so long a node adds its own copies to the last count, and does not know those of other nodes."""
+LOG_S, CLEAN_UP_S = 60, 600
+REASON, REASON_MAX = "AWS.cqs.reason", 500
+"""No publisher may use a name with this prefix."""
+_log = structlog.get_logger("cqs.topics")
+
+
+def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
+    """The topic's name is in it for those who read metrics."""
+    return QueueName(KEPT_ACCOUNT, f"{topic.name[:40].replace('.', '-')}-{subscription.id}")
+
+
+async def keep(
+    engine: Engine, topic: Topic, subscription: Subscription, refused: Sequence[tuple[MessageInput, str]]
+) -> list[Copy]:
+    """Stores copies, each given with its reason, durably and without the rules of a send, which they may have broken.
+    Those that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
+    key, write_path = name_queue(topic, subscription), engine.coherence.write_path
+    tags = {"account": topic.account, "topic": topic.name, "subscription": subscription.id}
+    async with engine.topics.locks[key]:
+        queue = engine.registry.get(key) or await queues.create(engine, key, {"retention_ms": RETENTION_MS}, tags)
+    held, messages, copies = await estimate(engine, queue), [], []
+    for (given, reason), address in zip(refused, write_path.allocate_addresses(queue, len(refused)), strict=True):
+        size = size_of(given)
+        if size <= COPY_BYTES_MAX and held.count < COUNT_MAX and (held.count + 1) * size <= BYTES_MAX:
+            held.count += 1
+            messages.append(_build_message(given, reason, address, engine.clock.now_ms(), topic.account))
+            copies.append(Copy(subscription, Outcome.KEPT, queue, messages[-1].message_id, reason))
+            continue
+        copies.append(Copy(subscription, Outcome.DROPPED, reason=reason))
+        if engine.clock.monotonic_s() - held.logged_s >= LOG_S:
+            held.logged_s = engine.clock.monotonic_s()
+            _log.error(
+                "notification_dropped", topic=topic.name, queue=subscription.endpoint, kept=held.count, bytes=size
+            )
+    try:
+        if messages:
+            await write_path.append(queue, messages)
+    except CqsError as error:
+        held.count -= len(messages)
+        if isinstance(error, QueueDoesNotExist):
+            raise ServiceUnavailable from error
+        raise
+    return copies
+
+
+async def estimate(engine: Engine, queue: Queue) -> KeptCount:
+    """How many copies a subscription's queue has. Without a cache the last count goes on. Raises StoreUnavailable."""
+    async with engine.topics.locks[queue.key]:
+        held = engine.topics.kept_counts.setdefault(queue.storage_id, KeptCount())
+        if engine.clock.monotonic_s() - held.counted_s >= RECOUNT_S:
+            with suppress(CacheUnavailable):
+                held.count = (await counts.count(engine, queue)).ready
+            held.counted_s = engine.clock.monotonic_s()
+    return held
+
+
+def split_reason(message: Message) -> tuple[Message, str]:
+    """The copy as its queue would have got it, and why that refused it; "" for a message that is no kept copy."""
+    reason = next((one.value.decode() for one in message.attributes if one.name == REASON), "")
+    return replace(message, attributes=tuple(one for one in message.attributes if one.name != REASON)), reason
+
+
+def _build_message(given: MessageInput, reason: str, address: int, now_ms: int, sender_id: str) -> Message:
+    return Message(
+        address=address,
+        body=given.body,
+        md5=given.md5 or digests.raw_of_body(given.body),
+        sent_ms=now_ms,
+        sender_id=sender_id,
+        attributes=(*given.attributes, Attribute(REASON, "String", reason[:REASON_MAX].encode())),
+        trace_header=given.trace_header,
+        group=given.group,
+    )
+
+
+async def run(engine: Engine) -> None:
+    """Runs for ever, and cleans up while this node leads."""
+    while True:
+        await engine.clock.sleep(CLEAN_UP_S)
+        if engine.cluster.leadership.is_held:
+            await clean_up(engine)
+
+
+async def clean_up(engine: Engine) -> None:
+    """Deletes the queues of subscriptions that have ended, and warns of copies in their last day. With several data
+    centres a subscription may only be late here, so its copies are left to expire. Raises no CqsError."""
+    for queue in engine.registry.of_account(KEPT_ACCOUNT):
+        with suppress(CqsError):
+            topic = await topics.find(engine, TopicName(queue.tags.get("account", ""), queue.tags.get("topic", "")))
+            is_ended = topic is None or topic.find_subscription(queue.tags.get("subscription", "")) is None
+            held = await counts.count(engine, queue)
+            if is_ended and (engine.cluster.homes is None or not held.ready):
+                await queues.delete(engine, queue)
+                _log.info("kept_copies_deleted", queue=queue.name, count=held.ready)
+            elif held.oldest_ms and engine.clock.now_ms() - held.oldest_ms > RETENTION_MS - DAY_MS:
+                _log.warning("kept_copies_expiring", queue=queue.name, count=held.ready)

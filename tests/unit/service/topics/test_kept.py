@@ -1,0 +1,150 @@
+"""Refused copies: their bounds, their end, and sending them again."""
+
+import asyncio
+import json
+
+import pytest
+from structlog.testing import capture_logs
+
+from cqs.errors import InvalidParameterValue, StoreUnavailable
+from cqs.message import Attribute
+from cqs.service import queues, revisibility
+from cqs.service.topics import kept, subscriptions, topics
+from cqs.store.sqlite.store import SqliteStore
+from cqs.testing.clock import ManualClock
+from cqs.topic import KEPT_ACCOUNT, Notification
+from tests.engine import make_bench
+from tests.unit.service.topics.publishing import create_topic, publish, recover, subscribe, take_bodies
+
+
+@pytest.fixture
+async def bench():
+    return await make_bench()
+
+
+async def start(bench, suffix="", queue="gone", **options):
+    topic = await create_topic(bench, "news" + suffix)
+    return topic, recover(bench, topic, await subscribe(bench, topic, queue + suffix, **options))
+
+
+async def list_outcomes(bench, topic, *messages):
+    return [one.copies[0].outcome for one in await publish(bench, topic, *messages)]
+
+
+async def test_a_copy_that_breaks_the_rules_of_queues_is_whole_after_a_restart(tmp_path):
+    clock, attributes = ManualClock(), tuple(Attribute(f"a{number:03}", "Binary", b"\xff") for number in range(300))
+    bench = await make_bench(store=SqliteStore(tmp_path, clock), clock=clock)
+    topic, recovery = await start(bench)
+    await publish(bench, topic, Notification(message="a\0\uffff", attributes=attributes, group="g"))
+    await bench.store.close()
+
+    bench = await make_bench(store=SqliteStore(tmp_path, clock), clock=clock)
+    ((message, reason),) = (await recover(bench, topic, recovery.subscription).peek(None, 10)).copies
+    await bench.store.close()
+
+    assert (message.body, message.attributes, message.group) == ("a\0\uffff", attributes, "g")
+    assert "does not exist" in reason
+
+
+@pytest.mark.parametrize("step", ["create", "append"])
+async def test_a_publish_whose_copy_could_not_be_stored_fails_and_takes_no_room(bench, step, monkeypatch):
+    monkeypatch.setattr(kept, "COUNT_MAX", 1)
+    topic, _ = await start(bench)
+    bench.store.fail(step, StoreUnavailable("disk full"))
+
+    with pytest.raises(StoreUnavailable):
+        await publish(bench, topic, "one")
+    assert await list_outcomes(bench, topic, "one") == ["kept"]
+
+
+@pytest.mark.parametrize(
+    ("limit", "value", "count"), [("COUNT_MAX", 3, 3), ("BYTES_MAX", 25, 2), ("COPY_BYTES_MAX", 9, 0)]
+)
+async def test_what_exceeds_a_bound_is_dropped_and_logged(bench, monkeypatch, limit, value, count):
+    monkeypatch.setattr(kept, limit, value)
+    topic, recovery = await start(bench)
+    bench.slow()
+
+    with capture_logs() as logs:
+        outcomes = await asyncio.gather(*[list_outcomes(bench, topic, "x" * 10) for _ in range(6)])
+
+    assert (outcomes.count(["dropped"]), (await recovery.peek(None, 0)).total) == (6 - count, count)
+    assert [one["kept"] for one in logs if one["event"] == "notification_dropped"] == [count]
+    assert await list_outcomes(await bench.restart(), topic, "x" * 10) == ["dropped"]
+
+
+async def test_copies_expire_after_a_warning_and_make_room(bench, monkeypatch):
+    monkeypatch.setattr(kept, "COUNT_MAX", 1)
+    topic, _ = await start(bench)
+    await publish(bench, topic, "old")
+    bench.clock.advance_ms(kept.RETENTION_MS - 1_000)
+    with capture_logs() as logs:
+        await kept.clean_up(bench.engine)
+    bench.clock.advance_ms(kept.DAY_MS)
+    await revisibility.step(bench.engine)
+    await bench.engine.background.drain()
+
+    assert [one["event"] for one in logs] == ["kept_copies_expiring"]
+    assert [one.body for one in await bench.stored((await publish(bench, topic, "new"))[0].copies[0].queue)] == ["new"]
+
+
+async def test_copies_end_with_their_subscription(bench):
+    (topic, first), (_, second) = await start(bench), await start(bench, queue="other")
+    await publish(bench, topic, "one")
+
+    await subscriptions.unsubscribe(bench.engine, topic, first.subscription.id)
+    await kept.clean_up(bench.engine)
+    assert [(await one.peek(None, 0)).total for one in (first, second)] == [0, 1]
+    await topics.delete(bench.engine, topic)
+    await kept.clean_up(bench.engine)
+    assert bench.engine.registry.of_account(KEPT_ACCOUNT) == []
+
+
+@pytest.mark.parametrize("dead_letters", ["", "dead.fifo"])
+@pytest.mark.parametrize("step", ["append", "delete"])
+async def test_a_redrive_that_broke_off_gives_a_fifo_queue_each_copy_once_in_order(bench, step, dead_letters):
+    await bench.create("dead.fifo")
+    topic, recovery = await start(bench, ".fifo", dead_letters=dead_letters)
+    bodies = [str(number) for number in range(25)]
+    for body in bodies:
+        await publish(bench, topic, Notification(message=body, group="g", dedup_id="reused"))
+        bench.clock.advance_ms(400_000)
+    queue = await bench.create("gone.fifo")
+    bench.store.fail(step, StoreUnavailable("disk full"), after=1)
+
+    with pytest.raises(StoreUnavailable):
+        await recovery.redrive(None, is_dead_letters=bool(dead_letters))
+    await recovery.redrive(None, is_dead_letters=bool(dead_letters))
+
+    assert await take_bodies(bench, queue) == bodies
+
+
+async def test_concurrent_redrives_send_once_and_only_what_the_queue_takes(bench):
+    topic, recovery = await start(bench)
+    await publish(bench, topic, "x" * 2_000, "short")
+    queue = await bench.create("gone", message_size_max=1_024)
+    bench.slow()
+
+    await asyncio.gather(recovery.redrive(None), recovery.redrive(None))
+    assert await take_bodies(bench, queue) == ["short"]
+    await queues.change_settings(bench.engine, queue, {"message_size_max": 2_048})
+    await recovery.redrive(None)
+    assert await take_bodies(bench, queue) == ["x" * 2_000]
+
+
+async def test_a_shared_dead_letter_queue_returns_only_the_letters_of_the_subscription(bench):
+    dead = await bench.create("dead", {"cqs:shards": "3"})
+    topic, raw = await start(bench, queue="raw", dead_letters="dead")
+    _, wrapped = await start(bench, queue="wrapped", dead_letters="dead", is_raw=False)
+    await start(bench, queue="third", dead_letters="dead", is_raw=False)
+    await publish(bench, topic, "one")
+    targets = [await bench.create(name) for name in ("raw", "wrapped")]
+
+    for recovery in (wrapped, raw):
+        await recovery.redrive(None, is_dead_letters=True)
+
+    (body,), (envelope,), (_left,) = [await take_bodies(bench, queue) for queue in (*targets, dead)]
+    assert (body, json.loads(envelope)["UnsubscribeURL"][-36:]) == ("one", wrapped.subscription.id)
+    await start(bench, queue="raw-too", dead_letters="dead")
+    with pytest.raises(InvalidParameterValue, match="can't be told apart"):
+        await raw.redrive(None, is_dead_letters=True)
