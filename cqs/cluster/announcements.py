@@ -23,28 +23,35 @@ class Announcements:
     def __init__(self, coordination: Coordination, *, is_standalone: bool = False) -> None:
         self._coordination = coordination
         self._is_standalone = is_standalone
+        self._publishing = 0
         self.outbox: list[Announcement] = []
         self.inbox: list[Announcement] = []
         self.has_missed = False
         """Some announcements are too old to be read, so everything that they could concern must be reloaded."""
 
     async def publish(self, announcement: Announcement) -> None:
-        """Announces now if possible, else at a later heartbeat. Never raises."""
+        """Announces now if possible, else at a later heartbeat. Postponed announcements go first; those of concurrent
+        calls are left to these. Never raises."""
         if self._is_standalone:
             return
         self.outbox.append(announcement)
+        self._publishing += 1
         try:
-            await self.flush()
+            await (self.flush() if len(self.outbox) > self._publishing else self._announce(announcement))
         except CqsError as error:
             _log.warning("announcement_postponed", reason=str(error))
+        finally:
+            self._publishing -= 1
 
     async def flush(self) -> None:
         """Empties the outbox. Raises StoreUnavailable, OutcomeUnknown."""
         while self.outbox:
-            first = self.outbox[0]
-            await self._coordination.announce(first)
-            with contextlib.suppress(ValueError):  # a concurrent flush has removed it
-                self.outbox.remove(first)
+            await self._announce(self.outbox[0])
+
+    async def _announce(self, announcement: Announcement) -> None:
+        await self._coordination.announce(announcement)
+        with contextlib.suppress(ValueError):  # a concurrent flush has removed it
+            self.outbox.remove(announcement)
 
     async def receive(self) -> None:
         """Adds new announcements to the inbox. Raises StoreUnavailable."""
