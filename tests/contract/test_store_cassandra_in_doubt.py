@@ -138,6 +138,94 @@ class TestTakeovers(OnTwoNodes):
         assert certain == [{doubted.address}]
         assert repeat == Claim(doubted.address, doubted.sequence, False)
 
+    async def test_a_late_write_of_a_notice_does_not_fence_off_a_delivered_message(
+        self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker, doubted: Message
+    ) -> None:
+        decide, asked = other.session.decide, []
+
+        async def delay_the_first(writes):
+            asked.append(writes)
+            if len(asked) == 1:
+                raise OutcomeUnknown("late")
+            if len(asked) == 3:  # makes the notice final
+                await in_part(store, queue, doubted)
+                assert await store.takeovers.certain(queue, [doubted.address])
+                assert (await decide(asked[0])).is_applied
+            return await decide(writes)
+
+        other.session.decide = delay_the_first
+
+        assert await other.takeovers.rule(queue, doubted.address, make.address()) is Ruling.UNDECIDED
+        assert await held(store, queue) == [doubted.address]
+
+    async def test_an_append_that_was_fenced_off_is_not_acknowledged_after_its_window(
+        self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
+    ) -> None:
+        append = store.messages.append
+
+        async def pause(storage_id, messages, **options):
+            clock.advance_ms(PENDING_MS)
+            assert await other.takeovers.rule(queue, messages[0].address, make.address()) is Ruling.FENCED
+            clock.advance_ms(YOUNG_MS)
+            await store.claim(queue, [make.wanted("another")], WINDOW_MS)
+            await append(storage_id, messages, **options)
+
+        store.messages.append = pause
+
+        with pytest.raises(OutcomeUnknown):
+            await send(store, queue, make, "d")
+
+    async def test_a_send_that_claims_again_after_it_was_fenced_off_is_not_acknowledged(
+        self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
+    ) -> None:
+        decide, seen, rival = store.session.decide, store.takeovers.seen, make.wanted("d")
+
+        async def lose_answer_and_pause(writes):
+            store.session.decide = decide
+            await decide(writes)
+            clock.advance_ms(PENDING_MS)
+            await other.claim(queue, [rival], WINDOW_MS)
+            raise OutcomeUnknown("unanswered")
+
+        async def see_before_the_rival_gives_up(*arguments):
+            found = await seen(*arguments)
+            await other.release(queue, [rival.address])
+            return found
+
+        store.session.decide, store.takeovers.seen = lose_answer_and_pause, see_before_the_rival_gives_up
+
+        with pytest.raises(StoreUnavailable, match="waited too long"):
+            await send(store, queue, make, "d")
+
+    async def test_a_repeat_in_a_batch_whose_answer_was_lost_waits_for_the_first_message(
+        self, store: CassandraStore, queue: Queue, make: Maker
+    ) -> None:
+        LostAnswers(store).decisions = 1
+        first, repeat = (asyncio.ensure_future(store.claim(queue, [make.wanted("d")], WINDOW_MS)) for _ in range(2))
+
+        await store.release(queue, [(await first)[0].address])
+
+        assert (await repeat)[0].is_new
+
+    async def test_a_claim_can_be_taken_over_by_its_own_node(
+        self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
+    ) -> None:
+        decide, first, repeats = store.session.decide, make.wanted("d"), []
+
+        async def pause(writes):
+            store.session.decide = decide
+            repeats.append(asyncio.ensure_future(store.claim(queue, [make.wanted("d")], WINDOW_MS)))
+            await asyncio.sleep(0)
+            clock.advance_ms(PENDING_MS)
+            return await decide(writes)
+
+        store.session.decide = pause
+        await store.claim(queue, [first], WINDOW_MS)
+        (heir,) = await repeats[0]
+        await store.release(queue, [first.address, heir.address])
+
+        assert (await send(store, queue, make, "d"))[0].is_new
+
     async def test_a_takeover_whose_node_died_before_the_fence_is_finished_by_a_reader(
         self, store: CassandraStore, other: CassandraStore, queue: Queue, make: Maker, doubted: Message
     ) -> None:

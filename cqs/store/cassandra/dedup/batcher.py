@@ -127,6 +127,8 @@ class _Round:
                 else:
                     is_applied, found = await self._session.decide(plan.writes)
             except OutcomeUnknown as error:
+                for call in self._calls:
+                    call.is_in_doubt |= id(call) in plan.answers
                 unknown += not isinstance(error.__cause__, GivenUp)
                 if unknown == UNKNOWN_MAX:
                     raise StoreUnavailable(f"No sequence number could be allocated. {error}") from error

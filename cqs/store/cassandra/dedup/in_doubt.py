@@ -16,6 +16,9 @@ Notices change by conditional writes, so of a reader that takes one down and a t
 The other begins anew. So wherever a node pauses or dies, anybody can go on, and no message is both delivered and
 fenced off. Only a taker that meets the notice of another one waits, for PENDING_MS, lest two hinder each other.
 
+A write without an answer may take effect late. If that could put a notice up again after a reader took it down, its
+taker would make it final and fence off a delivered message. So each write of a notice has a token of its own.
+
 Notices are rows of claims, in a scope that is no group's name. Final ones stay for some minutes, for readers that found
 the message before the fence.
 """
@@ -26,17 +29,18 @@ import asyncio
 import contextlib
 from collections.abc import Sequence
 from enum import Enum
+from itertools import count
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import CqsError
+from cqs.errors import CqsError, OutcomeUnknown
 from cqs.limits import DEDUP_WINDOW_MS
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.cassandra.dedup import rows
 from cqs.store.cassandra.dedup.rows import Found, Id, Take
 from cqs.store.cassandra.driver.connect import REPLICAS
-from cqs.store.cassandra.driver.lwt import decide
+from cqs.store.cassandra.driver.lwt import ATTEMPTS_MAX
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
 from cqs.store.interface import Wanted
@@ -71,6 +75,7 @@ class InDoubtResolver:
         self._session = session
         self._messages = messages
         self._clock = clock
+        self._written = count()
 
     async def seen(self, queue: Queue, addresses: Sequence[int]) -> tuple[set[int], dict[int, Found]]:
         """Those that are confirmed, and those with a notice. In this order: a read confirmation is on a quorum, and no
@@ -86,20 +91,30 @@ class InDoubtResolver:
     async def rule(self, queue: Queue, address: int, by: int) -> Ruling:
         """Decides about a message whose claim is old, or of this process. `by` names the taker: an address of its own.
         UNDECIDED while another one may be at work. Raises StoreUnavailable, OutcomeUnknown: call it again."""
+        for _ in range(ATTEMPTS_MAX - 1):
+            with contextlib.suppress(OutcomeUnknown):
+                return await self._rule_once(queue, address, by)
+        return await self._rule_once(queue, address, by)
+
+    async def _rule_once(self, queue: Queue, address: int, by: int) -> Ruling:
+        """A token is the taker's address with another tail. Takers with equal keys share a notice, which is safe."""
         confirmed, notices = await self.seen(queue, [address])
         notice = notices.get(address)
         if notice is None and confirmed:
             return Ruling.STORED
         if notice is not None and notice.address == FINAL:
             return await self._fence(queue, address)
-        if notice is None or notice.address != by:
+        if notice is not None and ids.key_of(notice.address) == ids.key_of(by):
+            token = notice.address
+        else:
             if notice is not None and self._clock.now_ms() - notice.claimed_ms < PENDING_MS:
                 return Ruling.UNDECIDED
-            if not await self._write(queue, address, by, notice):
+            token = by ^ next(self._written)
+            if not await self._write(queue, address, token, notice):
                 return Ruling.UNDECIDED
         if await self._messages.confirmed(queue.storage_id, [address]):
-            return Ruling.STORED if await self._take_down(queue, address, by) else Ruling.UNDECIDED
-        if not await self._write(queue, address, FINAL, Found(by, 0, 0, 0)):
+            return Ruling.STORED if await self._take_down(queue, address, token) else Ruling.UNDECIDED
+        if not await self._write(queue, address, FINAL, Found(token, 0, 0, 0)):
             return Ruling.UNDECIDED
         return await self._fence(queue, address)
 
@@ -145,13 +160,8 @@ class InDoubtResolver:
     async def _write(self, queue: Queue, address: int, by: int, old: Found | None) -> bool:
         """Puts a notice up, or into the place of `old`. False if that is not there, or not any more."""
         now_ms = self._clock.now_ms()
-
-        async def is_ours() -> bool:
-            notice = (await self._notices(queue, [address])).get(address)
-            return notice is not None and (notice.address, notice.claimed_ms) == (by, now_ms)
-
         notice = Take(Wanted(*_key(address), by), 0, now_ms, old)
-        return (await decide(self._session, [rows.take(queue, notice, now_ms)], is_ours))[0]
+        return (await self._session.decide([rows.take(queue, notice, now_ms)])).is_applied
 
     async def _take_down(self, queue: Queue, address: int, by: int) -> bool:
         return (await self._session.decide([rows.give_up(queue, _key(address), by)])).is_applied

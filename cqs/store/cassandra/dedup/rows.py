@@ -102,12 +102,14 @@ class Refused(Enum):
 
 
 class Call:
-    """The claims one caller requests. `has_waited`: another node held one of them when it last asked."""
+    """The claims one caller requests. `has_waited`: another node held one of them when it last asked. `is_in_doubt`:
+    a write of them had no answer, so other nodes may see them even if the call is refused."""
 
-    __slots__ = ("answer", "has_waited", "queue", "wanted", "window_ms")
+    __slots__ = ("answer", "has_waited", "is_in_doubt", "queue", "wanted", "window_ms")
 
     def __init__(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, *, has_waited: bool = False) -> None:
         self.has_waited = has_waited
+        self.is_in_doubt = False
         self.queue = queue
         self.wanted = wanted
         self.window_ms = window_ms
@@ -138,9 +140,13 @@ class Plan:
         self._now_ms = now_ms
 
     def add(self, call: Call) -> None:
-        """Skips a call that wants an id that another call of the batch takes."""
+        """Skips a call that wants an id that another call of the batch takes, or took in an attempt without an answer.
+        That message is not stored yet, and may never be."""
+        own = {wish.address for wish in call.wanted}
         for wish in call.wanted:
-            if wish.dedup_id and (wish.scope, wish.dedup_id) in self.takes:
+            key = (wish.scope, wish.dedup_id)
+            known = self._taken.get(key)
+            if key in self.takes or (known and known.address not in own and known.address not in self._confirmed):
                 return
         self.answers[id(call)] = [self._claim(call, wish) for wish in call.wanted]
 

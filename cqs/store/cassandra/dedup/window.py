@@ -70,14 +70,22 @@ class Claims:
         self._claimer = ClaimBatcher(session, takeovers, clock)
         self._pending: dict[tuple[int, Id], _Pending] = {}
         self._by_address: dict[int, _Pending] = {}
+        self._appending: set[int] = set()
+        """These stay pending beyond their window, or `end_append` could not tell how late they are."""
 
     def __len__(self) -> int:
         """How many claims of this process are pending."""
         return len(self._by_address)
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        """See `MessageStore.claim`."""
-        polls = 0
+        """See `MessageStore.claim`. A claim is as old as the first write that may have made it:
+
+        node A                                       node B, same id
+        claims: applied, but no answer; pauses       fences A's address, takes over
+        finds B's claim, and waits                   fails, and gives the claim up
+        claims again, with the fenced address: if this claim counted as young, its append would be acknowledged
+        """
+        polls, asked_ms, is_in_doubt = 0, 0, False
         while True:
             blocker = self._blocker(queue.storage_id, wanted)
             if blocker is not None:
@@ -86,8 +94,11 @@ class Claims:
                 else:
                     await blocker.append_ended.wait()
                 continue
-            asked_ms = self._clock.now_ms()
-            answer = await self._claimer.claim(Call(queue, wanted, window_ms, has_waited=polls > 0))
+            if not is_in_doubt:
+                asked_ms = self._clock.now_ms()
+            call = Call(queue, wanted, window_ms, has_waited=polls > 0)
+            answer = await self._claimer.claim(call)
+            is_in_doubt |= call.is_in_doubt
             if answer is Refused.BY_THIS_PROCESS:
                 continue
             if isinstance(answer, Refused):
@@ -110,6 +121,8 @@ class Claims:
 
     def _forget_over(self) -> None:
         while (oldest := next(iter(self._by_address.values()), None)) is not None and self._is_over(oldest):
+            if oldest.address in self._appending:
+                return
             self._forget(oldest)
 
     def _is_over(self, pending: _Pending) -> bool:
@@ -134,6 +147,7 @@ class Claims:
                 raise StoreUnavailable("The message waited too long to be stored. Nothing was written.")
             pending.is_doubtful = False
             pending.append_ended.clear()
+            self._appending.add(address)
             window_ms = max(window_ms, pending.window_ms)
         return (window_ms + CONFIRMED_MARGIN_MS) // 1_000 if window_ms else 0
 
@@ -143,13 +157,14 @@ class Claims:
         oldest_ms = min((pending.claimed_ms for pending in held), default=self._clock.now_ms())
         if self._clock.now_ms() - oldest_ms > PENDING_MS - SKEW_MS_MAX:
             certain = await self._takeovers.certain(held[0].queue, [pending.address for pending in held])
-            if len(certain) < len(held):
-                raise OutcomeUnknown("The message took so long to be stored that its deduplication id was taken over.")
+            if len(certain) < len(held) or any(map(self._is_over, held)):
+                raise OutcomeUnknown("The message took so long to be stored that its claim may have been taken over.")
         for pending in held:
             self._forget(pending)
 
     def doubt(self, addresses: Sequence[int]) -> None:
         """It is unknown whether the messages are stored: the next caller that wants the id asks the store."""
+        self._appending.difference_update(addresses)
         for address in addresses:
             pending = self._by_address.get(address)
             if pending is not None:
@@ -205,7 +220,10 @@ class Claims:
                 raise StoreUnavailable(f"A claim could not be given up. {error}") from error
 
     def _forget(self, pending: _Pending) -> None:
+        self._appending.discard(pending.address)
         if self._by_address.get(pending.address) is pending:
             del self._by_address[pending.address]
+        # Another call of this process may have taken the claim over.
+        if self._pending.get((pending.queue.storage_id, pending.key)) is pending:
             del self._pending[pending.queue.storage_id, pending.key]
         pending.append_ended.set()
