@@ -106,13 +106,18 @@ def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Findi
         yield error(
             part,
             f"keyspace {options.keyspace} is not replicated by data centre ({found.replication.get('class')})",
-            f"ALTER KEYSPACE {options.keyspace} WITH replication = {{'class': 'NetworkTopologyStrategy', 'DC': 3}}",
+            f"ALTER KEYSPACE {options.keyspace} WITH replication = {{'class': 'NetworkTopologyStrategy', 'DC': 3}}"
+            "; then nodetool repair --full",
         )
         return
     nodes = Counter(node.datacenter for node in found.nodes if node.datacenter)
     mine = options.datacenter or next(iter(nodes), "")
     if mine in nodes and mine not in copies:
-        yield error(part, f"keyspace {options.keyspace} has no copies in {mine}", f"ALTER KEYSPACE: add '{mine}': 3")
+        yield error(
+            part,
+            f"keyspace {options.keyspace} has no copies in {mine}",
+            f"ALTER KEYSPACE: add '{mine}': 3; then nodetool rebuild -- OTHER_DC on each of its nodes",
+        )
     for name, count in copies.items():
         yield from _copies(f"{part}, data centre {name}", count, nodes[name], found.nodes)
 
@@ -137,5 +142,5 @@ def _copies(part: str, count: int, nodes: int, known: Sequence[NodeProbe]) -> It
         yield warning(
             part,
             f"{counted(count, 'copy', 'copies')}: {lost}",
-            "three nodes and three copies (ALTER KEYSPACE, nodetool repair)",
+            "three nodes and three copies (ALTER KEYSPACE, then nodetool repair --full before API nodes run)",
         )

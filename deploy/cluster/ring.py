@@ -35,6 +35,7 @@ from deploy.cluster.started import Started
 START_S = 180
 JOIN_S = 120
 STOP_S = 20
+NODETOOL_S = 300
 TIMER_SLACK_NS = 1_000_000
 """Cassandra's idle workers look for work between sleeps of microseconds. Where nodes share cores, that takes over half
 of their CPU, unless the kernel may extend those sleeps."""
@@ -51,7 +52,8 @@ class Tuning:
     default (periodic). `is_brief`: the node runs for minutes only, so the JVM compiles quickly instead of well: a start
     takes a quarter less CPU. `is_started_once`: a node that ends forgets its schema, since changes of it are not
     flushed: without those dozens of fsyncs `cqs schema apply` takes a third of the CPU. `queued_ms_max`: a
-    request that has waited longer for a thread is dropped (`native_transport_timeout`)."""
+    request that has waited longer for a thread is dropped (`native_transport_timeout`). `has_jmx`: the node listens
+    for `nodetool`, on loopback. `settings`: more lines for cassandra.yaml."""
 
     tombstones_max: int = 100_000
     heap_min: str = "512m"
@@ -61,6 +63,8 @@ class Tuning:
     is_brief: bool = False
     is_started_once: bool = False
     queued_ms_max: int = 12_000
+    has_jmx: bool = False
+    settings: tuple[str, ...] = ()
 
     @property
     def java_options(self) -> list[str]:
@@ -88,6 +92,7 @@ class Node:
         self.address = address
         self.port = port
         self.datacenter = datacenter
+        self._jmx_port = 0
         self._process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -100,13 +105,16 @@ class Node:
         """Of a process that ended without being stopped here; negative: by that signal."""
         return None if self._process is None else self._process.poll()
 
-    def launch(self, tuning: Tuning) -> None:
+    def launch(self, tuning: Tuning, *java_options: str) -> None:
         """Starts the process and returns at once. The process ends with the thread that called this."""
         (self.folder / "tmp").mkdir(exist_ok=True)
         conf = self.folder / "conf"
         command = ["java", f"-Xms{tuning.heap_min}", f"-Xmx{tuning.heap_max}"]
         command += (SERVICES / "jvm.options").read_text().split()
-        command += tuning.java_options
+        command += [*tuning.java_options, *java_options]
+        if tuning.has_jmx:
+            (self._jmx_port,) = free_ports(["127.0.0.1"], 1)
+            command.append(f"-Dcassandra.jmx.local.port={self._jmx_port}")
         command += [
             f"-Djava.io.tmpdir={self.folder / 'tmp'}",
             f"-Dcassandra.storagedir={self.folder}",
@@ -137,6 +145,18 @@ class Node:
                 raise CassandraFailed(f"Cassandra on {self.address} ended: {java.advice()}{self.end_of_log()}")
             if time.monotonic() > deadline:
                 raise CassandraFailed(f"Cassandra on {self.address} did not answer in {seconds} s: {self.end_of_log()}")
+
+    def run_nodetool(self, *words: str) -> str:
+        """Returns the command's output. The node needs `Tuning.has_jmx`. Raises CassandraFailed, TimeoutExpired."""
+        command = ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", *(SERVICES / "jvm.options").read_text().split()]
+        command += [f"-Duser.home={self.folder}", f"-Dlogback.configurationFile={SERVICES / 'logback.xml'}"]
+        command += ["-cp", jars.class_path(), "org.apache.cassandra.tools.NodeTool"]
+        command += ["--host", "127.0.0.1", "--port", str(self._jmx_port), *words]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=NODETOOL_S, check=False)
+        if done.returncode:
+            output = done.stdout[-1_500:] + done.stderr[:1_500]
+            raise CassandraFailed(f"nodetool {' '.join(words)} failed on {self.address}: {output}")
+        return done.stdout
 
     def pause(self) -> None:
         os.kill(self.pid, signal.SIGSTOP)
@@ -181,12 +201,10 @@ class Ring(Started):
         self.folder = Path(tempfile.mkdtemp(prefix="run-", dir=CACHE))
         self.tuning = tuning or Tuning()
         addresses = [f"127.0.0.{number}" for number in range(1, len(datacenters) + 1)]
-        self.port, storage_port, ssl_port = free_ports(addresses, 3)
+        self.port, self._storage_port, self._ssl_port = free_ports(addresses, 3)
         self.nodes: list[Node] = []
-        for address, datacenter in zip(addresses, datacenters, strict=True):
-            folder = self.folder / address
-            self._configure(folder, address, datacenter, f"{addresses[0]}:{storage_port}", storage_port, ssl_port)
-            self.nodes.append(Node(folder, address, self.port, datacenter))
+        for datacenter in datacenters:
+            self.add_node(datacenter, is_bootstrapped=False)
 
     @property
     def contact_points(self) -> list[str]:
@@ -227,24 +245,29 @@ class Ring(Started):
             return len(list(cluster.connect().execute("SELECT peer FROM system.peers")))
         return 0
 
-    def _configure(
-        self, folder: Path, address: str, datacenter: str, seeds: str, storage_port: int, ssl_port: int
-    ) -> None:
+    def add_node(self, datacenter: str, *, is_bootstrapped: bool = True) -> Node:
+        """Configures an empty node on the next address, without starting it. `is_bootstrapped`: at its first start it
+        streams its data from the others."""
+        address = f"127.0.0.{len(self.nodes) + 1}"
+        folder = self.folder / address
         conf = folder / "conf"
         conf.mkdir(parents=True)
         text = Template((SERVICES / "cassandra.yaml").read_text()).substitute(
             cluster="cqs",
             folder=folder,
-            seeds=seeds,
+            seeds=f"127.0.0.1:{self._storage_port}",
+            bootstrap=str(is_bootstrapped).lower(),
             address=address,
             port=self.port,
-            storage_port=storage_port,
-            ssl_port=ssl_port,
+            storage_port=self._storage_port,
+            ssl_port=self._ssl_port,
             sync=_SYNC[self.tuning.sync],
             paxos=self.tuning.paxos,
             queued_ms_max=self.tuning.queued_ms_max,
             tombstones_max=self.tuning.tombstones_max,
             tombstones_warn=max(1, self.tuning.tombstones_max // 4),
         )
-        (conf / "cassandra.yaml").write_text(text)
+        (conf / "cassandra.yaml").write_text(text + "".join(f"{line}\n" for line in self.tuning.settings))
         (conf / "cassandra-rackdc.properties").write_text(f"dc={datacenter}\nrack=rack1\n")
+        self.nodes.append(Node(folder, address, self.port, datacenter))
+        return self.nodes[-1]

@@ -13,6 +13,7 @@
 --     tombstones of hours and not of days. A replica that missed a delete and is not repaired within that time brings
 --     the message back (a duplicate, never a loss), so `cqs schema apply --gc-grace` sets it for messages. What comes
 --     back in the other tables with 4 hours has expired or does no harm. Dirty marks: a minute, see there.
+--     A round of `nodetool repair --full --partitioner-range` over all nodes must start every half gc_grace.
 --   * No TimeWindowCompactionStrategy: deletes would land in today's window, and never meet their messages.
 --     UnifiedCompactionStrategy with parameter N is between tiered and leveled: a tombstone meets its message after few
 --     compactions, at a write amplification that a queue can bear.

@@ -188,7 +188,7 @@ async def _check_copies(link: ClusterConnection, options: Options, replicas: dic
         told = ", ".join(f"{name}={count}" for name, count in sorted(copies.items()))
         raise StoreUnavailable(
             f"Keyspace {options.keyspace} exists with a different replication ({told}): change that by ALTER KEYSPACE "
-            "and nodetool repair, or drop it if it is empty."
+            "and nodetool repair --full, or drop it if it is empty."
         )
 
 

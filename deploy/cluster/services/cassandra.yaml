@@ -2,8 +2,7 @@
 cluster_name: $cluster
 num_tokens: 8
 partitioner: org.apache.cassandra.dht.Murmur3Partitioner
-auto_bootstrap: false
-hinted_handoff_enabled: true
+auto_bootstrap: $bootstrap
 hints_directory: $folder/hints
 data_file_directories: [$folder/data]
 commitlog_directory: $folder/commitlog
