@@ -28,6 +28,7 @@ class MemoryServer:
     """A `CacheServer`."""
 
     is_short = False
+    memory_ratio = 0.0
 
     def __init__(self, connector, name):
         self._connector, self._name = connector, name

@@ -37,6 +37,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     """Of the admitted queues, and the rest as one named `_other`; None = another node exports them."""
     watched: dict[d.Metric, float]
     cache_servers: Mapping[str, int] = {}
+    cache_memory: Mapping[str, float] = {}
     topics: Sequence[tuple[TopicName, TopicStats]] = ()
 
 
@@ -60,10 +61,12 @@ class NodeCollector(Collector):
         for metric, value in self._snapshot.watched.items():
             family = CounterMetricFamily if metric.kind is d.Kind.COUNTER else GaugeMetricFamily
             yield family(metric.name, metric.documentation, value=value)
-        servers = GaugeMetricFamily(d.CACHE_SERVERS.name, d.CACHE_SERVERS.documentation, labels=d.CACHE_SERVERS.labels)
-        for state, count in self._snapshot.cache_servers.items():
-            servers.add_metric([state], count)
-        yield servers
+        snapshot = self._snapshot
+        for metric, values in ((d.CACHE_SERVERS, snapshot.cache_servers), (d.CACHE_MEMORY, snapshot.cache_memory)):
+            gauge = GaugeMetricFamily(metric.name, metric.documentation, labels=metric.labels)
+            for label, value in values.items():
+                gauge.add_metric([label], value)
+            yield gauge
         build = GaugeMetricFamily(d.BUILD_INFO.name, d.BUILD_INFO.documentation, labels=d.BUILD_INFO.labels)
         build.add_metric(msgspec.structs.astuple(self._metrics.build), 1)
         yield build

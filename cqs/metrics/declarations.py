@@ -240,6 +240,12 @@ CACHE_SERVERS = _declare(
     "Listed Redis servers of this node's data centre: `in`, or `out` while the others serve their queues.",
     labels=("state",),
 )
+CACHE_MEMORY = _declare(
+    "cqs_cache_memory_ratio",
+    Kind.GAUGE,
+    "Used share of a Redis server's maxmemory, or without one of its machine's memory; 0 while it is not connected.",
+    labels=("server",),
+)
 CACHE_TROUBLE = _declare(
     "cqs_cache_servers_in_trouble",
     Kind.GAUGE,
@@ -277,6 +283,7 @@ WORKERS = _declare("cqs_workers", Kind.GAUGE, "Worker processes. A scrape omits 
 QUEUE_SERIES = _declare(
     "cqs_queue_series", Kind.GAUGE, "Queues with series of their own; the others are counted under _other."
 )
+NODES = _declare("cqs_nodes", Kind.GAUGE, "Live nodes of this data centre, by their heartbeats; each worker is a node.")
 LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader, which exports the cluster-wide metrics.")
 BUILD_INFO = _declare(
     "cqs_build_info",

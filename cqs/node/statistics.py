@@ -261,12 +261,17 @@ async def snapshot(engine: Engine) -> Snapshot:
         d.DIRTY: len(engine.coherence.dirty),
         d.HIT_RATIO: metrics.hit_ratio(now_ms // 1_000),
         d.QUEUE_SERIES: len(metrics.queues),
+        d.NODES: len(engine.cluster.membership.nodes),
         d.LEADER: is_leader,
     }
     values |= metrics.watched()
     reported = {metric: value for metric, value in values.items() if is_leader or metric.scope is d.Scope.NODE}
     servers, topics = _count_cache_servers(engine), metrics.topics.list_all()
-    return Snapshot(now_ms=now_ms, depths=depths, watched=reported, cache_servers=servers, topics=topics)
+    router = engine.cluster.router
+    memory = {name: server.memory_ratio for name, server in router.servers.items()} if router else {}
+    return Snapshot(
+        now_ms=now_ms, depths=depths, watched=reported, cache_servers=servers, cache_memory=memory, topics=topics
+    )
 
 
 def _count_cache_servers(engine: Engine) -> dict[str, int]:

@@ -35,6 +35,10 @@ class FakeRedisServer:
         return not self.is_down
 
     @property
+    def memory_ratio(self) -> float:
+        return 0.0
+
+    @property
     def is_short(self) -> bool:
         return False
 

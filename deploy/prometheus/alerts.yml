@@ -12,6 +12,27 @@ groups:
           summary: "{{ $labels.instance }} is down"
           description: "Prometheus can't scrape the node: it has stopped or hangs, or the network is broken."
           runbook: deploy/prometheus/README.md#cqsdown
+      - alert: CqsNoNodes
+        expr: >-
+          absent(up{job="cqs"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus knows no CQS node"
+          description: "All have left service discovery, so no other alert can fire."
+          runbook: deploy/prometheus/README.md#cqsnonodes
+      # The median ignores the extra nodes of a rolling upgrade.
+      - alert: CqsNodesVanished
+        expr: >-
+          max by (job) (quantile_over_time(0.5, cqs_nodes[2h]) - cqs_nodes) >= 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} nodes have vanished"
+          description: "Fewer nodes send heartbeats than for most of the last two hours."
+          runbook: deploy/prometheus/README.md#cqsnodesvanished
       - alert: CqsStoreErrors
         expr: >-
           sum by (instance, call) (rate(cqs_store_errors_total[5m])) > 0
@@ -62,6 +83,26 @@ groups:
           summary: "{{ $value }} Redis servers are out"
           description: "The others serve their queues, so clients notice nothing. Repair or remove them in working hours."
           runbook: deploy/prometheus/README.md#cqscacheserverout
+      - alert: CqsCacheMemoryHigh
+        expr: >-
+          max by (job, server) (cqs_cache_memory_ratio) >= 0.7
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Redis {{ $labels.server }} is running out of memory"
+          description: "From 75 % of maxmemory, windows shrink and large pools refuse sends with a key."
+          runbook: deploy/prometheus/README.md#cqscachememoryhigh
+      - alert: CqsCacheMemoryFull
+        expr: >-
+          max by (job, server) (cqs_cache_memory_ratio) >= 0.95
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Redis {{ $labels.server }} is nearly full"
+          description: "From 97 % of maxmemory, its FIFO queues refuse sends."
+          runbook: deploy/prometheus/README.md#cqscachememoryfull
       - alert: CqsServedFromStore
         expr: >-
           sum by (instance) (cqs_dirty_shards) > 0 or sum by (instance) (rate(cqs_messages_from_store_total[5m])) > 0

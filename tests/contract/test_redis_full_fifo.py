@@ -9,6 +9,7 @@ import pytest
 import redis
 
 from cqs.errors import ServiceUnavailable
+from cqs.node.statistics import snapshot
 from cqs.service.delete import delete
 from tests.needs import needs
 from tests.nodes import PATIENCE_S, nodes_on
@@ -57,6 +58,7 @@ async def test_it_takes_nothing_while_its_redis_has_hardly_any_room(own: RedisPr
         server = node.server_of(queue).link
         await server.report()
 
+        assert list((await snapshot(node.engine)).cache_memory.values()) == [pytest.approx(0.99, abs=0.02)]
         with pytest.raises(ServiceUnavailable, match="is full"):
             await node.send(queue, "one")
         await node.send(standard, "one")
@@ -65,6 +67,7 @@ async def test_it_takes_nothing_while_its_redis_has_hardly_any_room(own: RedisPr
         await server.report()
         await node.send(queue, "two")
 
+        assert 0 < server.memory_ratio < 0.5
         assert [delivery.message.body for delivery in await node.receive(queue)] == ["two"]
 
 
@@ -84,3 +87,4 @@ async def test_it_takes_messages_when_the_redis_that_was_full_is_gone(own: Redis
         await node.send(queue, "one")
 
         assert not server.is_short
+        assert server.memory_ratio == 0

@@ -158,6 +158,8 @@ def test_server_is_added_taken_out_and_removed(cluster: Cluster) -> None:
     row = next(line for line in cluster.run("redis", "list").stdout.splitlines() if line.startswith(first))
     assert all(node.name in row for node in cluster.nodes)
     until(lambda: 'cqs_cache_servers{state="out"} 1.0' in cluster.scrape())
+    assert f'cqs_cache_memory_ratio{{server="{first}"}} 0.0\n' in cluster.scrape()
+    assert "cqs_nodes 2.0" in cluster.scrape()
 
     assert [one["Name"] for one in cluster.ask("redis", "remove", first)] == [spare]
     assert "removed from the cluster's list" in cluster.examine(first)

@@ -124,6 +124,7 @@ class CacheLink:
     """A `CacheServer`, and also its cache and its wake-ups. Wake-ups are broadcast."""
 
     is_short = False
+    memory_ratio = 0.0
 
     def __init__(self, host: CacheHost, node: str) -> None:
         self.node, self._host, self._network = node, host, host.network

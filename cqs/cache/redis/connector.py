@@ -102,6 +102,10 @@ class RedisCacheServer:
         return self.link.is_reached
 
     @property
+    def memory_ratio(self) -> float:
+        return self.link.memory_ratio
+
+    @property
     def is_short(self) -> bool:
         return self.link.is_short
 

@@ -97,6 +97,7 @@ class RedisServer:
         self._look_s = look_s
         self._looks: asyncio.Task[None] | None = None
         self._full, self._is_short = "", False
+        self._memory_ratio = 0.0
         self._losses = 0
         self._warnings: list[str] = []
 
@@ -111,6 +112,10 @@ class RedisServer:
     @property
     def _is_elsewhere(self) -> bool:
         return self.required not in ("", self.process)
+
+    @property
+    def memory_ratio(self) -> float:
+        return self._memory_ratio if self.link.is_connected else 0.0
 
     @property
     def is_short(self) -> bool:
@@ -232,6 +237,8 @@ class RedisServer:
         self._memory_max, self._new_entries = int(require_field(fields, "maxmemory")), 0
         self._content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self._memory_max) or self._budget_bytes)
         self._full, self._is_short = why_full(fields), is_short(fields)
+        limit = self._memory_max or int(fields.get("total_system_memory", 0))
+        self._memory_ratio = self._used_bytes / limit if limit else 0.0
 
     async def _check_process(self, send: Send, run_id: str) -> None:
         """Gives the connection up if other nodes reach another process by this name, and voids what this node has put

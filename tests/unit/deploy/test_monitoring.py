@@ -37,7 +37,7 @@ ADDED = {"instance", "job", "le"}
 _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NOT_METRICS = {
     "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
-    "by", "on", "and", "or", "unless",
+    "absent", "quantile_over_time", "by", "on", "and", "or", "unless",
 }  # fmt: skip
 
 
@@ -130,7 +130,7 @@ def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     guide = (PROMETHEUS / "README.md").read_text()
     names = [name for name, _ in alerts()]
 
-    assert len(names) == text.count("- alert:") == 21
+    assert len(names) == text.count("- alert:") == 25
     assert text.count("severity: critical") + text.count("severity: warning") == len(names)
     for name in names:
         assert f"### {name}\n" in guide
@@ -144,6 +144,8 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - series: 'up{{job="cqs"}}'
+        values: "1x30"
       - series: 'cqs_dirty_shards{{instance="a", job="cqs", worker="1"}}'
         values: "1x20"
       - series: 'cqs_dirty_shards{{instance="a", job="cqs", worker="2"}}'
@@ -174,6 +176,8 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - series: 'up{{job="cqs"}}'
+        values: "1x30"
       - series: 'cqs_shards_at_cap{{instance="a", account="1", queue="capped"}}'
         values: "1x20"
       - series: 'cqs_shards_at_cap{{instance="b", account="1", queue="capped"}}'
@@ -199,6 +203,8 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - series: 'up{{job="cqs"}}'
+        values: "1x30"
       - series: 'cqs_topic_copies_total{{account="1", topic="often", outcome="dropped", worker="1"}}'
         values: "0+1x30"
       - series: 'cqs_topic_copies_total{{account="1", topic="often", outcome="dropped", worker="2"}}'
@@ -218,9 +224,39 @@ tests:
 """
 
 
+_OF_NODES_AND_MEMORY = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {{series: 'up{{job="cqs"}}', values: "1x60 stale"}}
+      - {{series: 'cqs_nodes{{job="shrunk", instance="a"}}', values: "3x60 2x20"}}
+      - {{series: 'cqs_nodes{{job="shrunk", instance="b"}}', values: "3x60 2x20"}}
+      - {{series: 'cqs_nodes{{job="upgraded"}}', values: "3x50 4x9 3x20"}}
+      - {{series: 'cqs_nodes{{job="restarting"}}', values: "3x75 2x5"}}
+      - {{series: 'cqs_cache_memory_ratio{{server="roomy"}}', values: "0.55x80"}}
+      - {{series: 'cqs_cache_memory_ratio{{server="tight", instance="a"}}', values: "0.75x80"}}
+      - {{series: 'cqs_cache_memory_ratio{{server="tight", instance="b"}}', values: "0.75x80"}}
+      - {{series: 'cqs_cache_memory_ratio{{server="full"}}', values: "0.5x77 0.97x3"}}
+    promql_expr_test:
+      - expr: count by (alertname, job, server) (ALERTS{{alertstate="firing"}})
+        eval_time: 80m
+        exp_samples:
+          - {{labels: '{{alertname="CqsNoNodes", job="cqs"}}', value: 1}}
+          - {{labels: '{{alertname="CqsNodesVanished", job="shrunk"}}', value: 1}}
+          - {{labels: '{{alertname="CqsCacheMemoryHigh", server="tight"}}', value: 1}}
+          - {{labels: '{{alertname="CqsCacheMemoryFull", server="full"}}', value: 1}}
+"""
+
+
 @pytest.mark.extended
 @needs("promtool")
-@pytest.mark.parametrize("script", [_OF_TWO_WORKERS, _OF_SHARDS, _OF_TOPICS], ids=["workers", "shards", "topics"])
+@pytest.mark.parametrize(
+    "script",
+    [_OF_TWO_WORKERS, _OF_SHARDS, _OF_TOPICS, _OF_NODES_AND_MEMORY],
+    ids=["workers", "shards", "topics", "nodes"],
+)
 def test_a_lasting_trouble_raises_one_alert_however_many_report_it(tmp_path: Path, script: str) -> None:
     tests = tmp_path / "tests.yml"
     tests.write_text(script.format(rules=PROMETHEUS / "alerts.yml"))
