@@ -1,4 +1,4 @@
-"""The manual names commands, settings, metrics and log events that exist, and every command."""
+"""The manual names commands, settings, metrics, log events and tests that exist, and every command."""
 
 from __future__ import annotations
 
@@ -62,6 +62,14 @@ def test_metrics_exist() -> None:
 
     assert named
     assert named <= {metric.name for metric in ALL}
+
+
+def test_the_tests_of_the_guarantees_exist() -> None:
+    named = set(re.findall(r"`(test_\w+)`", (ROOT / "docs" / "guarantees.md").read_text()))
+    code = "".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
+
+    assert len(named) > 15
+    assert named - set(re.findall(r"def (test_\w+)\(", code)) == set()
 
 
 def test_events_of_the_log_are_logged() -> None:
