@@ -67,16 +67,21 @@ def is_deleted(queue: Queue, changes: Sequence[QueueChange]) -> bool:
 
 def list_orphans(present: Queue | None, changes: Sequence[QueueChange]) -> list[tuple[Queue, int]]:
     """The shards that a data centre may have sent to and that nobody reads now, oldest first. With each comes the first
-    address that no purge or deletion of its queue has removed."""
+    address that no purge or deletion has removed."""
     ends = [one for one in changes if one.is_destructive]
     seen = {shard.storage_id for shard in present.list_shards()} if present else set[int]()
     orphans = []
     for queue in [queue for one in sorted(changes, key=lambda one: one.at_ms) for queue in one.queues]:
-        ends_ms = [one.at_ms + SKEW_MS for one in ends if one.queues[0].uid == queue.uid]
+        ends_ms = [one.at_ms + SKEW_MS for one in ends if _has_emptied(one, queue)]
         start = ids.pack(max(ends_ms, default=queue.created_ms - 2 * AHEAD_MS_MAX) << ids.COUNTER_BITS, 0)
         orphans += [(shard, start) for shard in queue.list_shards() if shard.storage_id not in seen]
         seen.update(shard.storage_id for shard in queue.list_shards())
     return orphans
+
+
+def _has_emptied(end: QueueChange, queue: Queue) -> bool:
+    """What all data centres knew of holds for the name. One that was alone could mean only its own queue."""
+    return end.queues[0].uid == queue.uid or (end.is_shared and queue.created_ms + SKEW_MS < end.at_ms)
 
 
 def _sort_edits(changes: Sequence[QueueChange], uid: int) -> list[tuple[Queue, Queue]]:

@@ -227,3 +227,21 @@ def test_a_node_serves_a_queue_again_that_it_took_for_gone_while_only_the_other_
         await sides.heal()
 
         assert await near.send("a") == sorted(await near.drain())
+
+
+def test_a_purge_after_the_partition_also_removes_the_messages_that_were_still_to_be_moved():
+    sides = Sides("orders")
+
+    @sides.play
+    async def _(near, far):
+        await sides.part()
+        await near.create()
+        await near.send("a")
+        await far.create()
+        await asyncio.sleep(5)
+        sides.world.keyspace.join()
+        await far.purge()
+        later = await far.send("b")
+        await sides.heal()
+
+        assert sorted(await far.drain()) == later
