@@ -27,6 +27,8 @@ from cqs.queue import Queue
 from cqs.receipt import Receipt
 
 CALLS_MAX = 50_000
+ADDRESSES_MAX = 200_000
+"""Of all calls in the ring; one import or expiry has hundreds."""
 HISTORY_EVENTS_MAX = 16
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
@@ -69,7 +71,8 @@ class RecentEvents(NullListener):
 
     def __init__(self, clock: Clock, calls_max: int = CALLS_MAX) -> None:
         self._clock = clock
-        self._ring: deque[_Call] = deque(maxlen=calls_max)
+        self._ring: deque[_Call] = deque()
+        self._calls_max, self._address_count = calls_max, 0
         self._receivers: OrderedDict[int, dict[str, tuple[int, int, int]]] = OrderedDict()
         """By queue and receiver: the other fields of `Receiver`."""
 
@@ -86,7 +89,7 @@ class RecentEvents(NullListener):
         first = received[0]
         addresses = tuple([one.address for one in received])
         until_ms = 0 if first.is_pop else first.hidden_until_ms
-        self._ring.append(_Call(first.received_ms, name, queue.uid, addresses, receiver_id, until_ms))
+        self._append(_Call(first.received_ms, name, queue.uid, addresses, receiver_id, until_ms))
         self._count(queue.uid, receiver_id, len(received))
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
@@ -141,7 +144,13 @@ class RecentEvents(NullListener):
         until_ms: int = 0,
         other: str = "",
     ) -> None:
-        self._ring.append(_Call(self._clock.now_ms(), name, queue.uid, addresses, who, until_ms, other))
+        self._append(_Call(self._clock.now_ms(), name, queue.uid, addresses, who, until_ms, other))
+
+    def _append(self, call: _Call) -> None:
+        self._ring.append(call)
+        self._address_count += len(call.addresses)
+        while self._address_count > ADDRESSES_MAX or len(self._ring) > self._calls_max:
+            self._address_count -= len(self._ring.popleft().addresses)
 
     def _count(self, uid: int, receiver_id: str, count: int) -> None:
         of_queue = self._receivers.get(uid)
