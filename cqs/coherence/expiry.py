@@ -178,7 +178,8 @@ class Expiry:
         if queue is None or not (expired := await self._filter_expired(queue, addresses)):
             return True
         if queue.settings.redrive is None or not self.is_dead_lettering(queue):
-            await self.delete(queue, expired)
+            if await self._is_agreed(queue):
+                await self.delete(queue, expired)
             return True
         await self.registry_sync.load_by_arn(target_arn := queue.settings.redrive.target_arn)
         if target := self.registry.dead_letter_queue(queue):
@@ -188,6 +189,17 @@ class Expiry:
             now_ms, believed_ms = self.guard.read_ms()
             self._held[queue.storage_id] = self._build_hold(queue, now_ms - believed_ms)
         return True
+
+    async def _is_agreed(self, queue: Queue) -> bool:
+        """Whether no other data centre may have given the queue a longer retention, or the tag. If one may, the sweep
+        finds the messages again."""
+        if (store := self.cluster.global_store) is None:
+            return True
+        try:
+            is_reconciled = all(change.is_shared for change in await store.list_changes(queue.key))
+            return is_reconciled and await store.find(queue.key) == queue.with_shard(0)
+        except CqsError:
+            return False
 
     async def _filter_expired(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
         """The address shows a message's age, but a moved message may be older, so messages with recent addresses are

@@ -245,3 +245,19 @@ def test_a_purge_after_the_partition_also_removes_the_messages_that_were_still_t
         await sides.heal()
 
         assert sorted(await far.drain()) == later
+
+
+def test_a_retention_that_one_side_raised_keeps_messages_that_the_other_found_too_old():
+    sides = Sides("orders")
+
+    @sides.play
+    async def _(near, far):
+        await far.create(retention_ms=60_000)
+        sent = await far.send("a")
+        await sides.part()
+        await near.call(queues.change_settings, {"retention_ms": 3_600_000})
+        await far.tag()
+        await asyncio.sleep(90)
+        await sides.heal()
+
+        assert sorted(await far.drain()) == sent
