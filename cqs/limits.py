@@ -67,3 +67,5 @@ ATTRIBUTE_NAME = re.compile(r"(?!(?i:aws\.|amazon\.))(?!\.)(?!.*\.\.)[\w.-]{1,25
 ATTRIBUTE_TYPE = re.compile("(String|Number|Binary)(\\.[\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]+)?")
 BAD_CHARACTER = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 """Characters not allowed in bodies and attribute text (XML 1.0)."""
+REQUIRE_LEASE = "cqs.require-lease"
+"""A receive that names this message attribute fails on a queue with single delivery."""

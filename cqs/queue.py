@@ -160,7 +160,7 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def dead_letters_expired(self) -> bool:
         """Whether it asks that expired messages be moved. Read from the tag, which older versions keep."""
-        return self.settings.redrive is not None and self.tags.get(EXPIRED_TAG) == DEAD_LETTER
+        return self.tags.get(EXPIRED_TAG) == DEAD_LETTER
 
     @property
     def arn(self) -> str:

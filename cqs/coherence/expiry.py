@@ -177,11 +177,12 @@ class Expiry:
         queue = self.registry.of_storage(known.storage_id)
         if queue is None or not (expired := await self._filter_expired(queue, addresses)):
             return True
-        if queue.settings.redrive is None or not self.is_dead_lettering(queue):
+        if not self.is_dead_lettering(queue):
             if await self._is_agreed(queue):
                 await self.delete(queue, expired)
             return True
-        await self.registry_sync.load_by_arn(target_arn := queue.settings.redrive.target_arn)
+        target_arn = queue.settings.redrive.target_arn if queue.settings.redrive else "no RedrivePolicy"
+        await self.registry_sync.load_by_arn(target_arn)
         if target := self.registry.dead_letter_queue(queue):
             return await self._move_alone(queue, target, expired)
         if queue.storage_id not in self._held:

@@ -171,9 +171,12 @@ class ReadPath:
         shard, now_ms = shard_of(queue), self.clock.now_ms()
         leases = self.fallback_leases.get_active(shard, now_ms)
         is_suspect = self.marks.is_suspect(shard)
-        if not (leases or is_suspect):
+        may_be_purged = self.cluster.homes is not None and self.registry_sync.is_stale(queue.key)
+        if not (leases or is_suspect or may_be_purged):
             return taken
         try:
+            if may_be_purged and not await self.registry_sync.is_current(queue):
+                return []
             gone, stored = await self._read_truth(queue, taken) if is_suspect else (set[int](), {})
             outrun = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
             leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -28,7 +28,7 @@ from cqs.commands.import_queues import warn
 from cqs.commands.pools import read_own_limits
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
-from cqs.commands.topic_calls import describe_topic, is_without_topics, list_topics
+from cqs.commands.topic_calls import describe_topic, is_without_topics, list_subscriptions, list_topics
 from cqs.errors import CqsError
 from cqs.util import files, system
 from cqs.util.plural import counted
@@ -48,6 +48,8 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
     urls = [client.queue_url(queue) for queue in queues] or client.list_queues()
     described = _describe_all(client, urls)
     topics = [] if queues else _describe_topics(client)
+    for topic in () if no_messages else topics:
+        _warn_of_kept_copies(client, topic)
     count = 0
     with _writing(path) as file, showing_progress() as show:
 
@@ -83,6 +85,15 @@ def _describe_topics(client: Client) -> list[TopicLine]:
         warn(f"no topics are exported: {error}")
         return []
     return [describe_topic(client, arn) for arn in arns.values()]
+
+
+def _warn_of_kept_copies(client: Client, topic: TopicLine) -> None:
+    for queue, subscription in list_subscriptions(client, topic.arn).items():
+        with suppress(CallFailed):  # An older server, or another account's queue.
+            if kept := client.call("PeekKeptCopies", SubscriptionArn=subscription, MaxResults=0).get("Kept"):
+                warn(
+                    f"{counted(kept, 'message')} that {queue} refused: not exported; see `cqs topic kept {topic.name}`"
+                )
 
 
 def _describe_all(client: Client, urls: Sequence[str]) -> dict[str, QueueLine]:

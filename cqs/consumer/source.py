@@ -18,7 +18,7 @@ from cqs.client import AsyncClient, CallFailed
 from cqs.consumer import traces
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location, open_pool
-from cqs.limits import BAD_CHARACTER
+from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 
 REASON_LENGTH_MAX = 1_000
 CHANGES_MAX = 100
@@ -82,7 +82,7 @@ class Source:
                 WaitTimeSeconds=wait_s,
                 VisibilityTimeout=self._lease_s,
                 MessageSystemAttributeNames=("ApproximateReceiveCount", "MessageGroupId"),
-                MessageAttributeNames=traces.ATTRIBUTES,
+                MessageAttributeNames=(*traces.ATTRIBUTES, REQUIRE_LEASE),
             )
         except CallFailed as error:
             if error.is_not_found:

@@ -16,8 +16,9 @@ from enum import StrEnum
 
 import msgspec
 
-from cqs import ids
+from cqs import ids, limits
 from cqs.cache.interface import State
+from cqs.coherence.dead_letters import REASON
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,
@@ -92,6 +93,8 @@ def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits) -
     group = message.group if edits.group is None else edits.group
     own_id = f"resent-{engine.rng.getrandbits(_DEDUP_BITS):016x}" if is_fifo else None
     kept = message.attributes
+    if len(kept) > limits.ATTRIBUTES_MAX or message.size > target.settings.message_size_max:
+        kept = tuple(one for one in kept if one.name != REASON)
     if target.pool is not None:  # with the original's key the copy would be a repeat, and with its time not hastened
         dropped = {pool_rules.KEY, *([] if edits.delay_ms is None else [pool_rules.DELIVER_AT])}
         kept = tuple(one for one in kept if one.name not in dropped)

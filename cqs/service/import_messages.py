@@ -24,6 +24,8 @@ from cqs.service.message_rules import MessageInput
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
 
+REASON_BYTES_MAX = 4_000
+
 
 class Imported(msgspec.Struct, frozen=True, kw_only=True):
     """A message and its past; 0 and None = it has none."""
@@ -37,9 +39,11 @@ class Imported(msgspec.Struct, frozen=True, kw_only=True):
 
 def check(given: MessageInput, settings: Settings) -> None:
     """As `message_rules.check`, without the rules that a queue may have got after it took the message."""
-    own = tuple(one for one in given.attributes if one.name != REASON)
-    is_too_many = len(given.attributes) == limits.ATTRIBUTES_MAX + 1  # a dead letter's reason is added to any
-    message_rules.check(msgspec.structs.replace(given, attributes=own) if is_too_many else given, _relax(settings))
+    added = [one for one in given.attributes if one.name == REASON and len(one.value) <= REASON_BYTES_MAX][:1]
+    for reason in added:  # A dead letter gets it even if it has no room left.
+        message_rules.check_attribute(reason)
+    own = tuple(one for one in given.attributes if one not in added)
+    message_rules.check(msgspec.structs.replace(given, attributes=own), _relax(settings))
 
 
 def check_time(queue: Queue, visible_ms: int, now_ms: int) -> None:

@@ -18,6 +18,7 @@ from cqs import limits
 from cqs.cache.interface import Received, TakeRequest
 from cqs.coherence import pop_path
 from cqs.coherence.read_path import FromStore
+from cqs.errors import UnsupportedOperation
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import POPPED, Receipt
@@ -47,6 +48,8 @@ class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
     """As on a queue with single delivery: the messages are deleted; `visibility_ms` and `attempt_id` have no effect."""
     permit: Permit | None = None
     """For the memory of the messages; None = no limit. The caller gives it empty, and releases it."""
+    needs_lease: bool = False
+    """Raises UnsupportedOperation rather than pop."""
 
 
 class Delivery(msgspec.Struct, frozen=True, gc=False):
@@ -94,6 +97,8 @@ def poll(
     )
     poll_shard: _PollShard = _poll_shard
     if request.is_pop or queue.is_single_delivery:
+        if request.needs_lease:
+            raise UnsupportedOperation(f"{queue.name} has single delivery, but this receive requires a lease.")
         engine.coherence.pop_path.check_possible()
         take = msgspec.structs.replace(take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="")
         poll_shard = partial(_pop_shard, is_wanted)

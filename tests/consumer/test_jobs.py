@@ -7,6 +7,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
+from unittest.mock import Mock
 
 import pytest
 from opentelemetry import trace
@@ -15,6 +16,8 @@ from structlog.testing import capture_logs
 
 from cqs.client import CallFailed
 from cqs.consumer import App, NotAPool, PermanentError, Snooze, get_current_job
+from cqs.consumer.pools import locate
+from cqs.consumer.source import Source
 from tests.consumer.helpers import count_messages, read_reasons, receive, until
 
 pytestmark = pytest.mark.slow
@@ -274,6 +277,18 @@ async def test_a_worker_refuses_a_pool_with_single_delivery_and_takes_no_job(app
 
     with pytest.raises(NotAPool, match="has single delivery, but a worker needs leases"):
         await app.run_until_idle()
+    assert count_messages(client) == (1, 0, 0)
+
+
+async def test_a_running_worker_takes_no_job_once_its_pool_has_single_delivery(app, client, note):
+    source = Source(locate("jobs", client.endpoint), 30, Mock(), is_retrying=False)
+    async with source.client:
+        assert await source.receive(1, 0) == []
+        client.call("TagQueue", QueueUrl=client.queue_url("jobs"), Tags={"cqs:delivery": "single"})
+        await note.enqueue("a")
+
+        with pytest.raises(CallFailed, match="requires a lease"):
+            await source.receive(1, 0)
     assert count_messages(client) == (1, 0, 0)
 
 

@@ -111,15 +111,8 @@ def find_returned(history: History) -> Iterator[Violation]:
         send = sends.get(one.message_id)
         for purge in history.purges if send is not None else ():
             is_purged = purge.queue == one.queue and send.ended < purge.began and purge.ended < one.taken
-            if is_purged and not _may_miss_purge(history, one, purge):
+            if is_purged and not _is_parted(history, purge.began, one.ended):
                 yield Violation(one.ended, "returned after a purge", (one.body,))
-
-
-def _may_miss_purge(history: History, delivery: Delivery, purge: Call) -> bool:
-    """Another data centre goes on delivering until it has read the announcement."""
-    is_elsewhere = purge.datacenter not in ("", delivery.datacenter)
-    is_late = is_elsewhere and _meets_fault(history, delivery.taken, delivery.taken, delivery.node)
-    return is_late or _is_parted(history, purge.began, delivery.ended)
 
 
 def find_early(history: History) -> Iterator[Violation]:

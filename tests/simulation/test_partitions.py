@@ -261,3 +261,17 @@ def test_a_retention_that_one_side_raised_keeps_messages_that_the_other_found_to
         await sides.heal()
 
         assert sorted(await far.drain()) == sent
+
+
+def test_a_home_that_can_not_read_announcements_delivers_nothing_that_the_other_side_has_purged():
+    sides = Sides("orders")
+
+    @sides.play
+    async def _(near, far):
+        await near.create()
+        await near.send("a")
+        await asyncio.sleep(20)
+        sides.world.network.cuts.append((near.node.name, "read_announcements"))
+        await far.purge()
+
+        assert await near.drain() == []

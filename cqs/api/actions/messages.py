@@ -27,6 +27,7 @@ from cqs.api.shapes.messages import (
     SendMessageResult,
 )
 from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
+from cqs.limits import REQUIRE_LEASE
 from cqs.message import Message as StoredMessage
 from cqs.message import format_sequence
 from cqs.queue import Queue
@@ -85,6 +86,7 @@ async def receive_message(
         receiver_id=context.caller.sender_id,
         account=context.caller.account,
         is_pop=is_pop,
+        needs_lease=REQUIRE_LEASE in (request.message_attribute_names or ()),
         permit=context.permit,
     )
     deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)

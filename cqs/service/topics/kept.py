@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from hashlib import sha256
 
 import structlog
 from msgspec.structs import replace
@@ -39,8 +40,9 @@ _log = structlog.get_logger("cqs.topics")
 
 
 def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
-    """The topic's name is in it for those who read metrics."""
-    return QueueName(KEPT_ACCOUNT, f"{topic.name[:40].replace('.', '-')}-{subscription.id}")
+    """The same for a later subscription of that queue. The topic's name is in it for those who read metrics."""
+    pair = ":".join([topic.account, topic.name, *subscription.endpoint.split(":")[-2:]])
+    return QueueName(KEPT_ACCOUNT, f"{topic.name[:40].replace('.', '-')}-{sha256(pair.encode()).hexdigest()[:32]}")
 
 
 async def keep(
@@ -49,7 +51,7 @@ async def keep(
     """Stores copies, each given with its reason, durably and without the rules of a send, which they may have broken.
     Those that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
     key, write_path = name_queue(topic, subscription), engine.coherence.write_path
-    tags = {"account": topic.account, "topic": topic.name, "subscription": subscription.id}
+    tags = {"account": topic.account, "topic": topic.name}
     async with engine.topics.locks[key]:
         queue = engine.registry.get(key) or await queues.create(engine, key, {"retention_ms": RETENTION_MS}, tags)
     held, messages, copies = await estimate(engine, queue), [], []
@@ -116,15 +118,14 @@ async def run(engine: Engine) -> None:
 
 
 async def clean_up(engine: Engine) -> None:
-    """Deletes the queues of subscriptions that have ended, and warns of copies in their last day. With several data
-    centres a subscription may only be late here, so its copies are left to expire. Raises no CqsError."""
+    """Deletes the empty queues of subscriptions that have ended, and warns of copies in their last day. Raises no
+    CqsError."""
     for queue in engine.registry.of_account(KEPT_ACCOUNT):
         with suppress(CqsError):
             topic = await topics.find(engine, TopicName(queue.tags.get("account", ""), queue.tags.get("topic", "")))
-            is_ended = topic is None or topic.find_subscription(queue.tags.get("subscription", "")) is None
+            is_ended = topic is None or all(name_queue(topic, one) != queue.key for one in topic.subscriptions)
             held = await counts.count(engine, queue)
-            if is_ended and (engine.cluster.homes is None or not held.ready):
+            if is_ended and not held.ready:
                 await queues.delete(engine, queue)
-                _log.info("kept_copies_deleted", queue=queue.name, count=held.ready)
             elif held.oldest_ms and engine.clock.now_ms() - held.oldest_ms > RETENTION_MS - DAY_MS:
                 _log.warning("kept_copies_expiring", queue=queue.name, count=held.ready)

@@ -4,8 +4,8 @@ The storage id is recorded first, so that another start can continue where a kil
 partitions any more, and their messages would end by TTL anyway: this frees the space days earlier, at one tombstone per
 row.
 
-The tombstones cover only what was sent until `late_ms` after the purge or deletion. With several data centres that is
-0: one that is cut off goes on sending to the storage id, and those messages are moved when they meet again.
+The tombstones cover everything up to LATE_MS from now. With several data centres they cover only what was sent before
+the purge or deletion: one that is cut off goes on sending to the storage id, and those messages are moved later.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class GarbageCollector:
         self._messages = messages
         self._clock = clock
         self._rows = rows
-        self.late_ms = LATE_MS
+        self.has_remote_senders = False
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def sweep(self, storage_id: int, *, is_queue_gone: bool = False) -> None:
@@ -81,7 +81,7 @@ class GarbageCollector:
         task.add_done_callback(self._tasks.discard)
 
     async def _delete(self, storage_id: int, since_ms: int, is_queue_gone: bool) -> None:
-        stamp = (since_ms + self.late_ms) * 1_000
+        stamp = (since_ms if self.has_remote_senders else self._clock.now_ms() + LATE_MS) * 1_000
         try:
             for row in range(self._rows):
                 await self._messages.drop(storage_id, row, stamp)

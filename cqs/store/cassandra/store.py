@@ -83,8 +83,7 @@ class CassandraStore:
             await self.session.prepare()
             self._secret = await schema.secret(self.session, self._options)
             self.datacenters = await schema.datacenters(self.session, self._options)
-            if len(self.datacenters) > 1:
-                self._sweeping.late_ms = 0
+            self._sweeping.has_remote_senders = len(self.datacenters) > 1
             with suppress(StoreUnavailable):  # The next start does it, or the TTL.
                 await self._sweeping.adopt(self._catalog.storage_ids)
         except BaseException:

@@ -6,8 +6,9 @@ import pytest
 
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist, StoreUnavailable
 from cqs.queue import Redrive
-from cqs.service import leases, queues, revisibility, tags
+from cqs.service import by_id, import_messages, leases, queues, revisibility, tags
 from cqs.service.engine import Tuning
+from cqs.service.message_rules import MessageInput
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE
 from tests.cluster import Town
@@ -210,3 +211,29 @@ async def test_the_tag_has_one_value_and_means_nothing_to_a_strict_server():
     await advance(strict)
 
     assert await list_stored(strict, queue, dead) == [[], []]
+
+
+async def test_expired_messages_wait_for_a_redrive_policy():
+    bench = await make_bench()
+    queue, dead = await bench.create("jobs", TAG, retention_ms=MINUTE_MS), await bench.create("dead")
+    await bench.send(queue, "one")
+    await advance(bench)
+
+    await queues.change_settings(bench.engine, queue, {"redrive": Redrive(dead.arn, 5)})
+    await bench.engine.coherence.expiry.check()
+    await advance(bench, 0)
+
+    assert await bench.bodies(dead) == ["one"]
+
+
+async def test_the_dead_letter_of_a_message_of_the_largest_size_can_be_imported_and_sent_again():
+    bench = await make_bench()
+    queue, dead = await create_pair(bench)
+    await bench.send(queue, "x" * 2**20)
+    await advance(bench)
+    (letter,) = await bench.stored(dead)
+
+    import_messages.check(MessageInput(letter.body, letter.attributes), dead.settings)
+    await by_id.resend(bench.engine, dead, queue, letter.message_id, by_id.Edits(), "")
+
+    assert list(map(len, await bench.bodies(queue))) == [2**20]

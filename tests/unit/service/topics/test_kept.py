@@ -88,13 +88,15 @@ async def test_copies_expire_after_a_warning_and_make_room(bench, monkeypatch):
     assert [one.body for one in await bench.stored((await publish(bench, topic, "new"))[0].copies[0].queue)] == ["new"]
 
 
-async def test_copies_end_with_their_subscription(bench):
-    (topic, first), (_, second) = await start(bench), await start(bench, queue="other")
+async def test_copies_wait_for_the_next_subscription_of_their_queue_and_only_an_empty_holder_is_deleted(bench):
+    topic, first = await start(bench)
     await publish(bench, topic, "one")
 
     await subscriptions.unsubscribe(bench.engine, topic, first.subscription.id)
     await kept.clean_up(bench.engine)
-    assert [(await one.peek(None, 0)).total for one in (first, second)] == [0, 1]
+    (_, again), (_, other) = await start(bench), await start(bench, queue="other")
+    assert [(await one.peek(None, 0)).total for one in (again, other)] == [1, 0]
+    await again.purge()
     await topics.delete(bench.engine, topic)
     await kept.clean_up(bench.engine)
     assert bench.engine.registry.of_account(KEPT_ACCOUNT) == []
