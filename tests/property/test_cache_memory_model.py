@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from cqs.cache.interface import Entry, Received, State, TakeRequest, Ticket
+from cqs.cache.interface import REVEALED_MAX, Entry, Received, State, TakeRequest, Ticket
 from cqs.cache.memory.cache import MemoryCache
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
@@ -120,6 +120,8 @@ class CacheMachine(RuleBasedStateMachine):
             assert {one.received_ms for one in taken.received} == {repeated.received_ms}
             return
         if self.is_fifo:
+            limit = REVEALED_MAX if self.model.in_state(State.DELAYED) else 0
+            assert self.model.reveal(now_ms, limit, now_ms) == (taken.revealed, [])
             self.model.check_turns(taken, request, now_ms)
         elif self.tenants:
             self.model.check_some(taken, request, now_ms)
