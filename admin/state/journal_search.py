@@ -16,6 +16,7 @@ from cqs.errors import ServiceUnavailable
 from cqs.events import Line
 from cqs.journal.files import JournalFile, find_files
 from cqs.journal.reader import decode_events
+from cqs.topic import KEPT_ACCOUNT
 
 EVENTS_MAX = 200
 WAITING_MAX = 4
@@ -89,9 +90,14 @@ def _matching(file: JournalFile, address: str, account: str, budget: _Budget) ->
                 if needle in raw:
                     with contextlib.suppress(msgspec.DecodeError):
                         lines = decode_events(raw)
-                        yield from (one for one in lines if one.account == account and address in _named(one))
+                        yield from (one for one in lines if _get_owner(one) == account and address in _named(one))
     except (OSError, EOFError, zlib.error):
         return
+
+
+def _get_owner(line: Line) -> str:
+    """The publish of a kept copy belongs to the account in its topic's ARN."""
+    return line.topic.split(":")[4] if line.account == KEPT_ACCOUNT and line.topic else line.account
 
 
 def _named(line: Line) -> tuple[str, ...]:

@@ -57,6 +57,8 @@ class DeadLetters:
         if reason is not None:
             others = [one for one in attributes if one.name != REASON]
             attributes = (*others, Attribute(REASON, "String", (reason or "none given").encode()))
+        left_ms = message.visible_ms - self.clock.now_ms()  # Of a message that expired before its delay ended.
+        keeps_delay = not (is_fifo or last.receive_count) and 0 < left_ms < target.settings.retention_ms / 2
         dead = replace(
             message,
             attributes=attributes,
@@ -64,7 +66,7 @@ class DeadLetters:
             address=self.addresses.next(self.store.rows),
             moved_id=message.message_id,
             source_arn=queue.arn,
-            visible_ms=0,
+            visible_ms=message.visible_ms if keeps_delay else 0,
             sent_ms=self.clock.now_ms() if is_fifo or self.expiry.is_dead_lettering(queue) else message.sent_ms,
             dedup_id=message.message_id if is_fifo else message.dedup_id,
             earlier_receives=message.earlier_receives + last.receive_count,

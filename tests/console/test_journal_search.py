@@ -152,7 +152,10 @@ async def test_a_publish_is_found_by_its_id_and_by_that_of_a_copy(tmp_path: Path
     delivered = f"orders on api-1, delivered: publish {published.message_id} to {arn_of('news', 'sns')}"
     assert delivered in of_copy.words
     assert delivered in of_publish.words
-    assert f"kept: publish {published.message_id}, not taken by {arn_of('absent')}: " in of_publish.words
+    assert (
+        f"kept: publish {published.message_id} to {arn_of('news', 'sns')}, not taken by {arn_of('absent')}: "
+        in of_publish.words
+    )
 
 
 async def test_the_journal_is_searched_once_at_a_time_and_few_wait(

@@ -6,7 +6,7 @@ import pytest
 
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist, StoreUnavailable
 from cqs.queue import Redrive
-from cqs.service import by_id, import_messages, leases, queues, revisibility, tags
+from cqs.service import by_id, import_messages, leases, queues, revisibility, send, tags
 from cqs.service.engine import Tuning
 from cqs.service.message_rules import MessageInput
 from cqs.sharding.shard import shard_of
@@ -237,3 +237,14 @@ async def test_the_dead_letter_of_a_message_of_the_largest_size_can_be_imported_
     await by_id.resend(bench.engine, dead, queue, letter.message_id, by_id.Edits(), "")
 
     assert list(map(len, await bench.bodies(queue))) == [2**20]
+
+
+@pytest.mark.parametrize(("delay_s", "is_delayed"), [(70, True), (900, False)])
+async def test_an_expired_message_keeps_its_delay_unless_it_might_expire_again_in_it(delay_s, is_delayed):
+    bench = await make_bench()
+    queue, dead = await create_pair(bench)
+    await send.send(bench.engine, queue, MessageInput("one", delay_ms=delay_s * 1_000), "")
+    bench.clock.advance_ms(MINUTE_MS)
+    await advance(bench := await bench.restart(), 0)
+
+    assert [bool(one.visible_ms) for one in await bench.stored(dead)] == [is_delayed]
