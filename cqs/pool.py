@@ -18,6 +18,7 @@ from hashlib import blake2b
 import msgspec
 
 PRIORITY_DEFAULT, PRIORITY_MAX = 5, 9
+KEY_LENGTH_MAX = 256
 WEIGHT_MAX = 100
 _DIGEST_MAX = 1 << 59
 

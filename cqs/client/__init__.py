@@ -10,12 +10,21 @@
 
 from typing import TYPE_CHECKING
 
+from cqs.api.shapes.batches import SendMessageBatchRequestEntry
 from cqs.api.shapes.messages import Message, MessageAttributeValue
 from cqs.client.blocking import Client
 from cqs.client.errors import CallFailed
 from cqs.client.signer import Keys
 
-__all__ = ["AsyncClient", "CallFailed", "Client", "Keys", "Message", "MessageAttributeValue"]
+__all__ = [
+    "AsyncClient",
+    "CallFailed",
+    "Client",
+    "Keys",
+    "Message",
+    "MessageAttributeValue",
+    "SendMessageBatchRequestEntry",
+]
 
 if TYPE_CHECKING:
     from cqs.client.asynchronous import AsyncClient

@@ -37,7 +37,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _POOL_ENTRIES_MAX = 100
-_SEND = BatchAction("SendMessageBatch", BatchResult[batches.SendMessageBatchResultEntry], BATCH_ENTRIES_MAX, CALLS_MAX)
+_SEND = BatchAction("SendMessageBatch", BatchResult[pools.SentEntry], BATCH_ENTRIES_MAX, CALLS_MAX)
 _SEND_IN_ORDER = BatchAction(_SEND.name, _SEND.result, BATCH_ENTRIES_MAX, 1)
 _DELETE = BatchAction(
     "DeleteMessageBatch", BatchResult[batches.DeleteMessageBatchResultEntry], BATCH_ENTRIES_MAX, CALLS_MAX
@@ -82,7 +82,7 @@ class Actions(BatchCaller):
         message_system_attributes: Mapping[str, MessageAttributeValue] | None = None,
         message_group_id: str | None = None,
         message_deduplication_id: str | None = None,
-    ) -> batches.SendMessageBatchResultEntry:
+    ) -> pools.SentEntry:
         """Gathered. Messages reach a FIFO queue in the order of the calls."""
         members = {
             "MessageBody": message_body or "",

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+import time
+from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Self, TypeVar, Unpack, cast
 
 from cqs.client.actions import Actions
@@ -48,6 +49,10 @@ class AsyncClient(Actions):
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    async def _limit_time(self, deadline_s: float, call: Callable[[], Awaitable[T]]) -> T:
+        async with asyncio.timeout(deadline_s - time.monotonic()):
+            return await call()
 
     def _start_refresh(self) -> None:
         loop, last = asyncio.get_running_loop(), self._refreshing

@@ -101,7 +101,7 @@ class BatchCaller(Caller):
         finally:
             if unanswered := [entry for entry in batch if not entry.outcome.done()]:
                 error = CallFailed(f"{backlog.action.name} ended without a result for this entry")
-                error.is_in_doubt = True
+                error.is_in_doubt = error.is_transient = True
                 _fail(unanswered, error)
 
     async def _call_batch(self, backlog: Backlog, batch: list[Entry]) -> None:

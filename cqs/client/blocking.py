@@ -4,11 +4,13 @@ suspending them, so it needs no event loop. Only a refresh of the cluster's node
 from __future__ import annotations
 
 import functools
+import math
 import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine
+from contextvars import ContextVar
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast
 
 from cqs.client.actions import Actions
@@ -16,6 +18,7 @@ from cqs.client.batching import Backlog, BatchAction, Entry
 from cqs.client.options import Options, Settings
 from cqs.client.wire import (
     IDLE_S_MAX,
+    TIMEOUT_S,
     Response,
     build_failure,
     build_request,
@@ -24,11 +27,13 @@ from cqs.client.wire import (
 )
 
 _READ_BYTES = 65_536
+_DEADLINE_S = ContextVar("deadline_s", default=math.inf)
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def _finish(call: Coroutine[Any, Any, T]) -> T:
+def finish(call: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that awaits only a blocking client's actions."""
     try:
         call.send(None)
     except StopIteration as stop:
@@ -36,10 +41,22 @@ def _finish(call: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking call was suspended")
 
 
+def get_actions(client: Client) -> Actions:
+    """The client's methods as coroutines for `finish`, for code that serves both clients. Not valid after a fork."""
+    return client._get_actions()
+
+
+def _shorten(wait_s: float) -> float:
+    """To the caller's deadline. Raises TimeoutError if that has passed."""
+    if (left_s := _DEADLINE_S.get() - time.monotonic()) <= 0:
+        raise TimeoutError
+    return min(wait_s, left_s)
+
+
 def _block(method: Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Client, P], T]:
     @functools.wraps(method)
     def run(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _finish(method(self._get_actions(), *args, **kwargs))
+        return finish(method(self._get_actions(), *args, **kwargs))
 
     return run
 
@@ -151,7 +168,7 @@ class _BlockingActions(Actions):
                 return connection
             connection.close()
         try:
-            connection = socket.create_connection((route.host, route.port), route.connect_s)
+            connection = socket.create_connection((route.host, route.port), _shorten(route.connect_s))
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return route.tls.wrap_socket(connection, server_hostname=route.host) if route.tls else connection
         except OSError as error:
@@ -169,7 +186,7 @@ class _BlockingActions(Actions):
     def _start_refresh(self) -> None:
         def run() -> None:
             try:
-                _finish(self._refresh())
+                finish(self._refresh())
             finally:
                 self._refreshing.release()
 
@@ -180,12 +197,19 @@ class _BlockingActions(Actions):
                 self._refreshing.release()
 
     async def _sleep(self, seconds: float) -> None:
-        time.sleep(seconds)  # noqa: ASYNC251
+        time.sleep(_shorten(seconds))  # noqa: ASYNC251
+
+    async def _limit_time(self, deadline_s: float, call: Callable[[], Awaitable[T]]) -> T:
+        before = _DEADLINE_S.set(deadline_s)
+        try:
+            return await call()
+        finally:
+            _DEADLINE_S.reset(before)
 
     async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
         idle, connection, response = self._idle.setdefault(route.endpoint, []), self.connect(route), Response()
         try:
-            connection.settimeout(timeout_s)
+            connection.settimeout(_shorten(timeout_s))
             connection.sendall(request)
             while not response.is_complete:
                 response.feed(connection.recv(_READ_BYTES))
@@ -230,7 +254,7 @@ class _BlockingActions(Actions):
                 if backlog.needs_call and (batch := backlog.take()):
                     backlog.calls += 1
                     return batch
-                self._call_ended.wait()
+                self._call_ended.wait(_shorten(TIMEOUT_S))
         return []
 
 

@@ -12,8 +12,9 @@ So the client never makes two messages of one send: unlike AWS's SDKs, it leaves
 from __future__ import annotations
 
 import random
+import time
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, TypeVar
 
 from cqs.api.shapes.cluster import DescribeClusterResult
@@ -21,7 +22,7 @@ from cqs.client import sns
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
 from cqs.client.routing import Routes
-from cqs.client.wire import TIMEOUT_S, Response, build_request, decode_result
+from cqs.client.wire import TIMEOUT_S, Response, build_failure, build_request, decode_result
 
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
 _REPEATABLE = (
@@ -56,6 +57,10 @@ class Caller(ABC):
 
     @abstractmethod
     async def _sleep(self, seconds: float) -> None: ...
+
+    @abstractmethod
+    async def _limit_time(self, deadline_s: float, call: Callable[[], Awaitable[T]]) -> T:
+        """Raises TimeoutError or CallFailed when `time.monotonic` reaches the deadline."""
 
     @abstractmethod
     def _start_refresh(self) -> None:
@@ -121,3 +126,22 @@ class Caller(ABC):
         """Leaves no connection open, since it may outlast `close`."""
         request = build_request(route, "DescribeCluster", b"{}", "Connection: close\r\n")
         return decode_result(route, await self._exchange(route, request, _DESCRIBE_S), DescribeClusterResult)
+
+
+async def call_until(caller: Caller, deadline_s: float, call: Callable[[], Awaitable[T]], may_repeat: bool) -> T:
+    """Runs `call`, which uses `caller`, until `time.monotonic` reaches the deadline. With `may_repeat`, it is run again
+    after each transient failure. Raises CallFailed, which is in doubt if any run was."""
+    failure = build_failure(caller._settings, TimeoutError(), was_sent=False)
+    while time.monotonic() < deadline_s:
+        try:
+            return await caller._limit_time(deadline_s, call)
+        except TimeoutError:
+            failure.is_in_doubt = True
+            break
+        except CallFailed as error:
+            error.is_in_doubt |= failure.is_in_doubt
+            if not (may_repeat and error.is_transient):
+                raise
+            failure = error
+        await caller._sleep(random.uniform(0, _BACKOFF_S_FIRST))
+    raise failure

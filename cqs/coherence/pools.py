@@ -16,7 +16,7 @@ between a reservation and its append, both messages may be stored.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -60,9 +60,12 @@ class Pools:
     write_path: WritePath
     idle: IdleQueues
 
-    async def append(self, queue: Queue, messages: Sequence[Message]) -> list[Message | None]:
+    async def append(
+        self, queue: Queue, messages: Sequence[Message], successors: Collection[int] = ()
+    ) -> list[Message | None]:
         """Appends those whose key is free, or that have none. Returns for each the stored message that stands for it:
-        itself, the one that has its key, or None if that one's send is still under way."""
+        itself, the one that has its key, or None if that one's send is still under way. The messages whose
+        addresses are `successors` take their key from one that has been received."""
         keyed = [one for one in messages if unpack_digest(one.sequence)]
         fresh = [one for one in messages if not unpack_digest(one.sequence)]
         results = {one.address: one for one in fresh}
@@ -70,15 +73,22 @@ class Pools:
         owners = await self._append_owners(queue, keyed, [0] * len(keyed), fresh)
         while keyed:
             with after_a_write("Some of the messages may have been stored."):
-                results |= await self._find_originals(queue, keyed, owners)
+                found = await self._find_originals(queue, keyed, owners)
+                following = await self._find_following(queue, found, successors)
+                results |= {address: first for address, first in found.items() if address not in following}
                 waiting = [(one, owner) for one, owner in zip(keyed, owners, strict=True) if one.address not in results]
                 if not waiting or self.clock.monotonic_s() >= deadline_s:
                     break
-                await self.clock.sleep(PAUSE_S)
+                if not following:
+                    await self.clock.sleep(PAUSE_S)
                 oldest_ms = self.clock.now_ms() - ABANDONED_MS
                 keyed = [one for one, _ in waiting]
-                abandoned = [owner if ids.ms_of(owner) <= oldest_ms else 0 for _, owner in waiting]
-                owners = await self._append_owners(queue, keyed, abandoned, [])
+                replaced = [
+                    owner if one.address in following or ids.ms_of(owner) <= oldest_ms else 0 for one, owner in waiting
+                ]
+                owners = await self._append_owners(queue, keyed, replaced, [])
+        if repeated := [first.address for address, first in results.items() if first.address != address]:
+            self.listener.deduplicated(queue, repeated)
         return [results.get(one.address) for one in messages]
 
     async def _append_owners(
@@ -108,10 +118,18 @@ class Pools:
         if earlier:
             await self.write_path.complete_originals(queue, [one.address for one in earlier])
             stored |= {one.address: one for one in earlier}
-        found = {one.address: stored[owner] for one, owner in zip(keyed, owners, strict=True) if owner in stored}
-        if repeated := [first.address for address, first in found.items() if first.address != address]:
-            self.listener.deduplicated(queue, repeated)
-        return found
+        return {one.address: stored[owner] for one, owner in zip(keyed, owners, strict=True) if owner in stored}
+
+    async def _find_following(
+        self, queue: Queue, originals: dict[int, Message], successors: Collection[int]
+    ) -> set[int]:
+        """The successors whose original may have been received: a job too many is better than one too few."""
+        owners = {one: first.address for one, first in originals.items() if one in successors and first.address != one}
+        if owners:
+            with contextlib.suppress(CacheUnavailable):
+                entries = await self.cache.lookup(shard_of(queue), list(owners.values()))
+                return {one for one, entry in zip(owners, entries, strict=True) if entry is None or entry.receive_count}
+        return set(owners)
 
     async def reserve_keys(self, queue: Queue, claims: Sequence[KeyClaim], *, is_acting: bool = True) -> list[int]:
         """As the cache's, once that is ready. Unless `is_acting`, the queue's home stays where it is."""

@@ -11,8 +11,18 @@
 """
 
 from cqs.consumer.app import App
-from cqs.consumer.job import Job, PermanentError, Snooze, get_current_job
+from cqs.consumer.job import DuplicateJob, Job, PermanentError, PreparedJob, Snooze, get_current_job
 from cqs.consumer.pools import NotAPool
 from cqs.consumer.task import Task
 
-__all__ = ["App", "Job", "NotAPool", "PermanentError", "Snooze", "Task", "get_current_job"]
+__all__ = [
+    "App",
+    "DuplicateJob",
+    "Job",
+    "NotAPool",
+    "PermanentError",
+    "PreparedJob",
+    "Snooze",
+    "Task",
+    "get_current_job",
+]

@@ -2,27 +2,54 @@
 
 from __future__ import annotations
 
+import inspect
+import math
 from collections import Counter
-from collections.abc import Callable, Sequence
-from typing import Any, overload
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from datetime import UTC, tzinfo
+from typing import Any, Literal, TypeVar, overload
 
 from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
 from cqs.consumer.handler import Handler
+from cqs.consumer.hooks import Hooks, Outbox, Service
+from cqs.consumer.job import Job, PreparedJob
+from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import locate
-from cqs.consumer.producer import Producer, block_on
+from cqs.consumer.producer import TIMEOUT_S, Action, Producer
+from cqs.consumer.schedule import Schedule
 from cqs.consumer.task import P, R, Task
+from cqs.errors import CqsError
+
+_Hook = TypeVar("_Hook", bound=Callable[[], object])
+_AroundEnqueue = TypeVar("_AroundEnqueue", bound=Callable[[PreparedJob], Iterator[None]])
+_AroundRun = TypeVar("_AroundRun", bound=Callable[[Job], Iterator[None] | AsyncIterator[None]])
 
 
 class App:
     """`pool` is a name or a URL. Nothing is connected before the first use, so the endpoint and keys may come into the
-    environment later, as in tests. Raises ConfigError for a pool that can't be one."""
+    environment later, as in tests. An enqueue or a cancel fails after `enqueue_timeout` seconds. With an `outbox`, jobs
+    can be enqueued in the application's transactions. Raises ConfigError for a pool that can't be one."""
 
-    def __init__(self, pool: str = "jobs", *, endpoint: str | None = None) -> None:
+    def __init__(
+        self,
+        pool: str = "jobs",
+        *,
+        endpoint: str | None = None,
+        enqueue_timeout: float = TIMEOUT_S,
+        outbox: Outbox | None = None,
+    ) -> None:
         locate(pool, endpoint)
+        if not 0 < enqueue_timeout < math.inf:
+            raise ValueError(f"enqueue_timeout is {enqueue_timeout!r}; expected more than 0 seconds")
         self._pool = pool
-        self._endpoint = endpoint
-        self._producer = Producer(endpoint)
+        self._producer = Producer(endpoint, enqueue_timeout)
         self._handlers: dict[str, Handler] = {}
+        self._scheduler = Scheduler(self._handlers, self._producer)
+        self.handlers: Mapping[str, Handler] = self._handlers
+        self.hooks = Hooks(outbox=outbox)
+        if outbox is not None:
+            outbox.install(self)
 
     @overload
     def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
@@ -34,12 +61,17 @@ class App:
         *,
         name: str | None = ...,
         pool: str | None = ...,
-        retries: int = ...,
+        retries: int | None = ...,
         inline_retries: int = ...,
         backoff: float = ...,
         max_backoff: float = ...,
         timeout: float | None = ...,
         concurrency: int | None = ...,
+        expires: float | None = ...,
+        key_scope: Literal["zone", "task"] = ...,
+        key_until: Literal["finished", "started"] = ...,
+        cron: str | None = ...,
+        timezone: str | tzinfo = ...,
     ) -> Callable[[Callable[P, R]], Task[P, R]]: ...
 
     def task(
@@ -49,18 +81,29 @@ class App:
         *,
         name: str | None = None,
         pool: str | None = None,
-        retries: int = 5,
+        retries: int | None = 5,
         inline_retries: int = 0,
         backoff: float = 2,
         max_backoff: float = 3_600,
         timeout: float | None = None,
         concurrency: int | None = None,
+        expires: float | None = None,
+        key_scope: Literal["zone", "task"] = "zone",
+        key_until: Literal["finished", "started"] = "finished",
+        cron: str | None = None,
+        timezone: str | tzinfo = UTC,
     ) -> Any:
         """Makes a task of a function. An async one runs on the worker's event loop, any other in a thread.
 
         An attempt calls the function, and after an exception again at once, up to `inline_retries` times; all within
         `timeout` seconds. A failed attempt is repeated up to `retries` times, after about `backoff` seconds, doubled
         each time up to `max_backoff`. One worker process runs at most `concurrency` jobs of this task at once.
+        `retries=None` sets no limit. No attempt starts later than `expires` seconds after the job was due.
+
+        A key is shared by all tasks of a zone, unless `key_scope` is "task". An enqueue is a duplicate of a job with
+        its key that has not finished or, if `key_until` says so, has not started.
+
+        With a `cron` expression, workers make one job of each of its ticks in `timezone`.
         """
 
         def register(function: Callable[P, R]) -> Task[P, R]:
@@ -74,31 +117,79 @@ class App:
                 max_backoff,
                 timeout,
                 concurrency,
+                expires,
+                key_scope,
+                key_until,
+                None if cron is None else Schedule(name or function.__name__, cron, timezone),
+                self.hooks,
             )
             if self._handlers.setdefault(handler.name, handler) is not handler:
                 raise ValueError(f"there are two tasks called {handler.name}; give one another with name=")
+            if cron is not None:
+                self.add_service(self._scheduler)
             return Task(self._producer, handler, handler.pool)
 
         return register if function is None else register(function)
+
+    def on_start(self, hook: _Hook) -> _Hook:
+        """Registers a function, plain or async, that each worker process calls before its first job."""
+        self.hooks.on_start.append(hook)
+        return hook
+
+    def on_stop(self, hook: _Hook) -> _Hook:
+        """Registers a function, plain or async, that each worker process calls after its last job."""
+        self.hooks.on_stop.append(hook)
+        return hook
+
+    def around_enqueue(self, middleware: _AroundEnqueue) -> _AroundEnqueue:
+        """Registers a generator that gets each job before it is sent, may change it, and yields once for the send."""
+        if not inspect.isgeneratorfunction(inspect.unwrap(middleware)):
+            raise TypeError(f"middleware {middleware!r} must be a plain function that yields once")
+        self.hooks.around_enqueue.append(contextmanager(middleware))
+        return middleware
+
+    def around_run(self, middleware: _AroundRun) -> _AroundRun:
+        """Registers a generator that gets each job and yields once, for the call of its handler. It runs in the
+        handler's thread and context; an async one runs around async handlers only."""
+        function: Any = middleware
+        if inspect.isasyncgenfunction(inspect.unwrap(function)):
+            self.hooks.around_run.append(asynccontextmanager(function))
+        elif inspect.isgeneratorfunction(inspect.unwrap(function)):
+            self.hooks.around_run.append(contextmanager(function))
+        else:
+            raise TypeError(f"middleware {middleware!r} must yield once")
+        return middleware
+
+    def add_service(self, service: Service) -> None:
+        """Makes each worker run this in the background, once."""
+        if service not in self.hooks.services:
+            self.hooks.services.append(service)
+
+    def use_endpoint(self, endpoint: str) -> None:
+        """From now on, pools that are given by name are those of this server."""
+        self._producer.endpoint = endpoint
+
+    async def send(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:  # noqa: ASYNC109
+        """Sends jobs in batches, past middleware and outbox, and returns the id or the failure of each. `timeout` is
+        for each call, and a pool that does not answer is called once."""
+        return await self._producer.send_all(jobs, timeout)
+
+    def send_sync(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:
+        """As `send`, for code without an event loop."""
+        return self._producer.send_all_sync(jobs, timeout)
 
     async def cancel(
         self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
     ) -> str:
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
         "in_flight" if a worker has it and goes on. Raises NotAPool or CallFailed."""
-        if (id is None) == (key is None):
-            raise ValueError("give either the job's id or its key")
-        group = None if key is None else zone
-        return await self._producer.call(
-            pool or self._pool,
-            lambda client, url: client.cancel_message(url, message_id=id, key=key, message_group_id=group),
-        )
+        return await self._producer.call(pool or self._pool, _build_cancel(id, key, zone))
 
     def cancel_sync(
         self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
     ) -> str:
         """As `cancel`, for code without an event loop."""
-        return block_on(self.cancel(id, key=key, zone=zone, pool=pool))
+        return self._producer.call_sync(pool or self._pool, _build_cancel(id, key, zone))
 
     def build_consumer(
         self,
@@ -110,8 +201,8 @@ class App:
     ) -> Consumer:
         """What `cqs work` runs. Without `pools`, it serves the app's pool and those of its tasks."""
         pools = pools or [self._pool, *(handler.pool for handler in self._handlers.values())]
-        locations = dict.fromkeys(locate(pool, endpoint or self._endpoint) for pool in pools)
-        return Consumer(self._handlers, list(locations), concurrency, lease)
+        locations = dict.fromkeys(locate(pool, endpoint or self._producer.endpoint) for pool in pools)
+        return Consumer(self._handlers, list(locations), concurrency, lease, self.hooks)
 
     async def run_until_idle(self, *, pools: Sequence[str] = (), concurrency: int = CONCURRENCY) -> Counter[str]:
         """For tests: runs jobs until none is running or ready; those that are not yet due stay. Returns how often each
@@ -119,3 +210,10 @@ class App:
         consumer = self.build_consumer(pools=pools, concurrency=concurrency)
         await consumer.run(until_idle=True)
         return consumer.metrics.count_outcomes()
+
+
+def _build_cancel(id: str | None, key: str | None, zone: str | None) -> Action[str]:
+    if (id is None) == (key is None):
+        raise ValueError("give either the job's id or its key")
+    group = None if key is None else zone
+    return lambda client, url: client.cancel_message(url, message_id=id, key=key, message_group_id=group)

@@ -20,6 +20,7 @@ from typing import Any
 import structlog
 
 from cqs.consumer.handler import Handler
+from cqs.consumer.hooks import Hooks
 from cqs.consumer.manager import Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
@@ -40,12 +41,17 @@ class Consumer:
     """Runs once. Raises ValueError for numbers, and TypeError for a task's annotations, that can't be used."""
 
     def __init__(
-        self, handlers: Mapping[str, Handler], locations: Sequence[Location], concurrency: int, lease_s: int
+        self,
+        handlers: Mapping[str, Handler],
+        locations: Sequence[Location],
+        concurrency: int,
+        lease_s: int,
+        hooks: Hooks,
     ) -> None:
         if concurrency < 1 or not 1 <= lease_s <= VISIBILITY_S_MAX:
             raise ValueError(f"expected a concurrency of 1 or more, and a lease of 1 to {VISIBILITY_S_MAX} seconds")
         for handler in handlers.values():
-            _ = handler.decoder
+            handler.check()
         self.metrics = Metrics()
         self._locations = locations
         self._lease_s = lease_s

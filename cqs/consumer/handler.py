@@ -2,27 +2,46 @@
 
     {"task": "reindex", "args": {"document_id": "4"}}
 
-Arguments travel by name, so that a function may gain or reorder parameters while jobs wait.
+Arguments travel by name, so that a function may gain or reorder parameters while jobs wait. The body has
+other members only where an option needs them; a worker ignores those that it does not know.
 """
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import random
-import typing
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import cached_property
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
-from cqs.limits import VISIBILITY_S_MAX
+from cqs.consumer.arguments import Arguments, read_signature
+from cqs.consumer.hooks import Hooks
+from cqs.consumer.job import Job
+from cqs.consumer.schedule import Schedule, is_obsolete
+from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
+
+_Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
 
 
-class Body(msgspec.Struct):
+class Body(msgspec.Struct, omit_defaults=True):
+    """The members are those of `PreparedJob`."""
+
     task: str
     args: msgspec.Raw = msgspec.Raw(b"{}")
+    id: str = msgspec.field(default="", name="cqs.id")
+    headers: dict[str, str] = msgspec.field(default={}, name="cqs.headers")
+    expires_ms: _Time = msgspec.field(default=0, name="cqs.expires")
+    tick_ms: _Time = msgspec.field(default=0, name="cqs.tick")
+
+    def build_job(self, message_id: str, zone: str, attempt: int) -> Job:
+        tick = datetime.fromtimestamp(self.tick_ms / 1_000, UTC) if self.tick_ms else None
+        return Job(self.id or message_id, zone, attempt, False, self.task, self.headers, tick)
 
 
 decode_body = msgspec.json.Decoder(Body).decode
@@ -35,62 +54,98 @@ class Handler:
     function: Callable[..., Any]
     name: str
     pool: str
-    retries: int
+    retries: int | None
     inline_retries: int
     backoff: float
     max_backoff: float
     timeout: float | None
     concurrency: int | None
+    expires: float | None
+    key_scope: str
+    key_until: str
+    schedule: Schedule | None
+    hooks: Hooks
 
     def __post_init__(self) -> None:
         """Raises ValueError for a policy, and TypeError for a function, that can't be used."""
         for option, is_valid, expected in (
-            ("retries", self.retries >= 0, "0 or more"),
+            ("retries", self.retries is None or self.retries >= 0, "0 or more, or None"),
             ("inline_retries", self.inline_retries >= 0, "0 or more"),
             ("backoff", self.backoff >= 0, "0 or more seconds"),
             ("max_backoff", 0 <= self.max_backoff <= VISIBILITY_S_MAX, f"0 to {VISIBILITY_S_MAX} seconds"),
             ("timeout", self.timeout is None or self.timeout > 0, "more than 0 seconds, or None"),
             ("concurrency", self.concurrency is None or self.concurrency >= 1, "1 or more, or None"),
+            (
+                "expires",
+                self.expires is None or 0 < self.expires <= RETENTION_S_MAX,
+                "up to 14 days in seconds, or None",
+            ),
+            ("key_scope", self.key_scope in ("zone", "task"), "'zone' or 'task'"),
+            ("key_until", self.key_until in ("finished", "started"), "'finished' or 'started'"),
         ):
             if not is_valid:
                 raise ValueError(f"task {self.name}: {option} is {getattr(self, option)!r}; expected {expected}")
         if inspect.isgeneratorfunction(self.function) or inspect.isasyncgenfunction(self.function):
             raise TypeError(f"task {self.name}: a generator can't be a task")
         self.is_async = inspect.iscoroutinefunction(self.function)
-        self._signature = inspect.signature(self.function)
-        for parameter in self._signature.parameters.values():
+        for parameter in read_signature(self.function).parameters.values():
             if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
                 raise TypeError(f"task {self.name}: arguments are passed by name, which `{parameter}` does not allow")
+            if self.schedule is not None and parameter.default is parameter.empty:
+                raise TypeError(
+                    f"task {self.name}: a periodic task gets no arguments, so `{parameter}` needs a default"
+                )
 
     @cached_property
-    def decoder(self) -> msgspec.json.Decoder[Any]:
-        """Built at first use, when the names in the annotations are defined. Raises TypeError if they can't be used."""
+    def _arguments(self) -> Arguments:
+        """Built at first use, when the names in the annotations are defined."""
         try:
-            types = typing.get_type_hints(self.function, include_extras=True)
-            fields: list[Any] = [
-                (name, types.get(name, Any), *(() if parameter.default is parameter.empty else (msgspec.UNSET,)))
-                for name, parameter in self._signature.parameters.items()
-            ]
-            return msgspec.json.Decoder(
-                msgspec.defstruct("Arguments", fields, kw_only=True, forbid_unknown_fields=True)
-            )
-        except (NameError, TypeError) as error:
+            return Arguments(self.function)
+        except TypeError as error:
             raise TypeError(f"task {self.name}: its annotations can't be used: {error}") from error
 
-    def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> str:
-        """The body for this call. Raises TypeError for arguments that a worker would refuse."""
-        decoder = self.decoder
+    def check(self) -> None:
+        """Raises TypeError if the function's annotations can't be used."""
+        _ = self._arguments
+
+    def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
+        """Raises TypeError for arguments that a worker would refuse, or would get changed."""
+        arguments = self._arguments
         try:
-            arguments = msgspec.json.encode(self._signature.bind(*args, **kwargs).arguments)
-            decoder.decode(arguments)
-        except (TypeError, ValueError) as error:
+            return arguments.encode(args, kwargs)
+        except TypeError as error:
             raise TypeError(f"the arguments do not fit {self.name}: {error}") from error
-        return msgspec.json.encode(Body(self.name, msgspec.Raw(arguments))).decode()
 
     def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
-        """The function's keyword arguments. Raises ValidationError, or whatever an annotated class raises."""
-        given = msgspec.structs.asdict(self.decoder.decode(arguments))
-        return {name: value for name, value in given.items() if value is not msgspec.UNSET}
+        """The function's keyword arguments. Raises as `Arguments.decode`."""
+        return self._arguments.decode(arguments)
+
+    def is_expired(self, body: Body, now_ms: float) -> bool:
+        return 0 < body.expires_ms <= now_ms
+
+    def call(self, job: Job, arguments: dict[str, Any]) -> None:
+        """Runs a plain function inside the plain middleware."""
+        if is_obsolete(job, self.schedule):
+            return
+        with ExitStack() as stack:
+            for around in self.hooks.around_run:
+                if isinstance(middleware := around(job), AbstractContextManager):
+                    stack.enter_context(middleware)
+            # A plain decorator hides that a function is async; its job must not count as done without having run.
+            if inspect.iscoroutine(result := self.function(**arguments)):
+                asyncio.run(result)
+
+    async def call_async(self, job: Job, arguments: dict[str, Any]) -> None:
+        """Runs an async function inside all middleware."""
+        if is_obsolete(job, self.schedule):
+            return
+        async with AsyncExitStack() as stack:
+            for around in self.hooks.around_run:
+                if isinstance(middleware := around(job), AbstractContextManager):
+                    stack.enter_context(middleware)
+                else:
+                    await stack.enter_async_context(middleware)
+            await self.function(**arguments)
 
     def choose_backoff_s(self, attempt: int) -> float:
         """The delay after this attempt has failed: exponential, and then cut by up to a half at random."""

@@ -1,9 +1,12 @@
-"""What a handler knows of its job, and the exceptions by which it ends one."""
+"""A job as its sender and its handler see it, and the exceptions by which a handler ends one."""
 
 from __future__ import annotations
 
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
+
+import msgspec
 
 from cqs.limits import VISIBILITY_S_MAX
 
@@ -22,6 +25,35 @@ class Snooze(Exception):
         self.seconds = seconds
 
 
+class DuplicateJob(Exception):
+    """Raised by an enqueue with `if_duplicate="raise"`: nothing was stored, because the job `id` has the same key."""
+
+    def __init__(self, id: str) -> None:
+        super().__init__(id)
+        self.id = id
+
+
+class PreparedJob(msgspec.Struct, kw_only=True, omit_defaults=True):
+    """All that a send needs. Middleware may change it, and an outbox stores its JSON. Times are Unix milliseconds."""
+
+    pool: str
+    task: str
+    args: msgspec.Raw = msgspec.Raw(b"{}")
+    zone: str | None = None
+    priority: int | None = None
+    key: str | None = None
+    key_until: str = "finished"
+    delay_s: int | None = None
+    at_ms: int | None = None
+    headers: dict[str, str] = {}
+    trace: dict[str, str] = {}
+    id: str = ""
+    """Becomes `Job.id` instead of the message's id, so that two sends can be one job."""
+    expires_ms: int = 0
+    tick_ms: int = 0
+    send_before_ms: int | None = None
+
+
 @dataclass(slots=True)
 class Job:
     id: str
@@ -31,6 +63,11 @@ class Job:
     """From 1. In-line retries belong to one attempt."""
     is_cancelled: bool = False
     """Its time is up, its lease is lost, or the worker is exiting. A handler in a thread should see this and return."""
+    task: str = ""
+    headers: dict[str, str] = field(default_factory=dict)
+    """What the sender's middleware has added."""
+    scheduled_at: datetime | None = None
+    """The tick of a periodic job, in UTC."""
 
     @property
     def tenant(self) -> str:

@@ -191,12 +191,10 @@ class Manager:
     def _admit(self, source: Source, message: dict[str, Any], now_s: float) -> Lease | None:
         """None for a message that can't be run; its lease is ended here."""
         handle, attributes = message["ReceiptHandle"], message["Attributes"]
-        job = Job(
-            message["MessageId"], attributes.get("MessageGroupId", ""), int(attributes["ApproximateReceiveCount"])
-        )
+        zone, attempt = attributes.get("MessageGroupId", ""), int(attributes["ApproximateReceiveCount"])
 
         def refuse(task: str, reason: str) -> None:
-            _log.error("job_refused", task=task, job=job.id, reason=reason)
+            _log.error("job_refused", task=task, job=message["MessageId"], reason=reason)
             source.change(handle, Change("dead-letter", reason=reason))
             self._metrics.get_jobs(task, "dead").inc()
 
@@ -205,12 +203,13 @@ class Manager:
         except (msgspec.DecodeError, RecursionError) as error:
             refuse("", f"the message is no job: {error}")
             return None
+        job = body.build_job(message["MessageId"], zone, attempt)
         if (handler := self._handlers.get(body.task)) is None:
             _log.warning("task_unknown", task=body.task[:200], job=job.id)
             source.change(handle, Change("requeue", UNKNOWN_DELAY_S, is_attempt=False))
             self._metrics.get_jobs("", "unknown").inc()
             return None
-        if job.attempt > 1 + handler.retries + CRASHES_MAX:
+        if handler.retries is not None and job.attempt > 1 + handler.retries + CRASHES_MAX:
             times = counted(job.attempt - 1, "time")
             refuse(handler.name, f"delivered {times} without an outcome; it may crash its workers")
             return None

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import logging
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from cqs.client import AsyncClient, CallFailed
+from cqs.client import CallFailed
+from cqs.client.actions import Actions
 from cqs.errors import ConfigError
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_MAX, RETENTION_S_MAX
 
@@ -39,7 +41,7 @@ def locate(pool: str, endpoint: str | None) -> Location:
     return location
 
 
-async def open_pool(client: AsyncClient, location: Location, *, needs_leases: bool = False) -> str:
+async def open_pool(client: Actions, location: Location, *, needs_leases: bool = False) -> str:
     """The pool's URL. A missing one is created, with the dead-letter queue NAME-dead; both keep messages as long as
     SQS allows, and a job that expires is dead-lettered. Raises NotAPool or CallFailed."""
     try:
@@ -67,12 +69,12 @@ async def open_pool(client: AsyncClient, location: Location, *, needs_leases: bo
     return url
 
 
-async def _get_url(client: AsyncClient, location: Location) -> str:
+async def _get_url(client: Actions, location: Location) -> str:
     found = await client.call("GetQueueUrl", QueueName=location.name, QueueOwnerAWSAccountId=location.account)
     return str(found["QueueUrl"])
 
 
-async def _create(client: AsyncClient, name: str) -> None:
+async def _create(client: Actions, name: str) -> None:
     """Many processes may do this at once: CreateQueue is idempotent."""
     retention = {"MessageRetentionPeriod": str(RETENTION_S_MAX)}
     dead_name = name[: 80 - len(_DEAD)] + _DEAD
@@ -80,3 +82,4 @@ async def _create(client: AsyncClient, name: str) -> None:
     arn = (await client.get_queue_attributes(dead, ["QueueArn"]))["QueueArn"]
     policy = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": REDRIVE_COUNT_MAX})
     await client.create_queue(name, attributes={**retention, "RedrivePolicy": policy}, tags=_NEW_TAGS)
+    logging.getLogger("cqs.consumer").info("created the pool %s, with the dead-letter queue %s", name, dead_name)

@@ -1,78 +1,185 @@
 """The connections over which an app enqueues and cancels.
 
-A client belongs to one event loop, so each loop gets its own, which are closed when the loop shuts down. Blocking
-callers share a loop in a background thread; concurrent calls are therefore batched for them too.
+An async client belongs to one event loop, so each loop gets its own, which are closed when the loop shuts down.
+Blocking callers share a blocking client and run the same coroutines without any loop: under gevent, one that ran in
+the background would be the running loop of every greenlet. Concurrent calls are batched either way.
 """
 
 from __future__ import annotations
 
 import asyncio
-import functools
 import os
-import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+import time
+import weakref
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
-from cqs.client import AsyncClient, CallFailed
+from cqs.client import AsyncClient, CallFailed, Client
+from cqs.client.actions import Actions
+from cqs.client.blocking import finish, get_actions
+from cqs.client.caller import call_until
 from cqs.client.options import find_endpoint
+from cqs.consumer import messages
+from cqs.consumer.job import DuplicateJob, PreparedJob
 from cqs.consumer.pools import Location, locate, open_pool
+from cqs.errors import CqsError
 
+TIMEOUT_S = 15
+CALLS_MAX = 256
+"""Under way at once, from one event loop to one pool."""
 _T = TypeVar("_T")
+Action = Callable[[Actions, str], Awaitable[_T]]
+"""Gets a client and the pool's URL."""
 
 
 class Producer:
-    def __init__(self, endpoint: str | None) -> None:
-        self._endpoint = endpoint
-        self._pools: dict[tuple[asyncio.AbstractEventLoop, str | None, str], _Pool] = {}
+    """Calls raise NotAPool or CallFailed; those with `may_repeat` only after they have been tried until the timeout."""
 
-    async def call(self, name: str, action: Callable[[AsyncClient, str], Awaitable[_T]]) -> _T:
-        """Runs `action` with a client and the pool's URL. A pool that has gone since the last call is created again."""
-        endpoint = self._endpoint or find_endpoint(os.environ)
+    def __init__(self, endpoint: str | None, timeout_s: float) -> None:
+        self.endpoint = endpoint
+        self._timeout_s = timeout_s
+        self._pools: dict[tuple[asyncio.AbstractEventLoop | int, str | None, str], _Pool] = {}
+
+    async def call(self, name: str, action: Action[_T], *, may_repeat: bool = False) -> _T:
+        return await (await self._connect(name)).call(action, self._timeout_s, may_repeat)
+
+    def call_sync(self, name: str, action: Action[_T], *, may_repeat: bool = False) -> _T:
+        return finish(finish(self._connect_blocking(name)).call(action, self._timeout_s, may_repeat))
+
+    async def send(self, job: PreparedJob, must_be_new: bool) -> str:
+        return await self.call(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
+
+    def send_sync(self, job: PreparedJob, must_be_new: bool) -> str:
+        return self.call_sync(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
+
+    async def send_all(self, jobs: Sequence[PreparedJob], timeout_s: float | None) -> list[str | CqsError]:
+        return await _send_all(self._connect, jobs, timeout_s or self._timeout_s)
+
+    def send_all_sync(self, jobs: Sequence[PreparedJob], timeout_s: float | None) -> list[str | CqsError]:
+        return finish(_send_all(self._connect_blocking, jobs, timeout_s or self._timeout_s))
+
+    async def _connect(self, name: str) -> _Pool:
+        endpoint = self.endpoint or find_endpoint(os.environ)
         key = (asyncio.get_running_loop(), endpoint, name)
         if (pool := self._pools.get(key)) is None:
-            pool = self._pools[key] = _Pool(locate(name, endpoint), lambda: self._pools.pop(key))
+            pool = self._pools[key] = _AsyncPool(locate(name, endpoint), lambda: self._pools.pop(key))
             await anext(pool.lifetime)
-        try:
-            return await action(pool.client, pool.url or await pool.open())
-        except CallFailed as error:
-            if not error.is_not_found:
-                raise
-        pool.url = ""
-        return await action(pool.client, await pool.open())
+        return pool
+
+    async def _connect_blocking(self, name: str) -> _Pool:
+        endpoint = self.endpoint or find_endpoint(os.environ)
+        key = (os.getpid(), endpoint, name)
+        if (pool := self._pools.get(key)) is None:
+            location = locate(name, endpoint)
+            client = Client(location.endpoint, auto_create=False)
+            pool = self._pools.setdefault(key, _Pool(location, get_actions(client)))
+            weakref.finalize(pool, client.close)
+        return pool
 
 
 class _Pool:
-    def __init__(self, location: Location, forget: Callable[[], object]) -> None:
-        self.client = AsyncClient(location.endpoint, auto_create=False)
-        self.url = ""
-        self.lifetime = self._close_at_shutdown(forget)
+    def __init__(self, location: Location, client: Actions) -> None:
         self._location = location
-        self._opening: asyncio.Task[str] | None = None
+        self._client = client
+        self._url = ""
 
-    async def open(self) -> str:
+    async def call(self, action: Action[_T], timeout_s: float, may_repeat: bool) -> _T:
+        return await call_until(self._client, time.monotonic() + timeout_s, partial(self._try, action), may_repeat)
+
+    async def _try(self, action: Action[_T]) -> _T:
+        """A pool that has gone since the last call is created again."""
+        try:
+            return await action(self._client, self._url or await self._open())
+        except CallFailed as error:
+            if not error.is_not_found:
+                raise
+        self._url = ""
+        return await action(self._client, await self._open())
+
+    async def _open(self) -> str:
+        url = self._url = await open_pool(self._client, self._location)
+        return url
+
+
+class _AsyncPool(_Pool):
+    def __init__(self, location: Location, forget: Callable[[], object]) -> None:
+        client = AsyncClient(location.endpoint, auto_create=False)
+        super().__init__(location, client)
+        self.lifetime = _close_at_shutdown(client, forget)
+        self._opening: asyncio.Task[str] | None = None
+        self._turns = asyncio.Semaphore(CALLS_MAX)
+        self._answered_s = 0.0
+
+    async def call(self, action: Action[_T], timeout_s: float, may_repeat: bool) -> _T:
+        """Waiting behind the application's other calls counts only while the server answers none of them."""
+        started_s = time.monotonic()
+        async with self._turns:
+            silent_s = time.monotonic() - max(started_s, self._answered_s)
+            result = await super().call(action, timeout_s - silent_s, may_repeat)
+            self._answered_s = time.monotonic()
+            return result
+
+    async def _open(self) -> str:
         """Concurrent callers share one look-up, and its failure."""
         if self._opening is None or self._opening.done():
-            self._opening = asyncio.create_task(open_pool(self.client, self._location))
-        self.url = await asyncio.shield(self._opening)
-        return self.url
-
-    async def _close_at_shutdown(self, forget: Callable[[], object]) -> AsyncGenerator[None]:
-        """Closing unfinished async generators is the only hook that a loop offers at its end."""
-        try:
-            yield
-        finally:
-            forget()
-            await self.client.close()
+            self._opening = asyncio.create_task(super()._open())
+            self._opening.add_done_callback(lambda done: done.cancelled() or done.exception())  # all may have left
+        return await asyncio.shield(self._opening)
 
 
-def block_on(work: Coroutine[Any, Any, _T]) -> _T:
-    """Its result. It runs in the background thread, with the caller's context variables."""
-    return asyncio.run_coroutine_threadsafe(work, _start_loop(os.getpid())).result()
+async def _close_at_shutdown(client: AsyncClient, forget: Callable[[], object]) -> AsyncGenerator[None]:
+    """Closing unfinished async generators is the only hook that a loop offers at its end."""
+    try:
+        yield
+    finally:
+        forget()
+        await client.close()
 
 
-@functools.cache
-def _start_loop(pid: int) -> asyncio.AbstractEventLoop:
-    """One for each process, since a thread does not survive a fork."""
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, name="cqs-producer", daemon=True).start()
-    return loop
+async def _send(job: PreparedJob, must_be_new: bool, client: Actions, url: str) -> str:
+    entry = messages.build_entry(job)
+    sent = await client.send_message(
+        url,
+        entry.message_body,
+        delay_seconds=entry.delay_seconds,
+        message_attributes=entry.message_attributes,
+        message_group_id=entry.message_group_id,
+    )
+    if must_be_new and sent.duplicate:
+        raise DuplicateJob(sent.message_id)
+    return job.id or sent.message_id
+
+
+async def _send_all(
+    connect: Callable[[str], Awaitable[_Pool]], jobs: Sequence[PreparedJob], timeout_s: float
+) -> list[str | CqsError]:
+    """After a call to a pool has failed, the pool's remaining jobs fail alike, unless the batch itself was wrong."""
+    results: dict[int, str | CqsError] = {}
+    for name in dict.fromkeys(job.pool for job in jobs):
+        entries = (messages.build_entry(job, number) for number, job in enumerate(jobs) if job.pool == name)
+        failure: CqsError | None = None
+        for batch in messages.split_batches(entries):
+            if failure is None or (isinstance(failure, CallFailed) and not failure.is_transient):
+                try:
+                    answer = await (await connect(name)).call(partial(_send_batch, batch), timeout_s, False)
+                    results |= _read_batch(jobs, answer)
+                    continue
+                except CqsError as error:
+                    failure = error
+            results |= {int(entry.id): failure for entry in batch}
+    return [results[number] for number in range(len(jobs))]
+
+
+async def _send_batch(batch: Sequence[object], client: Actions, url: str) -> dict[str, Any]:
+    return await client.call("SendMessageBatch", QueueUrl=url, Entries=batch)
+
+
+def _read_batch(jobs: Sequence[PreparedJob], answer: dict[str, Any]) -> dict[int, str | CqsError]:
+    results: dict[int, str | CqsError] = {
+        int(one["Id"]): CallFailed(one.get("Message") or one["Code"], one["Code"], 400 if one["SenderFault"] else 500)
+        for one in answer.get("Failed", ())
+    }
+    for one in answer.get("Successful", ()):
+        results[int(one["Id"])] = jobs[int(one["Id"])].id or one["MessageId"]
+    return results

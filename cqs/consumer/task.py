@@ -2,22 +2,29 @@
 
 from __future__ import annotations
 
+import copy
 import math
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Generic, ParamSpec, Self, TypeVar, cast
+from typing import Generic, Literal, ParamSpec, Self, TypeVar, cast
 
-from cqs.client import MessageAttributeValue
-from cqs.consumer import traces
+import msgspec
+
+from cqs.consumer import messages, traces
 from cqs.consumer.handler import Handler
-from cqs.consumer.producer import Producer, block_on
+from cqs.consumer.hooks import Outbox
+from cqs.consumer.job import PreparedJob
+from cqs.consumer.pools import locate
+from cqs.consumer.producer import Producer
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 
-@dataclass(frozen=True)
+@dataclass(unsafe_hash=True)  # never changed, but not frozen, so that tests can patch it
 class Task(Generic[P, R]):
     """Made by `App.task`. Calling it runs the function here and now."""
 
@@ -28,6 +35,12 @@ class Task(Generic[P, R]):
     _priority: int | None = None
     _when: float | datetime | None = None
     _key: str | None = None
+    _if_duplicate: str = "ignore"
+    _transaction: object | None = None
+
+    @property
+    def name(self) -> str:
+        return self._handler.name
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         return cast("Callable[P, R]", self._handler.function)(*args, **kwargs)
@@ -41,12 +54,16 @@ class Task(Generic[P, R]):
         at: datetime | None = None,
         key: str | None = None,
         pool: str | None = None,
+        if_duplicate: Literal["ignore", "raise"] | None = None,
+        transaction: object | None = None,
     ) -> Self:
         """A copy that enqueues with these options, and with those that it had.
 
         `zone` is TENANT or TENANT/ANYTHING. `priority` orders a zone's jobs, from 0 (first) to 9. A job starts no
         sooner than after `delay` seconds (rounded up), or than `at`. While a job with this `key` exists in the zone,
-        enqueueing another does nothing. Raises ValueError for a time that can't be used; the server checks the rest.
+        enqueueing another does nothing, or raises DuplicateJob if `if_duplicate` says so. With a `transaction`, the job
+        is stored in the app's outbox, and exists only if that commits; its key is compared later, so nothing is raised.
+        False sends it at once. Raises ValueError for options that can't be used.
         """
         delay_s = delay.total_seconds() if isinstance(delay, timedelta) else delay
         if delay_s is not None and at is not None:
@@ -55,39 +72,79 @@ class Task(Generic[P, R]):
             raise ValueError(f"delay is {delay!r}; expected 0 or more seconds")
         if at is not None and at.utcoffset() is None:
             raise ValueError("at needs a time zone")
-        given = {"_zone": zone, "_priority": priority, "_when": at or delay_s, "_key": key, "_pool": pool}
-        return replace(self, **{name: value for name, value in given.items() if value is not None})  # type: ignore[arg-type]
-
-    async def enqueue(self, *args: P.args, **kwargs: P.kwargs) -> str:
-        """Returns the job's id once the job is durable; for a repeated key, the id of the first. Raises TypeError for
-        arguments that do not fit the annotations, NotAPool, or CallFailed."""
-        body = self._handler.encode(args, kwargs)
-        delay_s, attributes = self._build_options()
-        sent = await self._producer.call(
-            self._pool,
-            lambda client, url: client.send_message(
-                url, body, delay_seconds=delay_s, message_attributes=attributes or None, message_group_id=self._zone
-            ),
-        )
-        return sent.message_id
-
-    def enqueue_sync(self, *args: P.args, **kwargs: P.kwargs) -> str:
-        """As `enqueue`, for code without an event loop. Thread-safe."""
-        return block_on(self.enqueue(*args, **kwargs))
-
-    def _build_options(self) -> tuple[int | None, dict[str, MessageAttributeValue]]:
-        """DelaySeconds and the message's attributes."""
-        strings, numbers, delay_s = traces.describe_current_span(), {}, None
-        if self._key is not None:
-            strings["cqs.key"] = self._key
-        if self._priority is not None:
-            numbers["cqs.priority"] = self._priority
-        if isinstance(self._when, datetime):
-            numbers["cqs.deliver-at"] = math.ceil(self._when.timestamp() * 1_000)
-        elif self._when is not None:
-            delay_s = math.ceil(self._when)
-        return delay_s, {
-            name: MessageAttributeValue(data_type=data_type, string_value=str(value))
-            for data_type, values in (("String", strings), ("Number", numbers))
-            for name, value in values.items()
+        if if_duplicate not in (None, "ignore", "raise"):
+            raise ValueError(f"if_duplicate is {if_duplicate!r}; expected 'ignore' or 'raise'")
+        if transaction is not None and transaction is not False and self._handler.hooks.outbox is None:
+            raise ValueError("transaction needs an outbox: give one to App(outbox=...)")
+        given = {
+            "_zone": zone,
+            "_priority": priority,
+            "_when": at or delay_s,
+            "_key": key,
+            "_pool": pool,
+            "_if_duplicate": if_duplicate,
+            "_transaction": transaction,
         }
+        task = copy.copy(self)  # with what a test has patched
+        vars(task).update({name: value for name, value in given.items() if value is not None})
+        return task
+
+    async def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
+        """Returns the job's id once the job is durable; for a repeated key, the id of the first. Raises TypeError for
+        arguments that would not arrive as they are, NotAPool, or CallFailed; with an outbox, also ValueError."""
+        with ExitStack() as middleware:
+            job = self._prepare(args, kwargs, middleware)
+            if (outbox := self._get_outbox()) and (
+                stored := await outbox.add_async(_to_stored(job), self._transaction)
+            ):
+                return stored
+            return await self._producer.send(job, self._if_duplicate == "raise")
+
+    def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
+        """As `enqueue`, for code without an event loop. Thread-safe."""
+        with ExitStack() as middleware:
+            job = self._prepare(args, kwargs, middleware)
+            if (outbox := self._get_outbox()) and (stored := outbox.add(_to_stored(job), self._transaction)):
+                return stored
+            return self._producer.send_sync(job, self._if_duplicate == "raise")
+
+    def _get_outbox(self) -> Outbox | None:
+        return None if self._transaction is False else self._handler.hooks.outbox
+
+    def _prepare(self, args: Sequence[object], kwargs: Mapping[str, object], middleware: ExitStack) -> PreparedJob:
+        handler = self._handler
+        job = PreparedJob(
+            pool=self._pool,
+            task=handler.name,
+            args=handler.encode(args, kwargs),
+            zone=self._zone,
+            priority=self._priority,
+            key_until=handler.key_until,
+            trace=traces.describe_current_span(),
+        )
+        if self._key is not None:
+            job.key = f"{handler.name}:{self._key}" if handler.key_scope == "task" else str(self._key)
+        if isinstance(self._when, datetime):
+            job.at_ms = math.ceil(self._when.timestamp() * 1_000)
+        elif self._when is not None:
+            job.delay_s = math.ceil(self._when)
+        if handler.expires is not None:
+            job.expires_ms = _compute_due_ms(job) + math.ceil(handler.expires * 1_000)
+        for around in handler.hooks.around_enqueue:
+            middleware.enter_context(around(job))
+        for name, value in job.headers.items():
+            if not isinstance(name, str) or not isinstance(value, str):
+                raise TypeError(f"the header {name!r} of {handler.name} must be a string with a string as its name")
+        return job
+
+
+def _compute_due_ms(job: PreparedJob) -> int:
+    return max(job.at_ms or 0, math.ceil((time.time() + (job.delay_s or 0)) * 1_000))
+
+
+def _to_stored(job: PreparedJob) -> PreparedJob:
+    """A copy that can be sent later. Raises ValueError or ConfigError."""
+    job = msgspec.structs.replace(job, delay_s=None, at_ms=_compute_due_ms(job) if job.delay_s else job.at_ms)
+    locate(job.pool, None)
+    messages.check(job)
+    return job

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import inspect
 import time
-from collections.abc import Callable
 
 import structlog
 
@@ -101,11 +99,11 @@ class Workers:
         if lease.handler.is_async:
             self._cancellable.add(lease)
             try:
-                await lease.handler.function(**lease.arguments)
+                await lease.handler.call_async(lease.job, lease.arguments)
             finally:
                 self._cancellable.discard(lease)
         else:
-            returned = self._threads.start(functools.partial(_call_plain, lease.handler.function, lease.arguments))
+            returned = self._threads.start(functools.partial(lease.handler.call, lease.job, lease.arguments))
             if (error := await returned) is not None:
                 raise error
 
@@ -122,19 +120,13 @@ class Workers:
             self._manager.end(lease, Change("requeue", error.seconds, is_attempt=False), "snoozed")
         else:
             reason = _describe(error)
-            if isinstance(error, PermanentError) or job.attempt > handler.retries:
+            if isinstance(error, PermanentError) or (handler.retries is not None and job.attempt > handler.retries):
                 change, outcome = Change("dead-letter", reason=reason), "dead"
             else:
                 change, outcome = Change("requeue", handler.choose_backoff_s(job.attempt)), "retried"
             self._manager.end(lease, change, outcome)
             fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
             _log.error("job_failed", **fields, outcome=outcome, reason=reason, exc_info=error)
-
-
-def _call_plain(function: Callable[..., object], arguments: dict[str, object]) -> None:
-    """A plain decorator hides that a function is async; its job must not count as done without having run."""
-    if inspect.iscoroutine(result := function(**arguments)):
-        asyncio.run(result)
 
 
 def _describe(error: BaseException) -> str:

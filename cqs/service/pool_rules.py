@@ -11,13 +11,14 @@ import msgspec
 
 from cqs.errors import InvalidParameterValue, UnsupportedOperation
 from cqs.message import Attribute
-from cqs.pool import PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
+from cqs.pool import KEY_LENGTH_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
 from cqs.queue import Queue
 
 POOL_TAG = "cqs:pool"
 PRIORITY, DELIVER_AT, KEY = "cqs.priority", "cqs.deliver-at", "cqs.key"
+KEY_UNTIL, SEND_BEFORE = "cqs.key-until", "cqs.send-before"
+_TIME_MAX, _TIME_RULE = 1 << 48, "Must be a Number: a Unix time in whole milliseconds."
 LIMIT_MAX = 1_000_000
-KEY_LENGTH_MAX = 256
 RETENTION_MARGIN_MS = 3_600_000
 """The least time that a message with DELIVER_AT has left to be processed."""
 _NUMBER_TAGS = {
@@ -54,6 +55,13 @@ def require_pool(queue: Queue) -> Pool:
 def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: int) -> None:
     _read_priority(attributes)
     read_key(attributes)
+    allowed = "Must be the String deleted or received."
+    if (until := _read(attributes, KEY_UNTIL, "String", allowed) or "deleted") not in ("deleted", "received"):
+        raise InvalidParameterValue.of(until[:100], KEY_UNTIL, allowed)
+    if (before_ms := _read_number(attributes, SEND_BEFORE, _TIME_MAX, _TIME_MAX, _TIME_RULE)) <= now_ms:
+        raise InvalidParameterValue.of(
+            before_ms, SEND_BEFORE, f"That time has passed: the server's clock says {now_ms}."
+        )
     ahead_ms = max(0, retention_ms - RETENTION_MARGIN_MS)
     if (at_ms := read_deliver_at(attributes)) > now_ms + ahead_ms:
         reason = f"Must be at most {ahead_ms // 1_000} s from now: the queue's retention less an hour."
@@ -79,9 +87,14 @@ def read_key(attributes: Sequence[Attribute]) -> str | None:
     return key
 
 
+def follows_received(attributes: Sequence[Attribute]) -> bool:
+    """Whether the message takes its key from one that has been received, instead of being its duplicate."""
+    return any(one.name == KEY_UNTIL and one.value == b"received" for one in attributes)
+
+
 def read_deliver_at(attributes: Sequence[Attribute]) -> int:
     """0 = it has none."""
-    return _read_number(attributes, DELIVER_AT, 0, 1 << 48, "Must be a Number: a Unix time in whole milliseconds.")
+    return _read_number(attributes, DELIVER_AT, 0, _TIME_MAX, _TIME_RULE)
 
 
 def _read_priority(attributes: Sequence[Attribute]) -> int:

@@ -20,8 +20,9 @@ async def append(engine: Engine, queue: Queue, messages: Sequence[Message]) -> l
     messages = [
         replace(one, sequence=pool_rules.read_sequence(one.attributes)) if one.attributes else one for one in messages
     ]
+    successors = {one.address for one in messages if one.attributes and pool_rules.follows_received(one.attributes)}
     results: list[str | ServiceUnavailable] = []
-    for message, stored in zip(messages, await engine.coherence.pools.append(queue, messages), strict=True):
+    for message, stored in zip(messages, await engine.coherence.pools.append(queue, messages, successors), strict=True):
         if stored is None:
             results.append(ServiceUnavailable("Another send with this key is under way. Send it again."))
             continue

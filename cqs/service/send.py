@@ -45,6 +45,8 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     md5_of_attributes: str = ""
     md5_of_system_attributes: str = ""
     sequence: int = 0
+    is_duplicate: bool = False
+    """In a pool: the id is that of another message with the same key."""
 
 
 async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
@@ -159,7 +161,9 @@ async def _store(
     if queue.pool is not None and not engine.tuning.is_strict:
         stored = await pool_send.append(engine, queue, messages)
         return [
-            one if isinstance(one, SqsError) else msgspec.structs.replace(own, message_id=one)
+            one
+            if isinstance(one, SqsError)
+            else msgspec.structs.replace(own, message_id=one, is_duplicate=one != own.message_id)
             for one, own in zip(stored, _build_results(messages, addresses, [0] * len(messages)), strict=True)
         ]
     await write_path.append(queue, messages)

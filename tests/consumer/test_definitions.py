@@ -47,13 +47,13 @@ def test_functions_that_cannot_be_tasks():
         app.task(lambda: (yield))
 
 
-def test_a_worker_does_not_start_with_annotations_that_cannot_be_resolved():
+def test_a_worker_does_not_start_with_annotations_that_cannot_be_decoded():
     app = App()
 
     @app.task
-    def paint(colour: "Colour"): ...  # noqa: F821
+    def paint(colour: str | bytes): ...
 
-    with pytest.raises(TypeError, match=r"task paint: its annotations .* 'Colour'"):
+    with pytest.raises(TypeError, match="task paint: its annotations"):
         app.build_consumer()
 
 

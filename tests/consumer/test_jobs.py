@@ -216,9 +216,9 @@ async def test_messages_that_cannot_run_are_dead_with_the_reason_and_stop_nothin
     assert await app.run_until_idle() == {"completed": 2, "dead": 5}
     assert sorted(seen) == ["after", "before"]
     assert read_reasons(client) == [
-        "the arguments do not fit note: Expected `str`, got `int` - at `$.text`",
-        "the arguments do not fit note: Object contains unknown field `x`",
-        "the arguments do not fit note: Object missing required field `text`",
+        "the arguments do not fit note: `text` is missing",
+        "the arguments do not fit note: `text`: Expected `str`, got `int`",
+        "the arguments do not fit note: there is no parameter `x`",
         "the message is no job: Expected `object`, got `array`",
         "the message is no job: Input data was truncated",
     ]

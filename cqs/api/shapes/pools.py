@@ -2,8 +2,18 @@
 
 from __future__ import annotations
 
-from cqs.api.shapes.batches import BatchResultErrorEntry
+from cqs.api.shapes.batches import BatchResultErrorEntry, SendMessageBatchResultEntry
+from cqs.api.shapes.messages import SendMessageResult
 from cqs.api.shapes.shape import Int32, Output, Shape
+
+
+class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
+    duplicate: bool = False
+    """Nothing was stored, because the message with this id has the same key. AWS's SDKs ignore this member."""
+
+
+class SentEntry(SendMessageBatchResultEntry, frozen=True, kw_only=True, gc=False):
+    duplicate: bool = False
 
 
 class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):

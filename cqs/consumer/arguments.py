@@ -1,0 +1,208 @@
+"""Carries a function's arguments as JSON. Each arrives as it was sent, or as its annotation says, or is refused.
+
+JSON does not say whether a string was bytes, a date or a UUID; only an annotation can. So the sender decodes what it
+has encoded, as a worker will, and compares.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import sys
+import types
+import typing
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from datetime import date, time
+from typing import Any
+
+import msgspec
+from msgspec import inspect as schema
+
+_PLAIN: tuple[type, ...] = (str, int, float, bytes, list, dict, tuple, set, frozenset)
+_BINARY = (bytes, bytearray, memoryview)
+_COLLECTIONS = (list, tuple, set, frozenset)
+_split = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+
+
+class UnknownArgument(TypeError):
+    """A job names a parameter that the function lacks; a newer version of the application may have it."""
+
+
+class Arguments:
+    def __init__(self, function: Callable[..., Any]) -> None:
+        """Raises TypeError for an annotation that can't be used."""
+        self._signature = read_signature(function)
+        namespace = getattr(inspect.unwrap(function), "__globals__", {})
+        parameters = self._signature.parameters
+        self._codecs = {name: _Codec(_resolve(one.annotation, namespace)) for name, one in parameters.items()}
+        self._required = {name for name, one in parameters.items() if one.default is one.empty}
+
+    def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
+        """Raises TypeError, which names the argument."""
+        encoded = {}
+        for name, value in self._signature.bind(*args, **kwargs).arguments.items():
+            try:
+                encoded[name] = self._codecs[name].encode(value)
+            except (TypeError, ValueError, OverflowError, RecursionError) as error:
+                raise TypeError(f"`{name}`: {error}") from error
+        return msgspec.Raw(_encode(encoded))
+
+    def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
+        """Raises UnknownArgument, TypeError, ValueError, or whatever an annotated class raises."""
+        given, decoded = _split(arguments), {}
+        if unknown := given.keys() - self._codecs.keys():
+            raise UnknownArgument(f"there is no parameter `{min(unknown)[:200]}`")
+        if missing := self._required - given.keys():
+            raise TypeError(f"`{min(missing)}` is missing")
+        for name, value in given.items():
+            try:
+                decoded[name] = self._codecs[name].decode(value)
+            except ValueError as error:
+                raise TypeError(f"`{name}`: {error}") from error
+        return decoded
+
+
+def read_signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Does not fail on an annotation with an undefined name."""
+    if sys.version_info >= (3, 14):
+        import annotationlib
+
+        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
+    return inspect.signature(function)
+
+
+def _resolve(annotation: Any, namespace: dict[str, Any]) -> Any:
+    """An annotation with a name that exists only for type checkers counts as none."""
+    if annotation is inspect.Parameter.empty or annotation is object:
+        return Any
+    holder = types.SimpleNamespace(__annotations__={"": annotation})
+    try:
+        return typing.get_type_hints(holder, namespace, include_extras=True)[""]
+    except (NameError, AttributeError):
+        return Any
+
+
+class _Codec:
+    """Of one parameter."""
+
+    decode: Callable[[msgspec.Raw], Any]
+
+    def __init__(self, annotation: Any) -> None:
+        self._type: schema.Type = schema.AnyType()
+        try:
+            self.decode = msgspec.json.Decoder(annotation, dec_hook=_build).decode
+            self._type = schema.type_info(annotation)
+        except NameError:  # in a field of the annotated class
+            self.decode = msgspec.json.decode
+        except TypeError:
+            if not _has_model(annotation):
+                raise
+            adapter = sys.modules["pydantic"].TypeAdapter(annotation)  # msgspec can't choose among models
+            self.decode = lambda raw: adapter.validate_json(bytes(raw))
+
+    def encode(self, value: object) -> msgspec.Raw:
+        encoded = msgspec.Raw(_encode(value))
+        _compare(value, self.decode(encoded), [self._type])
+        return encoded
+
+
+def _is_model(cls: object) -> bool:
+    """Pydantic is used only if the application has imported it."""
+    return "pydantic" in sys.modules and sys.modules["pydantic"].BaseModel in getattr(cls, "__mro__", ())
+
+
+def _has_model(annotation: object) -> bool:
+    return _is_model(annotation) or any(map(_has_model, typing.get_args(annotation)))
+
+
+def _simplify(value: Any) -> object:
+    """What is encoded for a value that msgspec does not know."""
+    if _is_model(type(value)):
+        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+    if isinstance(value, str):
+        return str.__str__(value)
+    if isinstance(value, date | time):
+        return value.isoformat()
+    for plain in _PLAIN:
+        if isinstance(value, plain):
+            return plain(value)
+    raise TypeError(f"a value of type {type(value).__name__} can't be sent; pass plain data, such as its id")
+
+
+def _build(cls: Any, value: object) -> object:
+    """The reverse of `_simplify`."""
+    if _is_model(cls):
+        return cls.model_validate_json(_encode(value))
+    for plain in _PLAIN:
+        if plain in getattr(cls, "__mro__", ()):
+            return cls(msgspec.convert(value, plain))
+    return value  # msgspec checks its class
+
+
+_encode = msgspec.json.Encoder(enc_hook=_simplify).encode
+
+
+def _compare(sent: Any, got: Any, expected: Iterable[schema.Type]) -> None:
+    """Raises TypeError if a part of `got` is not what was sent, unless an annotation asks for that conversion, as from
+    a tuple to a list or from a string to a UUID."""
+    if sent == got:
+        return
+    expected = list(_expand(expected))
+    is_declared = bool(expected) and not any(isinstance(one, schema.AnyType) for one in expected)
+    was, becomes = type(sent).__name__, type(got).__name__
+    if got is None:
+        raise TypeError(f"JSON can't carry {sent!r}")
+    if isinstance(sent, _BINARY) != isinstance(got, _BINARY) or not (is_declared or isinstance(sent, type(got))):
+        raise TypeError(
+            f"a value of type {was} would arrive as {becomes}; convert it, or name {was} in the parameter's "
+            "annotation, with all its names imported at run time"
+        )
+    if (fields := _read_fields(sent)) is not None and (got_fields := _read_fields(got)) is not None:
+        if fields.keys() != got_fields.keys() and len(fields) == len(got_fields) and isinstance(got, Mapping):
+            for name, got_name in zip(fields, got_fields, strict=True):
+                _compare(name, got_name, _list_inner(expected, "key_type"))
+            fields = dict(zip(got_fields, fields.values(), strict=True))
+        for name, value in fields.items():
+            if name in got_fields:
+                _compare(value, got_fields[name], _list_inner(expected, "value_type", name))
+            elif not isinstance(sent, Mapping) or not is_declared:
+                raise TypeError(f"a value of type {was} would arrive as {becomes}, without its {name!r}")
+    elif isinstance(sent, _COLLECTIONS) and isinstance(got, list | tuple):
+        for index, (item, got_item) in enumerate(zip(sent, got, strict=False)):
+            _compare(item, got_item, _list_inner(expected, "item_type", index))
+    elif isinstance(sent, _COLLECTIONS) and isinstance(got, set | frozenset):
+        for item, got_item in zip([one for one in sent if one not in got], got.difference(sent), strict=False):
+            _compare(item, got_item, _list_inner(expected, "item_type"))
+    elif type(sent) is type(got) and not is_declared and not isinstance(sent, date):
+        raise TypeError(f"a value of type {was} would arrive changed; pass plain data instead")
+
+
+def _read_fields(value: Any) -> Mapping[Any, object] | None:
+    if isinstance(value, Mapping):
+        return value
+    if isinstance(value, msgspec.Struct):
+        return msgspec.structs.asdict(value)
+    if dataclasses.is_dataclass(value):
+        return {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
+    return dict(value) if _is_model(type(value)) else None
+
+
+def _expand(expected: Iterable[schema.Type]) -> Iterator[schema.Type]:
+    for one in expected:
+        if isinstance(one, schema.UnionType):
+            yield from _expand(one.types)
+        elif isinstance(one, schema.Metadata):
+            yield from _expand([one.type])
+        else:
+            yield one
+
+
+def _list_inner(expected: Iterable[schema.Type], part: str, place: object = None) -> Iterator[schema.Type]:
+    """What the annotations say of the keys, values or items, or of the field with this name or position."""
+    for one in expected:
+        if hasattr(one, part):
+            yield getattr(one, part)
+        yield from (item for index, item in enumerate(getattr(one, "item_types", ())) if index == place)
+        for index, field in enumerate(getattr(one, "fields", ())):
+            if place in (index, field.name):
+                yield field.type

@@ -1,0 +1,79 @@
+"""Where an application adds its own code to enqueues, jobs and workers."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Protocol
+
+import structlog
+
+from cqs.consumer.job import Job, PreparedJob
+
+if TYPE_CHECKING:
+    from prometheus_client import CollectorRegistry
+
+    from cqs.consumer.app import App
+
+_log = structlog.get_logger("cqs.consumer")
+
+
+class Service(Protocol):
+    """Background work of a worker. All methods are called in one thread of its own, and may block."""
+
+    def start(self, registry: CollectorRegistry) -> None:
+        """Called before any job is fetched. A ConfigError ends the worker."""
+
+    def run_once(self) -> float:
+        """Returns the seconds until the next call; 0 = more work is waiting. If it raises, it is called again later."""
+
+    def stop(self) -> None: ...
+
+
+class Outbox(Protocol):
+    """Stores jobs in the application's transactions."""
+
+    def install(self, app: App) -> None:
+        """Adds the services that send the stored jobs."""
+
+    def add(self, job: PreparedJob, transaction: object | None) -> str | None:
+        """Returns the job's id, or None if there is no transaction, so that the job is to be sent at once."""
+
+    async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None: ...
+
+
+@dataclass
+class Hooks:
+    """Those of one app, in the order of their registration."""
+
+    on_start: list[Callable[[], object]] = field(default_factory=list)
+    on_stop: list[Callable[[], object]] = field(default_factory=list)
+    around_enqueue: list[Callable[[PreparedJob], AbstractContextManager[object]]] = field(default_factory=list)
+    around_run: list[Callable[[Job], AbstractContextManager[object] | AbstractAsyncContextManager[object]]] = field(
+        default_factory=list
+    )
+    services: list[Service] = field(default_factory=list)
+    outbox: Outbox | None = None
+
+    async def start(self) -> None:
+        """Raises what a hook raises."""
+        for hook in self.on_start:
+            await _call(hook)
+
+    async def stop(self) -> None:
+        """Calls all hooks, the last first, and logs their failures."""
+        for hook in reversed(self.on_stop):
+            try:
+                await _call(hook)
+            except Exception as error:
+                _log.error("stop_hook_failed", exc_info=error)
+
+
+async def _call(hook: Callable[[], object]) -> None:
+    """A plain hook runs in a thread, as a plain handler does: Django refuses queries on an event loop."""
+    result = hook() if inspect.iscoroutinefunction(hook) else await asyncio.to_thread(hook)
+    if inspect.isawaitable(result):
+        await result

@@ -1,0 +1,117 @@
+"""Arguments arrive as sent or as annotated, or are refused by name."""
+
+import enum
+import math
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, Literal
+from uuid import UUID
+
+import msgspec
+import pydantic
+import pytest
+
+from cqs.consumer.arguments import Arguments, UnknownArgument
+
+NOW, ID = datetime(2030, 1, 2, tzinfo=UTC), UUID(int=7)
+Colour = enum.Enum("Colour", "RED")
+
+
+class Name(str): ...
+
+
+class Cents(int): ...
+
+
+@dataclass
+class Box:
+    content: Any
+
+
+@dataclass
+class LabelledBox(Box):
+    label: str
+
+
+class Cat(pydantic.BaseModel):
+    kind: Literal["cat"] = "cat"
+    born: datetime = pydantic.Field(alias="bornAt")
+
+
+class Dog(pydantic.BaseModel):
+    kind: Literal["dog"] = "dog"
+    secret: pydantic.SecretStr | None = None
+
+
+def carry(annotation, value):
+    def function(thing): ...
+
+    function.__annotations__ = {} if annotation is ... else {"thing": annotation}
+    arguments = Arguments(function)
+    return arguments.decode(arguments.encode([value], {}))["thing"]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (..., {"a": [1, 2.5, None, True, "é", 2**70]}),
+        (bytes, b"hello"),
+        (tuple[UUID, datetime, Decimal, Colour], (ID, NOW, Decimal("1.10"), Colour.RED)),
+        (dict[int, set[str]], {1: {"a"}}),
+        (Box, Box([1])),
+        (Name, Name("a")),
+        (Cents | None, Cents(5)),
+        (Cat, Cat(bornAt=NOW)),
+        (list[Cat | Dog], [Dog(), Cat(bornAt=NOW)]),
+        ("OnlyForTypeCheckers[int] | None", [1]),
+    ],
+)
+def test_a_value_arrives_as_sent(annotation, value):
+    assert (got := carry(annotation, value)) == value and type(got) is type(value)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "expected"),
+    [
+        (list[int], (1, 2), [1, 2]),
+        (dict[str, list[UUID]] | None, {1: (str(ID),)}, {"1": [ID]}),
+        (str, ID, str(ID)),
+        (Box, {"content": 1}, Box(1)),
+        (Cat, {"bornAt": NOW}, Cat(bornAt=NOW)),
+        (str, Name("a"), "a"),
+        (..., {Name("a"): Cents(5)}, {"a": 5}),
+    ],
+)
+def test_a_value_arrives_as_annotated(annotation, value, expected):
+    assert carry(annotation, value) == expected
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        *((..., one) for one in (b"hello", NOW, ID, Decimal(1), (1,), {1}, {1: 2}, Box(1), Dog(), Colour.RED)),
+        (..., math.nan),
+        (..., {1: "a", "1": "b"}),
+        (float | None, math.inf),
+        (str, b"hello"),
+        (bytes, "aGVsbG8="),
+        (dict, {"at": [NOW]}),
+        (set, {ID}),
+        (Box, Box(b"hello")),
+        (Box, LabelledBox(1, "lost")),
+        (Dog, Dog(secret="hidden")),
+        (Dog, {"kind": "cat"}),
+        ("OnlyForTypeCheckers", ID),
+        (str, "\ud800"),
+    ],
+    ids=ascii,
+)
+def test_a_value_that_would_change_is_refused_by_name(annotation, value):
+    with pytest.raises(TypeError, match="`thing`: "):
+        carry(annotation, value)
+
+
+def test_a_new_argument_is_told_from_a_wrong_one():
+    with pytest.raises(UnknownArgument, match="`new`"):
+        Arguments(lambda old: None).decode(msgspec.Raw(b'{"new": 1}'))
