@@ -65,6 +65,8 @@ def command(
     if no_zero_hop:
         os.environ[ZERO_HOP_VARIABLE] = "false"  # Also for the clients with which jobs enqueue others.
     app = _import_app(target)
+    if endpoint:
+        app.use_endpoint(endpoint)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     try:
         consumer = app.build_consumer(pools=pools, endpoint=endpoint, concurrency=concurrency, lease=lease)

@@ -25,6 +25,7 @@ from cqs.consumer.manager import Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
 from cqs.consumer.scanner import Scanner
+from cqs.consumer.services import ServiceThread
 from cqs.consumer.source import Source
 from cqs.consumer.workers import Workers
 from cqs.limits import VISIBILITY_S_MAX
@@ -34,6 +35,7 @@ LEASE_S = 15
 GRACE_S = 25
 ACKNOWLEDGE_S_MAX = 3.0
 """How long the last changes of leases are tried. With the grace period, within the 30 s that Kubernetes allows."""
+SERVICES_STOP_S_MAX = 1.0
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -53,6 +55,7 @@ class Consumer:
         for handler in handlers.values():
             handler.check()
         self.metrics = Metrics()
+        self._hooks = hooks
         self._locations = locations
         self._lease_s = lease_s
         self._manager = Manager(handlers, concurrency, lease_s, self.metrics)
@@ -68,7 +71,21 @@ class Consumer:
 
     async def run(self, *, until_idle: bool = False) -> None:
         """Runs jobs until `stop`; if cancelled, it stops without a grace period. Servers that fail are tried again,
-        except with `until_idle`, which raises CallFailed. Raises ConfigError, such as NotAPool."""
+        except with `until_idle`, which raises CallFailed. Raises ConfigError, such as NotAPool, and whatever the start
+        of a service or a start hook raises."""
+        async with contextlib.AsyncExitStack() as stack:
+            await self._hooks.start()
+            stack.push_async_callback(self._hooks.stop)
+            services = [ServiceThread(service, self.metrics.registry, until_idle) for service in self._hooks.services]
+            stack.push_async_callback(_stop_services, services)
+            for service in services:
+                await _wait_for(service.ready, self._stopping)
+                if self._stopping.done():
+                    return
+                service.ready.result()
+            await self._run_jobs(until_idle)
+
+    async def _run_jobs(self, until_idle: bool) -> None:
         loop, workers = asyncio.get_running_loop(), Workers(self._manager, self.metrics)
         self._manager.on_waiting = lambda: loop.call_soon_threadsafe(workers.start_waiting)
         self._manager.on_lost = lambda lease: loop.call_soon_threadsafe(workers.interrupt, lease)
@@ -148,13 +165,23 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     return uvloop.new_event_loop()
 
 
-async def _wait_for(future: concurrent.futures.Future[Any]) -> None:
-    """Unlike `asyncio.wrap_future`, this never cancels the future, for which the other thread may wait too."""
+async def _stop_services(services: Sequence[ServiceThread]) -> None:
+    for service in services:
+        service.stop()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(SERVICES_STOP_S_MAX):
+            for service in services:
+                await _wait_for(service.stopped)
+
+
+async def _wait_for(*futures: concurrent.futures.Future[Any]) -> None:
+    """Waits until one is done. Unlike `asyncio.wrap_future`, this cancels none: another thread may wait too."""
     loop, done = asyncio.get_running_loop(), asyncio.Event()
 
     def notify(_: object) -> None:
         with contextlib.suppress(RuntimeError):  # the loop has ended
             loop.call_soon_threadsafe(done.set)
 
-    future.add_done_callback(notify)
+    for future in futures:
+        future.add_done_callback(notify)
     await done.wait()

@@ -1,0 +1,54 @@
+"""Runs a worker's background services, such as the scheduler and the outbox's relay, each in a daemon thread."""
+
+from __future__ import annotations
+
+import threading
+from concurrent.futures import Future
+
+import structlog
+from prometheus_client import CollectorRegistry
+
+from cqs.consumer.hooks import Service
+
+PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 10.0
+"""After a failure; doubled while they go on."""
+_log = structlog.get_logger("cqs.consumer")
+
+
+class ServiceThread:
+    def __init__(self, service: Service, registry: CollectorRegistry, until_idle: bool) -> None:
+        self.ready: Future[None] = Future()
+        """The service has started and, with `until_idle`, has no more work waiting. Has the error of its start."""
+        self.stopped: Future[None] = Future()
+        self._service = service
+        self._name = type(service).__name__
+        self._stopping = threading.Event()
+        threading.Thread(target=self._run, args=(registry, until_idle), name=f"cqs-{self._name}", daemon=True).start()
+
+    def stop(self) -> None:
+        self._stopping.set()
+
+    def _run(self, registry: CollectorRegistry, until_idle: bool) -> None:
+        try:
+            self._service.start(registry)
+            self._repeat(until_idle)
+            self._service.stop()
+        except BaseException as error:
+            if self.ready.done():
+                _log.error("service_failed", service=self._name, exc_info=error)
+            else:
+                self.ready.set_exception(error)
+        self.stopped.set_result(None)
+
+    def _repeat(self, until_idle: bool) -> None:
+        wait_s = pause_s = 0.0
+        while True:
+            if (wait_s > 0 or not until_idle) and not self.ready.done():
+                self.ready.set_result(None)
+            if self._stopping.wait(wait_s):
+                return
+            try:
+                wait_s, pause_s = self._service.run_once(), 0
+            except Exception as error:
+                _log.error("service_failed", service=self._name, exc_info=error)
+                wait_s = pause_s = min(max(2 * pause_s, PAUSE_S_MIN), PAUSE_S_MAX)
