@@ -17,12 +17,11 @@ from cqs.clock import Clock
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.transfer import Transfer
+from cqs.failure import Failure
 from cqs.ids import Addresses
 from cqs.message import Attribute, Message
 from cqs.queue import Queue
 from cqs.store.interface import Move, Store
-
-REASON = "cqs.reason"
 
 
 @dataclass(eq=False, kw_only=True)
@@ -38,25 +37,26 @@ class DeadLetters:
     read_pool_sequence: Callable[[Sequence[Attribute]], int]
 
     async def move(
-        self, queue: Queue, target: Queue, dead: Sequence[Received | Entry], reasons: Mapping[int, str]
+        self, queue: Queue, target: Queue, dead: Sequence[Received | Entry], failures: Mapping[int, Failure]
     ) -> None:
-        """Moves them in this order, each with the reason for its address, if any. Damaged ones stay."""
+        """Moves them in this order, each with the failure for its address, if any. Damaged ones stay."""
         last = {one.address: one for one in dead}
         async with self.transfer.movers:
             async for messages in self.transfer.read_contents(queue, dead):
-                moves = [self._build(queue, target, m, last[m.address], reasons.get(m.address)) for m in messages]
+                moves = [self._build(queue, target, m, last[m.address], failures.get(m.address)) for m in messages]
                 await self.transfer.move(queue, target, moves)
 
-    async def move_stored(self, queue: Queue, target: Queue, reasons: Mapping[int, str]) -> None:
+    async def move_stored(self, queue: Queue, target: Queue, failures: Mapping[int, Failure]) -> None:
         """As `move`, for the messages with these addresses, by their stored leases."""
-        dead = await self.entries.load(queue, list(reasons))
-        await self.move(queue, target, sorted(dead, key=lambda entry: entry.sequence), reasons)
+        dead = await self.entries.load(queue, list(failures))
+        await self.move(queue, target, sorted(dead, key=lambda entry: entry.sequence), failures)
 
-    def _build(self, queue: Queue, target: Queue, message: Message, last: Received | Entry, reason: str | None) -> Move:
+    def _build(
+        self, queue: Queue, target: Queue, message: Message, last: Received | Entry, failure: Failure | None
+    ) -> Move:
         is_fifo, attributes = queue.settings.is_fifo, message.attributes
-        if reason is not None:
-            others = [one for one in attributes if one.name != REASON]
-            attributes = (*others, Attribute(REASON, "String", (reason or "none given").encode()))
+        if failure is not None:
+            attributes = failure.attach(attributes)
         left_ms = message.visible_ms - self.clock.now_ms()  # Of a message that expired before its delay ended.
         keeps_delay = not (is_fifo or last.receive_count) and 0 < left_ms < target.settings.retention_ms / 2
         dead = replace(

@@ -36,6 +36,7 @@ from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CqsError
 from cqs.event_listener import EventListener
+from cqs.failure import Failure
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
@@ -74,7 +75,7 @@ class Expiry:
     registry_sync: RegistrySync
     entries: Entries
     is_tag_on: bool
-    move: Callable[[Queue, Queue, Mapping[int, str]], Awaitable[None]]
+    move: Callable[[Queue, Queue, Mapping[int, Failure]], Awaitable[None]]
     """`DeadLetters.move_stored`."""
     reload: Callable[[Queue], Awaitable[None]]
     """`Filler.reload`."""
@@ -237,7 +238,7 @@ class Expiry:
         try:
             if queue.settings.is_fifo:
                 addresses = sorted(await self.cluster.filter_confirmed(queue, addresses))
-            await self.move(queue, target, dict.fromkeys(addresses, REASON))
+            await self.move(queue, target, dict.fromkeys(addresses, Failure(REASON)))
             left = await self.store.filter_stored(queue, addresses)
             if damaged := left.difference(await self.entries.filter_intact(queue, sorted(left))):
                 await self.delete(queue, sorted(damaged))

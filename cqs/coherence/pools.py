@@ -91,6 +91,12 @@ class Pools:
             self.listener.deduplicated(queue, repeated)
         return [results.get(one.address) for one in messages]
 
+    async def append_copy(self, queue: Queue, message: Message, replaced: int) -> None:
+        """Appends a message whoever has its key, as a move does. It gets the key if that is free, or belongs to the
+        address `replaced` (0 = none); if the append fails then, the key is free."""
+        if not replaced or await self._append_owners(queue, [message], [replaced], []) != [message.address]:
+            await self.write_path.append(queue, [message])
+
     async def _append_owners(
         self, queue: Queue, keyed: Sequence[Message], replaced: Sequence[int], others: Sequence[Message]
     ) -> list[int]:

@@ -5,6 +5,7 @@ ChangeMessages.
 
 A crash between the two leaves both messages, never none. On a FIFO queue the copy gets a new deduplication id unless
 one is given. If the copy is a duplicate of an earlier message, nothing new was sent, so the original stays.
+In a pool the copy keeps its key and is never a duplicate.
 
 `change` handles each message separately. One that is gone by then, or in another state, is skipped and reported.
 """
@@ -18,7 +19,6 @@ import msgspec
 
 from cqs import ids, limits
 from cqs.cache.interface import State
-from cqs.coherence.dead_letters import REASON
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,
@@ -27,14 +27,16 @@ from cqs.errors import (
     UnsupportedOperation,
     after_a_write,
 )
+from cqs.failure import remove_failure
+from cqs.job_body import remove_past_expiry
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service import pool_rules, visibility
 from cqs.service.engine import Engine
-from cqs.service.message_rules import MessageInput
+from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.peek import Peeked, find, look_up
-from cqs.service.send import Sent, send
+from cqs.service.send import Sent, send_copy
 from cqs.util.plural import counted
 
 _DEDUP_BITS = 64
@@ -55,6 +57,9 @@ class Resent(msgspec.Struct, frozen=True):
 
     sent: Sent
     is_original_deleted: bool
+    is_duplicate: bool = False
+    is_expiry_removed: bool = False
+    """The job had expired, so that no worker would have run an exact copy."""
 
 
 async def resend(
@@ -71,14 +76,16 @@ async def resend(
     which says so, if the copy was sent but the original could not be deleted."""
     original = await find(engine, source, message_id, is_acting=True)
     before = engine.addresses.next(engine.store.rows)
-    sent = await send(engine, target, _build_copy(engine, target, original, edits), sender_id)
+    copy = _build_copy(engine, target, original, edits, is_retry=pool_rules.is_retry(original.message, source, target))
+    body = copy.body if target.pool is None else remove_past_expiry(copy.body, engine.clock.now_ms())
+    replaced = original.message.address if is_original_deleted and target.key == source.key else 0
+    sent = await send_copy(engine, target, msgspec.structs.replace(copy, body=body), sender_id, replaced)
     address = ids.parse(sent.message_id)
     is_new = address is not None and address > before
-    if not (is_original_deleted and is_new):
-        return Resent(sent, False)
-    with after_a_write(f"It was sent to {target.name} as {sent.message_id}, but the original is still there:"):
-        await discard(engine, source.with_shard(original.shard), original.message.address)
-    return Resent(sent, True)
+    if is_original_deleted and is_new:
+        with after_a_write(f"It was sent to {target.name} as {sent.message_id}, but the original is still there:"):
+            await discard(engine, source.with_shard(original.shard), original.message.address)
+    return Resent(sent, is_original_deleted and is_new, is_duplicate=not is_new, is_expiry_removed=body != copy.body)
 
 
 async def discard(engine: Engine, queue: Queue, address: int) -> None:
@@ -87,20 +94,26 @@ async def discard(engine: Engine, queue: Queue, address: int) -> None:
     await engine.coherence.write_path.delete(queue, [address])
 
 
-def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits) -> MessageInput:
+def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits, *, is_retry: bool) -> MessageInput:
     message = original.message
     is_fifo = target.settings.is_fifo
     group = message.group if edits.group is None else edits.group
     own_id = f"resent-{engine.rng.getrandbits(_DEDUP_BITS):016x}" if is_fifo else None
-    kept = message.attributes
-    if len(kept) > limits.ATTRIBUTES_MAX or message.size > target.settings.message_size_max:
-        kept = tuple(one for one in kept if one.name != REASON)
-    if target.pool is not None:  # with the original's key the copy would be a repeat, and with its time not hastened
-        dropped = {pool_rules.KEY, *([] if edits.delay_ms is None else [pool_rules.DELIVER_AT])}
-        kept = tuple(one for one in kept if one.name not in dropped)
+    body = message.body if edits.body is None else edits.body
+    kept = message.attributes if edits.attributes is None else edits.attributes
+    if (
+        is_retry
+        or len(kept) > limits.ATTRIBUTES_MAX
+        or size_of(MessageInput(body, kept)) > target.settings.message_size_max
+    ):
+        kept = remove_failure(kept)
+    if target.pool is not None:  # these times were meant for the first send
+        is_rescheduled = edits.delay_ms is not None
+        outdated = {pool_rules.SEND_BEFORE, *([pool_rules.DELIVER_AT] if is_rescheduled else [])}
+        kept = tuple(one for one in kept if one.name not in outdated or one not in message.attributes)
     return MessageInput(
-        body=message.body if edits.body is None else edits.body,
-        attributes=kept if edits.attributes is None else edits.attributes,
+        body=body,
+        attributes=kept,
         delay_ms=edits.delay_ms,
         trace_header=message.trace_header,
         group=group,

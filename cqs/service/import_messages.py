@@ -12,8 +12,7 @@ from contextlib import nullcontext
 
 import msgspec
 
-from cqs import digests, limits
-from cqs.coherence.dead_letters import REASON
+from cqs import digests, failure, limits
 from cqs.coherence.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, after_a_write
 from cqs.message import Message
@@ -23,8 +22,6 @@ from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
-
-REASON_BYTES_MAX = 4_000
 
 
 class Imported(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,10 +36,9 @@ class Imported(msgspec.Struct, frozen=True, kw_only=True):
 
 def check(given: MessageInput, settings: Settings) -> None:
     """As `message_rules.check`, without the rules that a queue may have got after it took the message."""
-    added = [one for one in given.attributes if one.name == REASON and len(one.value) <= REASON_BYTES_MAX][:1]
-    for reason in added:  # A dead letter gets it even if it has no room left.
-        message_rules.check_attribute(reason)
-    own = tuple(one for one in given.attributes if one not in added)
+    for added in filter(failure.is_added, given.attributes):
+        message_rules.check_attribute(added)
+    own = failure.remove_failure(given.attributes)
     message_rules.check(msgspec.structs.replace(given, attributes=own), _relax(settings))
 
 
@@ -72,7 +68,7 @@ async def _store_in_shard(engine: Engine, queue: Queue, imports: Sequence[Import
     if queue.settings.is_fifo:
         await write_path.append_deduplicated(queue, messages, [Wanted("", "", address) for address in addresses], 0)
     elif queue.pool is not None:
-        results = await pool_send.append(engine, queue, messages)
+        results = await pool_send.append(engine, queue, messages, is_import=True)
         if errors := [one for one in results if not isinstance(one, str)]:
             raise OutcomeUnknown(f"Only some of the messages were stored. {errors[0]}")
         return [one for one in results if isinstance(one, str)]

@@ -17,6 +17,7 @@ from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.shard_router import call_by_shard
 from cqs.coherence.write_path import QueuePurged
 from cqs.errors import QueueDoesNotExist, SqsError
+from cqs.failure import Failure
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.service.delete import FENCE_MS
@@ -51,7 +52,7 @@ class Change(msgspec.Struct, frozen=True, kw_only=True):
     kind: Kind
     for_ms: int = 0
     is_counted: bool = True
-    reason: str = ""
+    failure: Failure | None = None
 
     @property
     def ticket(self) -> Ticket:
@@ -124,9 +125,13 @@ async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) 
     await registry_sync.load_by_arn(redrive.target_arn)
     results = await _extend(engine, queue, [msgspec.structs.replace(one, for_ms=FENCE_MS) for one in changes])
     if target := engine.registry.dead_letter_queue(newest):
-        reasons = {one.receipt.address: one.reason for one, r in zip(changes, results, strict=True) if r is Result.DONE}
+        failures = {
+            one.receipt.address: one.failure or Failure()
+            for one, r in zip(changes, results, strict=True)
+            if r is Result.DONE
+        }
         with suppress(QueueDoesNotExist, TargetGone):
-            await engine.coherence.dead_letters.move_stored(queue, target, reasons)
+            await engine.coherence.dead_letters.move_stored(queue, target, failures)
             return results
     missing = QueueDoesNotExist(f"The dead-letter queue {redrive.target_arn} is missing. The message stays.")
     return [missing if one is Result.DONE else one for one in results]

@@ -25,6 +25,7 @@ import structlog
 from cqs import limits
 from cqs.cache.interface import Received, TakeRequest
 from cqs.errors import CqsError
+from cqs.failure import remove_failure
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import move_tasks, pool_rules, revisibility
@@ -221,7 +222,7 @@ async def _move_part(
             failure = reason
             continue
         batch = batches.setdefault(target.uid, (target, []))[1]
-        batch.append(Move(message.address, _as_new_message(engine, target, message)))
+        batch.append(Move(message.address, _as_new_message(engine, source, target, message)))
     for target, moves in batches.values():
         arrived = await engine.coherence.transfer.move(source, target, moves)
         engine.moves.count(task.handle, len(arrived))
@@ -240,13 +241,14 @@ def _target(engine: Engine, task: MoveTask, source: Queue, message: Message) -> 
     return target, ""
 
 
-def _as_new_message(engine: Engine, target: Queue, message: Message) -> Message:
+def _as_new_message(engine: Engine, source: Queue, target: Queue, message: Message) -> Message:
     """As if it were sent to the target now: a new id and time, without its history."""
     now_ms = engine.clock.now_ms()
-    delay_ms = target.settings.delay_ms
+    delay_ms, is_retry = target.settings.delay_ms, pool_rules.is_retry(message, source, target)
     return msgspec.structs.replace(
         message,
         address=engine.addresses.next(engine.store.rows),
+        attributes=remove_failure(message.attributes) if is_retry else message.attributes,
         sent_ms=now_ms,
         visible_ms=now_ms + delay_ms if delay_ms else 0,
         sequence=pool_rules.read_sequence(message.attributes) if target.pool else 0,

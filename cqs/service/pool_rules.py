@@ -10,7 +10,7 @@ from decimal import Decimal, InvalidOperation
 import msgspec
 
 from cqs.errors import InvalidParameterValue, UnsupportedOperation
-from cqs.message import Attribute
+from cqs.message import Attribute, Message
 from cqs.pool import KEY_LENGTH_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
 from cqs.queue import Queue
 
@@ -50,6 +50,11 @@ def require_pool(queue: Queue) -> Pool:
     if queue.pool is None:
         raise UnsupportedOperation(f"{queue.name} is not a pool. The tag {POOL_TAG}=true makes a standard queue one.")
     return queue.pool
+
+
+def is_retry(message: Message, source: Queue, target: Queue) -> bool:
+    """Whether a message that an operator sends on is to be processed again, and not just put aside."""
+    return target.arn == message.source_arn or (target.pool is not None and target.key != source.key)
 
 
 def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: int) -> None:

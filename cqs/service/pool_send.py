@@ -14,9 +14,13 @@ from cqs.service import pool_rules
 from cqs.service.engine import Engine
 
 
-async def append(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[str | ServiceUnavailable]:
+async def append(
+    engine: Engine, queue: Queue, messages: Sequence[Message], *, is_import: bool = False
+) -> list[str | ServiceUnavailable]:
     """Returns for each message its id, that of the message which has its key, or the error that tells its sender to try
-    again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache."""
+    again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache.
+
+    Imported messages have been accepted before, and may share a key: only an equal message stands for one of them."""
     messages = [
         replace(one, sequence=pool_rules.read_sequence(one.attributes)) if one.attributes else one for one in messages
     ]
@@ -29,5 +33,15 @@ async def append(engine: Engine, queue: Queue, messages: Sequence[Message]) -> l
         if stored is not message and pool_rules.read_key(stored.attributes) != pool_rules.read_key(message.attributes):
             stored = replace(message, sequence=pack_sequence(unpack_priority(message.sequence), None))  # same digest
             await engine.coherence.write_path.append(queue, [stored])
+        elif is_import and not _is_equal(stored, message):
+            stored = message
+            await engine.coherence.write_path.append(queue, [stored])
         results.append(stored.message_id)
     return results
+
+
+def _is_equal(stored: Message, imported: Message) -> bool:
+    """A successor may differ from the message that it follows only in not having been received."""
+    if pool_rules.follows_received(imported.attributes) and stored.earlier_receives != imported.earlier_receives:
+        return False
+    return stored.body == imported.body and set(stored.attributes) == set(imported.attributes)

@@ -34,6 +34,7 @@ from cqs.queue import DedupScope, Queue, Settings
 from cqs.service import message_rules, pool_rules, pool_send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
+from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
 
 
@@ -59,6 +60,19 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
     if isinstance(sent, SqsError):
         raise sent
     return sent
+
+
+async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, replaced: int) -> Sent:
+    """As `send`, but its key does not make it a duplicate; see `Pools.append_copy`."""
+    if queue.pool is None or engine.tuning.is_strict or pool_rules.read_key(given.attributes) is None:
+        return await send(engine, queue, given, sender_id)
+    message_rules.check(given, queue.settings)
+    given, shard = _check_for_pool(engine, queue, given), queue.with_shard(find_shard(queue, "", given.group))
+    addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
+    (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
+    message = msgspec.structs.replace(message, sequence=pool_rules.read_sequence(given.attributes))
+    await engine.coherence.pools.append_copy(shard, message, replaced)
+    return _build_results([message], addresses, [0])[0]
 
 
 async def send_batch(
@@ -211,4 +225,4 @@ def _md5_of_trace(header: str) -> str:
     return digests.of_attributes((Attribute("AWSTraceHeader", "String", header.encode()),))
 
 
-__all__ = ["MessageInput", "Sent", "send", "send_batch", "send_each"]
+__all__ = ["MessageInput", "Sent", "send", "send_batch", "send_copy", "send_each"]

@@ -108,6 +108,8 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
         md5_of_message_body=resent.sent.md5_of_body,
         sequence_number=format_sequence(resent.sent.sequence),
         original_deleted=resent.is_original_deleted,
+        duplicate=resent.is_duplicate,
+        expiry_removed=resent.is_expiry_removed,
     )
 
 

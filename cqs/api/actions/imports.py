@@ -29,7 +29,7 @@ async def import_messages(context: Context, request: ImportMessagesRequest) -> I
     except SqsError as error:
         failed = parameters.failed_entry(str(len(imports)), error)
     size = sum(size_of(one.given) for one in imports)
-    if size > limits.BATCH_SIZE_MAX:
+    if size > limits.BATCH_SIZE_MAX and len(imports) > 1:  # a dead letter's failure may come on top of a full size
         raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
     stored = await importing.store(context.engine, queue, imports, context.caller.sender_id) if imports else []
     return ImportMessagesResult(message_ids=stored, failed=failed)

@@ -17,12 +17,12 @@ from cqs.errors import (
     ReceiptHandleIsInvalid,
     SqsError,
 )
+from cqs.failure import Failure
 from cqs.pool import Limits, Selection, TenantLimits, tenant_of
 from cqs.queue import Queue
 from cqs.service import cancel, leases, message_rules, pool_rules, tenants, zones
 
 ENTRIES_MAX = 100
-REASON_LENGTH_MAX = 1_000
 _LOST = "The message is gone, or has been received again"
 _TOKEN_PREFIX = "after:"
 _PERMISSIONS = {
@@ -155,8 +155,10 @@ def _parse_change(context: Context, queue: Queue, entry: shapes.ChangeLeasesRequ
     receipt = context.engine.receipts.read(entry.receipt_handle, queue.uid)
     if receipt is None:
         raise ReceiptHandleIsInvalid(entry.receipt_handle[:200])
-    reason = limits.BAD_CHARACTER.sub("\ufffd", entry.reason[:REASON_LENGTH_MAX]) if entry.reason else ""
-    return leases.Change(receipt=receipt, kind=kind, for_ms=for_ms, is_counted=entry.count_attempt, reason=reason)
+    if entry.attempt < 0:
+        raise InvalidParameterValue.of(entry.attempt, "Attempt", "Must not be negative.")
+    failure = Failure(entry.reason, entry.attempt, entry.traceback).trim() if kind is leases.Kind.DEAD_LETTER else None
+    return leases.Change(receipt=receipt, kind=kind, for_ms=for_ms, is_counted=entry.count_attempt, failure=failure)
 
 
 def _parse_cancel(entry: shapes.CancelMessagesRequestEntry) -> cancel.Wanted:

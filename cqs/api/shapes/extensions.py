@@ -96,6 +96,8 @@ class ResendMessageResult(Output, frozen=True, kw_only=True, gc=False):
     md5_of_message_body: str = msgspec.field(name="MD5OfMessageBody")
     sequence_number: str = ""
     original_deleted: bool
+    duplicate: bool = False
+    expiry_removed: bool = False
 
 
 class ChangeMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):

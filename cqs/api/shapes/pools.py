@@ -23,6 +23,8 @@ class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
     milliseconds: int | None = None
     count_attempt: bool = True
     reason: str = ""
+    traceback: str = ""
+    attempt: Int32 = 0
 
 
 class ChangeLeasesRequest(Shape, frozen=True, kw_only=True, gc=False):

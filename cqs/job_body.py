@@ -1,0 +1,30 @@
+"""What operators' tools know of a job's body, which `cqs.consumer.handler.Body` defines. Any text may be given."""
+
+from __future__ import annotations
+
+import msgspec
+
+TASK_LENGTH_MAX = 200
+_EXPIRES = "cqs.expires"
+_decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+
+
+def read_task(body: str) -> str:
+    """The start of the task's name; "" if the body is no job."""
+    try:
+        members = _decode_members(body)
+        task = msgspec.json.decode(members["task"], type=str)
+    except (ValueError, KeyError, RecursionError):
+        return ""
+    is_job = all(name in ("task", "args") or name.startswith("cqs.") for name in members)
+    return task[:TASK_LENGTH_MAX] if is_job else ""
+
+
+def remove_past_expiry(body: str, now_ms: int) -> str:
+    """The body without an expiry that has passed. The other members keep their exact text."""
+    try:
+        members = _decode_members(body)
+        expires_ms = msgspec.json.decode(members.pop(_EXPIRES), type=int)
+    except (ValueError, KeyError, RecursionError):
+        return body
+    return msgspec.json.encode(members).decode() if 0 < expires_ms <= now_ms else body

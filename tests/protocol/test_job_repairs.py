@@ -1,0 +1,153 @@
+"""A dead job says why it died, and what an operator does to a job drops neither its key nor an edit."""
+
+import json
+
+import msgspec
+import pytest
+
+from cqs.api.shapes.extensions import PeekedMessage
+from cqs.commands.copying import to_import_entry
+from cqs.limits import MESSAGE_SIZE_MAX
+from cqs.service import move_runner
+from tests.protocol.test_pools import HOUR_MS, Jobs, to_wire
+from tests.protocol.world import make_world
+
+
+@pytest.fixture
+async def jobs():
+    made = Jobs(await make_world(waits=True))
+    policy = json.dumps({"deadLetterTargetArn": (await made.bench.create("dead")).arn, "maxReceiveCount": 1000})
+    for name in ("jobs", "other"):
+        await made.call("CreateQueue", QueueName=name, tags={"cqs:pool": "true"}, Attributes={"RedrivePolicy": policy})
+    return made
+
+
+async def peek(jobs, queue="jobs", state="ready"):
+    return (await jobs.call("PeekMessages", QueueUrl=queue, State=state))["Messages"]
+
+
+def read_attributes(message):
+    return {name: one["StringValue"] for name, one in message.get("MessageAttributes", {}).items()}
+
+
+async def fail(jobs, traceback="line 1"):
+    (job,) = await jobs.receive()
+    assert await jobs.change(job, "dead-letter", Reason="KeyError", Attempt=3, Traceback=traceback) == {"Id": "a"}
+
+
+async def resend(jobs, target="jobs"):
+    (dead,) = await peek(jobs, "dead")
+    members = {"MessageId": dead["MessageId"], "DestinationQueueUrl": target, "DeleteOriginal": True}
+    return await jobs.call("ResendMessage", QueueUrl="dead", **members)
+
+
+async def move(jobs, target="jobs"):
+    source, destination = (jobs.queue.arn.replace("jobs", name) for name in ("dead", target))
+    task = await jobs.call("StartMessageMoveTask", SourceArn=source, DestinationArn=destination)
+    jobs.bench.clock.advance_ms(1_000)
+    await move_runner.step(jobs.bench.engine, task["TaskHandle"])
+
+
+async def copy(jobs, messages, target):
+    entries = [to_import_entry(msgspec.convert(one, PeekedMessage)) for one in messages]
+    assert "Failed" not in await jobs.call("ImportMessages", QueueUrl=target, Entries=msgspec.to_builtins(entries))
+
+
+@pytest.mark.parametrize("retry", [resend, move])
+async def test_fullest_job_gets_its_failure_keeps_it_in_an_import_and_sheds_it_in_a_retry(jobs, retry):
+    await jobs.send("x" * (MESSAGE_SIZE_MAX - 10 * len("cqs.aStringv")), **dict.fromkeys("abcdefghij", "v"))
+    own = read_attributes(*await peek(jobs))
+    await jobs.bench.create("copy")
+
+    await fail(jobs, "\U0001f600" * 9_000 + "\x1bend")
+    await copy(jobs, await peek(jobs, "dead"), "copy")
+    await retry(jobs)
+
+    added = {"cqs.reason": "KeyError", "cqs.attempt": "3", "cqs.traceback": "\U0001f600" * 7_996 + "\ufffdend"}
+    assert read_attributes(*await peek(jobs, "copy")) == own | added
+    assert read_attributes(*await peek(jobs)) == own
+
+
+@pytest.mark.parametrize("send_on", [resend, move])
+async def test_dead_job_that_is_put_aside_keeps_its_failure(jobs, send_on):
+    await jobs.bench.create("aside")
+    await jobs.send("x")
+    await fail(jobs)
+
+    await send_on(jobs, "aside")
+
+    assert read_attributes(*await peek(jobs, "aside"))["cqs.traceback"] == "line 1"
+
+
+@pytest.mark.parametrize("retry", [resend, move])
+@pytest.mark.parametrize("is_key_taken", [False, True])
+async def test_retried_job_is_stored_with_its_key_however_late(jobs, retry, is_key_taken):
+    await jobs.send("old", "a", key="k", send_before=jobs.bench.clock.now_ms() + 1)
+    await fail(jobs)
+    await jobs.advance(HOUR_MS)
+    if is_key_taken:
+        await jobs.send("new", "a", key="k")
+
+    await retry(jobs)
+    await jobs.send("duplicate", "a", key="k")
+
+    keys = {one["Body"]: read_attributes(one)["cqs.key"] for one in await peek(jobs)}
+    assert keys == dict.fromkeys(["new", "old"] if is_key_taken else ["old"], "k")
+    assert await peek(jobs, "dead") == []
+
+
+@pytest.mark.parametrize("edits", [{}, {"MessageAttributes": to_wire({"key": "k"})}])
+async def test_edited_job_takes_over_the_key(jobs, edits):
+    old = await jobs.send("old", "a", key="k")
+
+    new = await jobs.call("ResendMessage", MessageId=old, MessageBody="new", DeleteOriginal=True, **edits)
+
+    assert await jobs.send("duplicate", "a", key="k") == new["MessageId"]
+    assert await jobs.bodies() == ["new"]
+
+
+async def test_edit_of_a_running_job_leaves_the_key_with_its_successor(jobs):
+    running = await jobs.send("running", key="k", key_until="received")
+    await jobs.receive()
+    successor = await jobs.send("successor", key="k", key_until="received")
+
+    await jobs.call("ResendMessage", MessageId=running, MessageBody="edited", DeleteOriginal=True)
+
+    assert await jobs.send("duplicate", key="k") == successor
+    assert sorted(await jobs.bodies()) == ["edited", "successor"]
+
+
+async def test_hastened_tick_keeps_its_key(jobs):
+    now_ms = jobs.bench.clock.now_ms()
+    tick = await jobs.send("tick", key="k", deliver_at=now_ms + HOUR_MS, send_before=now_ms + 1)
+    await jobs.advance(1_000)
+
+    await jobs.call("ChangeMessages", MessageIds=[tick], Change="hasten")
+
+    await jobs.send("duplicate", key="k")
+    assert await jobs.bodies() == ["tick"]
+
+
+@pytest.mark.parametrize("second", ["first", "second"])
+async def test_import_keeps_both_messages_of_a_key_and_leaves_out_a_repeat(jobs, second):
+    options = {"key": "k", "key_until": "received", "send_before": jobs.bench.clock.now_ms() + 1}
+    await jobs.send("first", **options)
+    await jobs.receive()
+    await jobs.send(second, **options)
+    await jobs.advance(1_000)
+    messages = await peek(jobs, state="in_flight") + await peek(jobs)
+
+    await copy(jobs, messages, "other")
+    await copy(jobs, messages[:1], "other")
+
+    assert [one["Body"] for one in await peek(jobs, "other")] == ["first", second]
+
+
+@pytest.mark.parametrize("left_ms", [0, HOUR_MS])
+async def test_resend_removes_only_an_expiry_that_has_passed(jobs, left_ms):
+    start = '{"task":"t","args":{"n": 1.10}'
+    await jobs.send(body := f'{start},"cqs.expires":{jobs.bench.clock.now_ms() + left_ms}}}')
+    await fail(jobs)
+
+    assert (await resend(jobs)).get("ExpiryRemoved", False) == (not left_ms)
+    assert await jobs.bodies() == [body if left_ms else start + "}"]
