@@ -2,7 +2,8 @@
 
 A message is sent again before the old one is deleted, so a crash leaves it twice at worst and never loses it. The
 target is its source queue, or a named queue. Messages of a FIFO queue are sent one after the other; if one can't be
-sent, later messages of its group stay too.
+sent, later messages of its group stay too. A job leaves what arrives after its start, or messages that fail again would
+go round in circles.
 
 The permissions are those of the actions that do the same: StartMessageMoveTask with what it needs, or, for a job, those
 of ResendMessage with DeleteOriginal, and of PeekMessages where it looks for the messages itself.
@@ -110,6 +111,7 @@ class _Redrive:
                     return
             return
         after: int | None = None
+        end = self._engine.addresses.next(self._engine.store.rows)
         while job.is_wanted:
             page = await peek(
                 self._engine,
@@ -120,13 +122,15 @@ class _Redrive:
                 scan_max=SCAN_MAX // 10,
                 wanted=self.wanted,
             )
-            fitting = [one for one in page.found if classify(one.message).is_alike(self.source, self.shape, self.error)]
+            earlier = [one for one in page.found if one.message.address < end]
+            fitting = [one for one in earlier if classify(one.message).is_alike(self.source, self.shape, self.error)]
             for start in range(0, len(fitting), AT_A_TIME):
                 await self._step(job, list(fitting[start : start + AT_A_TIME]))
             job.seen += page.scanned
             after = page.after
-            if after is None:
+            if after is None or after >= end:
                 return
+            await asyncio.sleep(0)
 
     async def _step(self, job: Job, letters: list[Peeked | None]) -> None:
         """Sends some messages concurrently, or in order for FIFO, then pauses for as long as the rate requires. Raises
@@ -135,9 +139,9 @@ class _Redrive:
         for permission in self._needed:
             self._visit.queue_named(self._queue.key, permission)
         if self._queue.settings.is_fifo:
-            answers = [await self._send_back_in_turn(one) for one in letters]
+            answers = [await self._send_back_in_turn(job, one) for one in letters]
         else:
-            answers = await asyncio.gather(*(self._send_back(one) for one in letters))
+            answers = await asyncio.gather(*(self._send_back(job, one) for one in letters))
         problems = [one for one in answers if one]
         job.failed += len(problems)
         job.done += len(answers) - len(problems)
@@ -151,24 +155,24 @@ class _Redrive:
         except ResourceNotFound:
             return None
 
-    async def _send_back_in_turn(self, letter: Peeked | None) -> str:
+    async def _send_back_in_turn(self, job: Job, letter: Peeked | None) -> str:
         """As `_send_back`."""
         group = letter.message.group if letter is not None else None
         if letter is not None and group in self._stuck:
             return BEHIND
-        problem = await self._send_back(letter)
+        problem = await self._send_back(job, letter)
         if problem and letter is not None:
             self._stuck.add(group)
         return problem
 
-    async def _send_back(self, letter: Peeked | None) -> str:
+    async def _send_back(self, job: Job, letter: Peeked | None) -> str:
         """Why it failed, "" on success."""
         if letter is None:
             return "The message was already gone."
         message = letter.message
         try:
             target = self._find_target(message.source_arn or "")
-            await resend(
+            resent = await resend(
                 self._engine,
                 self._queue,
                 target,
@@ -179,6 +183,7 @@ class _Redrive:
             )
         except CqsError as error:
             return str(error)
+        job.expiries_removed += resent.is_expiry_removed
         return ""
 
     def _find_target(self, source_arn: str) -> Queue:

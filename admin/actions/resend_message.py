@@ -37,7 +37,10 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
         context.console.engine, source, target, message_id, edits, sender_id, is_original_deleted=is_original_deleted
     )
     new_id = resent.sent.message_id
+    if resent.is_duplicate:
+        raise BadInput(f"Not sent: {new_id} has the same deduplication ID. The original remains.")
+    expiry = " The job had expired, and will now run without an expiry." if resent.is_expiry_removed else ""
     gone = " The original was deleted." if resent.is_original_deleted else " The original remains."
     path = context.links.queue(target, f"messages/{new_id}")
     detail = f"{message_id} as {new_id} to {target.name}"
-    return ActionResult(f"Sent to {target.name} as {new_id}.{gone}", path, target=source.arn, detail=detail)
+    return ActionResult(f"Sent to {target.name} as {new_id}.{gone}{expiry}", path, target=source.arn, detail=detail)

@@ -19,6 +19,7 @@ import msgspec
 
 from cqs import limits
 from cqs.errors import CqsError, SqsError
+from cqs.failure import remove_failure
 from cqs.message import Attribute, Message
 from cqs.queue import Settings
 from cqs.service import message_rules
@@ -80,8 +81,12 @@ def read_attributes(form: Form) -> tuple[Attribute, ...]:
 
 
 def write_attributes(message: Message | None) -> list[tuple[str, str, str]]:
-    """The rows of a form: those of the message, and some empty ones."""
-    rows = [(one.name, one.data_type, attribute_text(one)) for one in message.attributes] if message else []
+    """The rows of a form: the message's own, and some empty ones."""
+    rows = (
+        [(one.name, one.data_type, attribute_text(one)) for one in remove_failure(message.attributes)]
+        if message
+        else []
+    )
     return rows + [("", "String", "")] * max(1, ATTRIBUTE_ROWS - len(rows))
 
 

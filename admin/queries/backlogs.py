@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from cqs.cache.interface import Backlog
 from cqs.pool import Selection
 from cqs.queue import Queue
 from cqs.service import zones
 from cqs.service.engine import Engine
+
+RANKED_MAX = 20_000
 
 
 async def find_backlog(engine: Engine, queue: Queue, selection: Selection) -> Backlog:
@@ -23,3 +27,17 @@ async def find_backlog(engine: Engine, queue: Queue, selection: Selection) -> Ba
 def name_of(selection: Selection) -> str:
     """The name of the selection's zone, or else of its tenant."""
     return selection.zone or selection.tenant or ""
+
+
+async def rank_tenants(engine: Engine, queue: Queue, prefix: str) -> tuple[list[Backlog], bool]:
+    """The first RANKED_MAX tenants by name, sorted by their ready messages and then by their others, most first; and
+    whether there are more. Raises as `zones.list_tenants`."""
+    found: list[Backlog] = []
+    has_more = True
+    while has_more and len(found) < RANKED_MAX:
+        page, has_more = await zones.list_tenants(
+            engine, queue, prefix, found[-1].name if found else None, zones.PAGE_MAX
+        )
+        found += page
+        await asyncio.sleep(0)
+    return sorted(found, key=lambda one: (one.ready, one.in_flight + one.delayed), reverse=True), has_more

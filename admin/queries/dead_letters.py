@@ -1,4 +1,4 @@
-"""Classifies dead letters by source queue, body shape and reported error, so that similar ones can be grouped."""
+"""Classifies dead letters by source queue, task or body shape, and error, so that similar ones can be grouped."""
 
 from __future__ import annotations
 
@@ -10,26 +10,33 @@ import msgspec
 
 from cqs import ids
 from cqs.coherence.registry import Registry
+from cqs.failure import read_failure
+from cqs.job_body import read_task
 from cqs.message import Message
 from cqs.queue import name_of_arn
 
 from ..render.bodies import attribute_text
-from ..render.formats import excerpt, times
+from ..render.formats import excerpt, times, visible
 
 KEYS_SHOWN_MAX = 6
+_TASK = "task "
 _REASON_NAMES = ("error", "errormessage", "error_message", "exception", "reason", "failure", "cause")
-_REASON_MAX, _ERROR_MAX = 160, 80
+_REASON_MAX, _ERROR_MAX, _COMPARED_MAX = 160, 80, 240
 _NUMBER = re.compile(r"\b(?=[0-9a-fA-F-]*[0-9])[0-9a-fA-F-]+\b")
 """Also matches parts of IDs."""
 
 
 class Kind(msgspec.Struct, frozen=True, order=True):
     """What similar dead letters share: their source queue, the shape of their bodies, and the error that they report,
-    with "#" in place of numbers; "" = none."""
+    with "#" in place of numbers; "" = none. The shape of a job names its task, and its error is never empty."""
 
     source: str
     shape: str
     error: str = ""
+
+    @property
+    def task(self) -> str:
+        return self.shape.removeprefix(_TASK) if self.shape.startswith(_TASK) else ""
 
     def is_alike(self, source: str, shape: str, error: str) -> bool:
         """Whether it matches the selection; "" = any."""
@@ -46,12 +53,16 @@ class Group(msgspec.Struct, frozen=True):
 
 def classify(message: Message) -> Kind:
     name = name_of_arn(message.source_arn) if message.source_arn else None
-    return Kind(name.name if name is not None else "", describe_shape(message.body), extract_error(message))
+    source = name.name if name is not None else ""
+    if task := read_task(message.body):
+        return Kind(source, _TASK + visible(" ".join(task.split())), extract_error(message) or "none reported")
+    return Kind(source, describe_shape(message.body), extract_error(message))
 
 
 def extract_error(message: Message) -> str:
     """The error that the message itself reports, without the parts that differ between messages."""
-    return _NUMBER.sub("#", excerpt(_reported_error(message), _ERROR_MAX))
+    line = " ".join(_reported_error(message)[:_COMPARED_MAX].split())
+    return excerpt(_NUMBER.sub("#", line), _ERROR_MAX)
 
 
 def describe_shape(body: str) -> str:
@@ -97,6 +108,8 @@ def arrived_ms(message: Message) -> int:
 
 
 def _reported_error(message: Message) -> str:
+    if reason := read_failure(message.attributes).reason:
+        return reason
     for attribute in message.attributes:
         if attribute.name.lower().replace("-", "_") in _REASON_NAMES and not attribute.is_binary:
             return attribute_text(attribute)

@@ -16,6 +16,8 @@ import jinja2
 from jinja2 import Environment, FileSystemBytecodeCache, FileSystemLoader, StrictUndefined
 from jinja2.bccache import Bucket
 
+from cqs.tag_names import describe_unknown_tags
+
 from .formats import FILTERS
 from .sparkline import sparkline
 
@@ -66,6 +68,7 @@ class Templates:
         )
         self._environment.filters.update(FILTERS)
         self._environment.globals["sparkline"] = sparkline
+        self._environment.globals["describe_unknown_tags"] = describe_unknown_tags
         for name in ("icons", "ui", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()
 

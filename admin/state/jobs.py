@@ -45,6 +45,7 @@ class Job:
         self.started_ms = started_ms
         self.ended_ms = 0
         self.total = self.seen = self.done = self.failed = 0
+        self.expiries_removed = 0
         self.status = JobStatus.RUNNING
         self.problem = ""
 

@@ -7,8 +7,10 @@ import asyncio
 import msgspec
 from aiohttp import web
 
+from cqs import ids
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
+from cqs.failure import Failure, read_failure
 from cqs.limits import MOVE_RATE_MAX
 from cqs.queue import Queue, name_of_arn
 from cqs.service import move_tasks
@@ -27,6 +29,7 @@ from .queues import build_rows
 
 SCANNED_MAX = 2_000
 SHOWN_MAX = 100
+GROUPS_MAX = 30
 TURN_BYTES = 100_000
 TASKS_SHOWN = 5
 QUEUES_MAX = 200
@@ -39,6 +42,15 @@ class DeadLetter(msgspec.Struct, frozen=True):
     kind: Kind
     why: str
     arrived_ms: int
+
+    @property
+    def failure(self) -> Failure:
+        return read_failure(self.found.message.attributes)
+
+    @property
+    def address(self) -> str:
+        """Finds it without a search, unlike the id that it has kept."""
+        return ids.text_of(self.found.message.address)
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
@@ -78,6 +90,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         is_filtering=any(context.query(name) for name in ("text", "from", "shape", "error")),
         sources=sources,
         groups=_groups(context, scanned),
+        has_jobs=any(one.kind.task for one in scanned),
         letters=chosen[:SHOWN_MAX],
         matched=len(chosen),
         scanned=len(scanned),
@@ -128,7 +141,7 @@ async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter]
         message = one.message
         why = explain(message, context.console.engine.registry)
         letters.append(DeadLetter(one, classify(message), why, arrived_ms(message)))
-        size += len(message.body)
+        size += message.weight
         if size >= TURN_BYTES:
             size = 0
             await asyncio.sleep(0)
@@ -137,7 +150,7 @@ async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter]
 
 def _groups(context: RequestContext, scanned: list[DeadLetter]) -> list[tuple[Group, str]]:
     """Each group with the address that shows only that group."""
-    groups = grouped(one.kind for one in scanned)[:12]
+    groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
     return [
         (one, context.here(**{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
         for one in groups

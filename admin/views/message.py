@@ -7,6 +7,8 @@ from aiohttp import web
 from cqs import digests, ids
 from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
+from cqs.failure import read_failure, remove_failure
+from cqs.job_body import read_task
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.by_id import Change
@@ -41,7 +43,9 @@ async def show(context: RequestContext) -> web.StreamResponse:
         names=await context.names(),
         body=format_body(message.body, context.query("view")),
         kinds=KINDS,
-        attributes=[(one, attribute_text(one)) for one in message.attributes],
+        attributes=[(one, attribute_text(one)) for one in remove_failure(message.attributes)],
+        task=read_task(message.body),
+        failure=read_failure(message.attributes),
         md5=digests.of_body(message),
         history=recent_events.history(queue, message.address),
         expires_ms=message.sent_ms + queue.settings.retention_ms,
@@ -75,13 +79,13 @@ async def download_body(context: RequestContext) -> web.StreamResponse:
 def send_params(url: str, message: Message) -> Params:
     """SendMessage parameters that send the same message again."""
     params: dict[str, object] = {"QueueUrl": url, "MessageBody": message.body}
-    if message.attributes:
+    if attributes := remove_failure(message.attributes):
         params["MessageAttributes"] = {
             one.name: {
                 "DataType": one.data_type,
                 "BinaryValue" if one.is_binary else "StringValue": attribute_text(one),
             }
-            for one in message.attributes
+            for one in attributes
         }
     if message.group is not None:
         params["MessageGroupId"] = message.group

@@ -8,13 +8,16 @@ import asyncio
 from aiohttp import web
 
 from cqs.cache.interface import State
+from cqs.failure import read_failure
+from cqs.job_body import read_task
+from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.peek import COUNT_MAX, SCAN_MAX, Peeked, peek
 
 from ..context import RequestContext
 from ..exports import table
 from ..forms.filter import is_filtering, read_filter
-from ..render.formats import iso
+from ..render.formats import iso, visible
 from .dead_letters import list_dead_letters
 from .messages import SCAN_LIMIT, read_state
 
@@ -23,8 +26,9 @@ BYTES_MAX = 20_000_000
 """Total size of the bodies."""
 PAGES_MAX = 256
 """Bounds the bytes that a search reads, since those of a page are."""
-_HEAD = ("message_id", "state", "group", "sent", "visible", "receives", "bytes", "sender", "body")
-_LETTER_HEAD = ("message_id", "from", "why", "shape", "error", "came", "sent", "body")
+_JOB_HEAD = ("task", "reason", "attempt", "traceback")
+_HEAD = ("message_id", "state", "group", "sent", "visible", "receives", "bytes", "sender", "body", *_JOB_HEAD)
+_LETTER_HEAD = ("message_id", "from", "why", "shape", "error", "came", "sent", "body", *_JOB_HEAD)
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
@@ -32,7 +36,8 @@ async def download_csv(context: RequestContext) -> web.StreamResponse:
     The file's name says if a limit was reached."""
     queue = context.queue("PeekMessages")
     found, is_whole = await _found(context, queue, read_state(context))
-    return await table(f"{queue.name}-messages{'' if is_whole else '-partial'}.csv", _HEAD, list(map(_row, found)))
+    rows = await asyncio.to_thread(lambda: list(map(_row, found)))
+    return await table(f"{queue.name}-messages{'' if is_whole else '-partial'}.csv", _HEAD, rows)
 
 
 async def download_dead_letters_csv(context: RequestContext) -> web.StreamResponse:
@@ -42,7 +47,9 @@ async def download_dead_letters_csv(context: RequestContext) -> web.StreamRespon
     for letter in await list_dead_letters(context, queue):
         message, kind = letter.found.message, letter.kind
         times = (iso(letter.arrived_ms), iso(message.sent_ms))
-        rows.append((message.message_id, kind.source, letter.why, kind.shape, kind.error, *times, message.body))
+        fields = (message.message_id, kind.source, letter.why, kind.shape, kind.error)
+        rows.append((*fields, *times, message.body, *_describe_job(message)))
+        await asyncio.sleep(0)
     return await table(f"{queue.name}-letters.csv", _LETTER_HEAD, rows)
 
 
@@ -74,6 +81,11 @@ async def _found(context: RequestContext, queue: Queue, state: State) -> tuple[l
 
 def _row(one: Peeked) -> tuple[object, ...]:
     message = one.message
-    visible = iso(one.visible_ms) if one.visible_ms else ""
-    fields = (message.message_id, one.state.value, message.group or "", iso(message.sent_ms), visible)
-    return (*fields, one.receive_count, message.size, message.sender_id, message.body)
+    due = iso(one.visible_ms) if one.visible_ms else ""
+    fields = (message.message_id, one.state.value, message.group or "", iso(message.sent_ms), due)
+    return (*fields, one.receive_count, message.size, message.sender_id, message.body, *_describe_job(message))
+
+
+def _describe_job(message: Message) -> tuple[object, ...]:
+    failure = read_failure(message.attributes)
+    return visible(read_task(message.body)), visible(failure.reason), failure.attempt or "", visible(failure.traceback)

@@ -32,6 +32,7 @@ class Move(msgspec.Struct, frozen=True, kw_only=True):
     total: int
     failed: int = 0
     seen: int = 0
+    expiries_removed: int = 0
     rate: int = 0
     who: str = ""
     problem: str = ""
@@ -108,6 +109,7 @@ def describe_job(context: RequestContext, job: Job) -> Move:
         total=job.total,
         failed=job.failed,
         seen=job.seen,
+        expiries_removed=job.expiries_removed,
         who=job.who,
         problem=job.problem,
         started_ms=job.started_ms,

@@ -1,7 +1,7 @@
 """A pool's tenants, a tenant's zones and limits, and the confirmation before either is purged.
 
-A page asks the cache for its own rows only, so it costs the same with a million zones. That is why the lists are in the
-order of names, are searched by prefix, and have no page numbers.
+A page in the order of names asks the cache for its own rows only, so it costs the same with a million zones, and has no
+number. The cache has no order by backlog: for that the tenants are read and sorted, and refreshes share the result.
 """
 
 from __future__ import annotations
@@ -20,12 +20,14 @@ from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
 from ..forms.tenant import UNGROUPED, read_selection, read_tenant, write_limits
-from ..queries.backlogs import find_backlog, name_of
+from ..queries.backlogs import RANKED_MAX, find_backlog, name_of, rank_tenants
 from ..queries.home import read_home_status
+from ..render.paging import paged
 from ..responses import redirect
 from ..snippets import labelled_snippets, queue_url, snippets
 
 PER_PAGE = 50
+_BACKLOG_BYTES = 300
 
 
 async def show_all(context: RequestContext) -> web.StreamResponse:
@@ -37,11 +39,21 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     prefix = context.query("prefix").strip()
     if "/" in prefix:
         return redirect(context.links.queue(queue, "tenant", tenant=tenant_of(prefix), prefix=prefix))
-    rows, has_more = await zones.list_tenants(context.console.engine, queue, prefix, _read_after(context), PER_PAGE)
+    engine, after = context.console.engine, _read_after(context)
+    rows: Sequence[Backlog]
+    if after or context.query("sort") == "name":
+        rows, has_more = await zones.list_tenants(engine, queue, prefix, after, PER_PAGE)
+        pages, counted_ms = None, engine.clock.now_ms()
+    else:
+        ranked, has_more, counted_ms = await _rank(context, queue, prefix)
+        rows, pages = paged(ranked, context.number("page", 1, 1, RANKED_MAX), PER_PAGE)
     call = {"QueueUrl": queue_url(context, queue)} | ({"Prefix": prefix} if prefix else {})
     return context.page(
         "tenants.html",
         status=200,
+        pages=pages,
+        has_more=has_more,
+        counted_ms=counted_ms,
         snippets=snippets(context, ("ListTenants", call)),
         **await _list_parts(context, queue, rows, has_more),
     )
@@ -96,6 +108,21 @@ async def _tenant_page(context: RequestContext, refused: Form | None = None, err
         error=error,
         snippets=_snippets(context, queue, queue.pool, tenant),
         **await _list_parts(context, queue, rows, has_more),
+    )
+
+
+async def _rank(context: RequestContext, queue: Queue, prefix: str) -> tuple[list[Backlog], bool, int]:
+    """As `rank_tenants`, with the time of the count."""
+    engine = context.console.engine
+
+    async def count() -> tuple[list[Backlog], bool, int]:
+        return *await rank_tenants(engine, queue, prefix), engine.clock.now_ms()
+
+    return await context.console.result_cache.get(
+        ("tenants", queue.storage_id, prefix),
+        count,
+        is_fresh=not context.is_refresh,
+        weigh=lambda counted: len(counted[0]) * _BACKLOG_BYTES,
     )
 
 

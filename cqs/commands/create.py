@@ -11,6 +11,7 @@ from cqs.client import Client
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
+from cqs.tag_names import describe_unknown_tags
 
 
 @server_command
@@ -46,6 +47,7 @@ def command(
     elif max_receives is not None:
         raise click.UsageError("--max-receives needs --dead-letter")
     answer = client.call("CreateQueue", QueueName=name, Attributes=attributes or None, tags=tags or None)
+    session.warn(*describe_unknown_tags(tags))
     session.report(answer, answer["QueueUrl"])
 
 

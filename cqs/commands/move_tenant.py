@@ -5,7 +5,7 @@
 
 A move may be killed between any two calls and run again, from any machine:
 
-- A message is deleted only once its copy is durable. A kill in between repeats one batch, less its messages with keys.
+- A message is deleted only once its copy is durable. A kill in between repeats one batch, less those that hold a key.
 - Before the move pauses a tenant, it notes in a tag of the source that the pause is its own, and not to be moved.
 - The limits are at the target before any message, so that none escapes a pause or a rate. A source without own limits
   leaves the target's alone: that is also how it looks after a move.

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from textwrap import indent
 from typing import Any
 
 import click
 
 from cqs.client import Client
 from cqs.commands.server_command import Session, server_command, table
+from cqs.failure import Failure, parse_failure
+from cqs.job_body import read_task
+from cqs.util.terminal import escape_cell, escape_text
 
 PAGE_MAX = 100
-BODY_SHOWN = 60
+BODY_SHOWN, REASON_SHOWN = 60, 80
+_TITLES, _JOB_TITLES = ("message id", "group", "received", "bytes", "body"), ("task", "attempt", "reason")
 
 
 @server_command
@@ -23,6 +28,7 @@ BODY_SHOWN = 60
 @click.option("-a", "--attribute", metavar="NAME[=VALUE]", help="Only messages with this attribute.")
 @click.option("--scan-limit", type=int, metavar="N", help="Messages that one call to the server looks at.")
 @click.option("--id", "message_id", metavar="ID", help="Only this message, whatever its state.")
+@click.option("--traceback", is_flag=True, help="Also print each whole reason and traceback, as --id does.")
 def command(
     session: Session,
     queue: str,
@@ -33,12 +39,13 @@ def command(
     attribute: str | None,
     scan_limit: int | None,
     message_id: str | None,
+    traceback: bool,
 ) -> None:
     """Show messages without receiving them: nothing is hidden or counted."""
     client = session.client
     url = client.queue_url(queue)
     if message_id is not None:
-        _show(session, [client.call("GetMessage", QueueUrl=url, MessageId=message_id)["Message"]])
+        _show(session, [client.call("GetMessage", QueueUrl=url, MessageId=message_id)["Message"]], is_detailed=True)
         return
     name, equals, value = (attribute or "").partition("=")
     filters = {
@@ -49,7 +56,7 @@ def command(
         "AttributeName": name or None,
         "AttributeValue": value if equals else None,
     }
-    _show(session, _peek(client, url, count, filters))
+    _show(session, _peek(client, url, count, filters), is_detailed=traceback)
 
 
 def _peek(client: Client, url: str, count: int, filters: dict[str, Any]) -> Iterator[dict[str, Any]]:
@@ -60,19 +67,24 @@ def _peek(client: Client, url: str, count: int, filters: dict[str, Any]) -> Iter
         count, token = count - len(page["Messages"]), page.get("NextToken", "")
 
 
-def _show(session: Session, messages: Iterable[dict[str, Any]]) -> None:
+def _show(session: Session, messages: Iterable[dict[str, Any]], *, is_detailed: bool) -> None:
     """Keeps no whole body."""
     if session.is_json:
         session.show_json_list(messages)
         return
-    rows = [
-        [
-            message["MessageId"],
-            message["Attributes"].get("MessageGroupId", ""),
-            int(message["Attributes"]["ApproximateReceiveCount"]),
-            message["Size"],
-            message["Body"][:BODY_SHOWN],
-        ]
-        for message in messages
-    ]
-    click.echo(table(["message id", "group", "received", "bytes", "body"], rows))
+    rows, details = [], []
+    for message in messages:
+        system, body, attributes = message["Attributes"], message["Body"], message.get("MessageAttributes", {})
+        failure = parse_failure({name: one.get("StringValue", "") for name, one in attributes.items()})
+        row = [message["MessageId"], system.get("MessageGroupId", ""), int(system["ApproximateReceiveCount"])]
+        job = [read_task(body), failure.attempt or "", failure.reason[:REASON_SHOWN]]
+        rows.append([*row, message["Size"], body[:BODY_SHOWN], *job])
+        if is_detailed and failure.reason:
+            details.append(_format_failure(message["MessageId"], failure))
+    has_jobs = any(cell for row in rows for cell in row[len(_TITLES) :])
+    click.echo("\n\n".join([table(_TITLES + _JOB_TITLES if has_jobs else _TITLES, rows), *details]))
+
+
+def _format_failure(message_id: str, failure: Failure) -> str:
+    heading = escape_cell(f"{message_id}: {failure.reason}")
+    return f"{heading}\n{indent(escape_text(failure.traceback), '    ')}".rstrip()

@@ -48,3 +48,5 @@ def command(
             DeleteOriginal=is_deleting,
         )
         session.report(answer, answer["MessageId"])
+        if answer.get("ExpiryRemoved"):
+            session.warn(f"the job {message_id} had expired; its copy has no expiry, and will run")

@@ -79,7 +79,13 @@ def command(
         if dedup_id or "ContentBasedDeduplication" not in str(error):
             raise
         raise error.hinted(f"--dedup-id, or `cqs set {queue} -a ContentBasedDeduplication=true`") from error
-    session.report(answer, answer["MessageId"])
+    _report(session, answer, "the message")
+
+
+def _report(session: Session, sent: Mapping[str, Any], what: str) -> None:
+    session.report(sent, sent["MessageId"])
+    if sent.get("Duplicate"):
+        session.warn(f"{what} was not stored: {sent['MessageId']} has the same key; `cqs resend --delete` edits it")
 
 
 def _read_lines(source: IO[bytes], name: str, line_format: LineFormat) -> Iterator[Line]:
@@ -102,7 +108,7 @@ def _send_lines(
             entries = [_to_entry(line, common, dedup_id) for line in batch]
             answer = session.client.call("SendMessageBatch", QueueUrl=url, Entries=entries)
             for sent in answer.get("Successful", []):
-                session.report(sent, sent["MessageId"])
+                _report(session, sent, f"line {sent['Id']}")
                 count += 1
             if failed := answer.get("Failed"):
                 raise InvalidParameterValue("\n".join(f"line {one['Id']}: {one['Message']}" for one in failed))

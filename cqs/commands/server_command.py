@@ -41,6 +41,10 @@ class Session:
         else:
             click.echo(escape_text(str(text)))
 
+    def warn(self, *texts: str) -> None:
+        for text in texts:
+            click.echo(f"cqs: {escape_cell(text)}", err=True)
+
     def show_json(self, value: object) -> None:
         click.echo(escape_json(json.dumps(value, indent=2, ensure_ascii=False)))
 

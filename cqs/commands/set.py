@@ -8,6 +8,7 @@ import click
 
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.server_command import Session, server_command
+from cqs.tag_names import describe_unknown_tags
 
 
 @server_command
@@ -26,6 +27,7 @@ def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequenc
         client.call("UntagQueue", QueueUrl=url, TagKeys=list(untag))
     if tags:
         client.call("TagQueue", QueueUrl=url, Tags=tags)
+        session.warn(*describe_unknown_tags(tags))
     if not (attributes or untag or tags):
         _show(session, url)
 
@@ -35,3 +37,4 @@ def _show(session: Session, url: str) -> None:
     tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
     rows = [*found.items(), *((f"tag {name}", value) for name, value in tags.items())]
     session.show({"Attributes": found, "Tags": tags}, ["name", "value"], rows)
+    session.warn(*describe_unknown_tags(tags))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from heapq import nlargest
 from itertools import islice
 from typing import Any
 
@@ -21,12 +22,21 @@ _LIMITS = ("weight", "concurrency", "rate", "paused")
 @click.argument("tenant", required=False)
 @click.option("--prefix", metavar="TEXT", help="List only names that begin with this.")
 @click.option("-n", "--count", type=click.IntRange(1), default=100, show_default=True, help="List at most so many.")
+@click.option(
+    "--sort",
+    type=click.Choice(["name", "backlog"]),
+    default="name",
+    show_default=True,
+    help="backlog reads the whole list, and shows the most ready messages first.",
+)
 @click.option("--weight", type=int, help="The tenant's share of the turns, 1 to 100.")
 @click.option("--concurrency", type=int, help="Most messages in flight; 0 = no limit.")
 @click.option("--rate", type=int, help="Most deliveries a second; 0 = no limit.")
 @click.option("--pause/--resume", "paused", default=None, help="Stop or continue deliveries; sends are still accepted.")
 @click.option("--reset", is_flag=True, default=None, help="Return to the pool's defaults first.")
-def command(session: Session, pool: str, tenant: str | None, prefix: str | None, count: int, **limits: Any) -> None:
+def command(
+    session: Session, pool: str, tenant: str | None, prefix: str | None, count: int, sort: str, **limits: Any
+) -> None:
     """List the tenants of POOL with their limits, or the zones of TENANT; or set the limits of TENANT.
 
     The tenant "" has the messages without a group.
@@ -40,15 +50,17 @@ def command(session: Session, pool: str, tenant: str | None, prefix: str | None,
         answer = client.call("SetTenant", QueueUrl=url, Tenant=tenant, **changes)
         session.show(answer, ["tenant", *_LIMITS], [[tenant, *_format_limits(answer["Limits"])]])
     elif tenant is None:
-        found = _take(list_all(client, "Tenants", url, Prefix=prefix), count)
+        found = _take(list_all(client, "Tenants", url, Prefix=prefix), count, sort)
         rows = [[one["Tenant"], *_format_backlog(one), *_format_limits(one["Limits"])] for one in found]
         session.show(found, ["tenant", *_BACKLOG, *_LIMITS], rows)
     else:
-        found = _take(list_all(client, "Zones", url, Tenant=tenant, Prefix=prefix), count)
+        found = _take(list_all(client, "Zones", url, Tenant=tenant, Prefix=prefix), count, sort)
         session.show(found, ["zone", *_BACKLOG], [[one["Zone"], *_format_backlog(one)] for one in found])
 
 
-def _take(entries: Iterator[dict[str, Any]], count: int) -> list[dict[str, Any]]:
+def _take(entries: Iterator[dict[str, Any]], count: int, sort: str) -> list[dict[str, Any]]:
+    if sort == "backlog":
+        entries = iter(nlargest(count + 1, entries, key=lambda one: (one["Ready"], one["InFlight"] + one["Delayed"])))
     found = list(islice(entries, count))
     if next(entries, None) is not None:
         click.echo(f"cqs: only the first {count:,} are shown; use --count or --prefix", err=True)

@@ -20,6 +20,7 @@ from cqs.config.schema import Schema, Setting, sections
 from cqs.config.settings import Config, settings
 from cqs.config.topics import DeclaredTopic, read_topics
 from cqs.errors import ConfigError, UnreadableText
+from cqs.tag_names import describe_unknown_tags
 from cqs.util.text import read_text
 
 S = TypeVar("S", bound=Schema)
@@ -89,6 +90,10 @@ def load_schema(
     account = parts[known["account"].section][known["account"].field] if "account" in known else ""
     queues = read_queues(queue_tables, f"file {path}", account, frozenset(known))
     topics = read_topics(topic_tables, f"file {path}", account, frozenset(known))
+    for queue in queues:
+        warnings += [
+            f"config: file {path}: queue {queue.name}: {text}" for text in describe_unknown_tags(dict(queue.tags))
+        ]
     return Loaded(schema(**built), origins, queues, tuple(warnings), topics)
 
 

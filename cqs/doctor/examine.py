@@ -7,6 +7,7 @@ from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.doctor.finding import Finding, error, ok, warning
 from cqs.doctor.host_checks import check_host
+from cqs.doctor.queue_checks import check_queues
 from cqs.doctor.start_checks import check_start
 from cqs.doctor.stored import read_stored
 from cqs.doctor.topic_checks import check_subscriptions
@@ -24,6 +25,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     stored = await read_stored(config, clock)
     findings += await check_start(loaded, stored, clock)
     if stored is not None:
+        findings += check_queues(stored.queues)
         findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
     if config.backends.redis:
         check_client()

@@ -40,6 +40,12 @@ async def append(
     return results
 
 
+async def append_copy(engine: Engine, queue: Queue, message: Message, replaced: int) -> None:
+    """See `Pools.append_copy`."""
+    keyed = replace(message, sequence=pool_rules.read_sequence(message.attributes))
+    await engine.coherence.pools.append_copy(queue, keyed, replaced)
+
+
 def _is_equal(stored: Message, imported: Message) -> bool:
     """A successor may differ from the message that it follows only in not having been received."""
     if pool_rules.follows_received(imported.attributes) and stored.earlier_receives != imported.earlier_receives:

@@ -43,7 +43,7 @@ from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings
 from cqs.service import queue_rules, queue_update, revisibility
 from cqs.service.engine import Engine
 from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
-from cqs.service.tags import check_new_tags
+from cqs.service.tags import check_new_tags, log_unknown_tags
 from cqs.sharding.shard import shard_of
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
@@ -72,6 +72,7 @@ async def create(
     engine.cluster.membership.check()
     queue = await queue_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
     created = await _create_ready(engine, queue)
+    log_unknown_tags(engine, created, tags)
     return created if created.uid == queue.uid else _check_same(created, changes)
 
 

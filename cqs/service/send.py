@@ -70,8 +70,7 @@ async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id
     given, shard = _check_for_pool(engine, queue, given), queue.with_shard(find_shard(queue, "", given.group))
     addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
     (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
-    message = msgspec.structs.replace(message, sequence=pool_rules.read_sequence(given.attributes))
-    await engine.coherence.pools.append_copy(shard, message, replaced)
+    await pool_send.append_copy(engine, shard, message, replaced)
     return _build_results([message], addresses, [0])[0]
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 import msgspec
+import structlog
 
 from cqs import limits
 from cqs.coherence import consistency_hint
@@ -16,8 +17,10 @@ from cqs.queue import DEAD_LETTER, EXPIRED_TAG, Queue
 from cqs.service import delivery_update, pool_rules, shard_rules
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
+from cqs.tag_names import describe_unknown_tags
 
 RESERVED_PREFIX = "aws:"
+_log = structlog.get_logger("cqs.queues")
 
 
 def check_tags(tags: Mapping[str, str]) -> None:
@@ -51,6 +54,11 @@ def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
         )
 
 
+def log_unknown_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> None:
+    if not engine.tuning.is_strict and (warnings := describe_unknown_tags(tags)):
+        _log.warning("tags_unknown", queue=queue.name, account=queue.account, warnings=warnings)
+
+
 async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
     """Adds tags, replacing those with the same key. All or none. Raises as `check_new_tags` (the limit includes the
     queue's existing tags), QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
@@ -62,6 +70,7 @@ async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
         return msgspec.structs.replace(current, tags=merged)
 
     await edit(engine, queue, change)
+    log_unknown_tags(engine, queue, tags)
 
 
 async def untag(engine: Engine, queue: Queue, keys: Sequence[str]) -> None:

@@ -11,6 +11,7 @@ from urllib.parse import quote
 import pytest
 
 from cqs.admin.console import About
+from cqs.admin.queries import backlogs
 from cqs.admin.state.pending import PendingChanges
 from cqs.admin.views.tenants import PER_PAGE
 from cqs.identity import Role
@@ -96,7 +97,7 @@ async def test_tenants_and_zones_are_listed_with_their_backlogs(pool: Desk) -> N
     page = await pool.get(f"{JOBS}/tenants")
     tenant = await pool.get(link(page, "acme"))
 
-    assert names(page) == ["", "acme", "acme-labs"]
+    assert names(page) == ["acme", "", "acme-labs"]
     assert "acme 1 1 1 7 s 3 8 50/s" in page.words
     assert "Ready 1 In flight 1 Delayed 1 Oldest 7 s" in tenant.words
     assert names(tenant) == ["acme/ada", "acme/bob"]
@@ -146,7 +147,9 @@ async def test_names_are_searched_by_prefix(pool: Desk, path: str, found: list[s
     assert names(await pool.get(JOBS + path)) == found
 
 
-@pytest.mark.parametrize(("zone", "path"), [("t{:03}", "/tenants?prefix=t"), ("big/{:03}", "/tenant?tenant=big")])
+@pytest.mark.parametrize(
+    ("zone", "path"), [("t{:03}", "/tenants?prefix=t&sort=name"), ("big/{:03}", "/tenant?tenant=big")]
+)
 async def test_pages_continue_where_the_last_one_ended(pool: Desk, zone: str, path: str) -> None:
     everybody = [zone.format(number) for number in range(PER_PAGE + 7)]
     for name in everybody:
@@ -158,6 +161,20 @@ async def test_pages_continue_where_the_last_one_ended(pool: Desk, zone: str, pa
     assert (names(first), names(second)) == (everybody[:PER_PAGE], everybody[PER_PAGE:])
     assert 'rel="next"' not in second.text
     assert names(await pool.get(link(second, "First"))) == names(first)
+
+
+async def test_tenants_are_sorted_by_backlog_across_pages(pool: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    everybody = [f"t{number:03}" for number in range(zones.PAGE_MAX + 2)]
+    for name in (*everybody, everybody[-1]):
+        await pool.bench.send(jobs(pool), "x", group=name)
+
+    first = await pool.get(f"{JOBS}/tenants?prefix=t")
+    second = await pool.get(link(first, "Next"))
+
+    assert names(first) + names(second) == [everybody[-1], *everybody][: 2 * PER_PAGE]
+    assert "Only the first" not in first.words
+    monkeypatch.setattr(backlogs, "RANKED_MAX", 100)
+    assert "Only the first 100 tenants" in (await pool.get(f"{JOBS}/tenants")).words
 
 
 async def test_a_paused_tenant_gets_nothing_until_it_is_resumed(pool: Desk) -> None:

@@ -6,11 +6,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable
+from contextlib import closing
 from typing import Any
 
 import pytest
 from playwright.sync_api import Page, expect
 
+from cqs.commands.endpoint import client_of
 from tests.console.browser.eye import Eye
 from tests.console.browser.world import ACCOUNT, client, make_queue, own, send
 from tests.needs import needs
@@ -200,6 +202,32 @@ def test_dead_letters_go_back(eye: Eye, sqs: Any) -> None:
     expect(page.locator(".card-head .badge")).to_have_text("done")
     eye.open(own("chores"))
     expect(page.locator(".figure dd").first).to_have_text("4")
+
+
+def test_dead_jobs_are_retried_alone_and_by_group(eye: Eye, sqs: Any, server: ServerProcess) -> None:
+    make_queue(sqs, "mails-dead")
+    target = {"deadLetterTargetArn": f"arn:aws:sqs:us-east-1:{ACCOUNT}:mails-dead", "maxReceiveCount": 1000}
+    url = make_queue(sqs, "mails", RedrivePolicy=target)
+    sqs.tag_queue(QueueUrl=url, Tags={"cqs:pool": "true"})
+    send(sqs, url, [json.dumps({"task": task, "args": {"user": 4}}) for task in ("greet", "greet", "greet", "remind")])
+    traceback = 'Traceback (most recent call last):\n  File "mails.py", line 7, in <module>\nKeyError: 4'
+    failure = {"Id": "a", "Change": "dead-letter", "Reason": "KeyError: 4", "Attempt": 3, "Traceback": traceback}
+    with closing(client_of(server.url, {"AWS_ACCESS_KEY_ID": ACCOUNT, "AWS_SECRET_ACCESS_KEY": "any"})) as worker:
+        for _ in range(4):
+            (job,) = sqs.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"]
+            worker.call("ChangeLeases", QueueUrl=url, Entries=[failure | {"ReceiptHandle": job["ReceiptHandle"]}])
+
+    page = eye.open(own("mails-dead", "/dead-letters"))
+    page.get_by_role("button", name="Retry", exact=True).first.click()
+    expect(page.locator("#live h2").first).to_have_text("1 of 1 moved")
+    eye.open(own("mails-dead", "/dead-letters"))
+    page.get_by_role("button", name="Retry group").first.click()
+    expect(page.locator("#live h2").first).to_have_text("2 moved")
+    eye.open(own("mails-dead", "/dead-letters"))
+    page.get_by_role("link", name="Traceback").click()
+    expect(page.get_by_label("Traceback", exact=True)).to_have_text(traceback)
+    page.get_by_role("button", name="Retry").click()
+    expect(page.locator("#live h2").first).to_have_text("1 of 1 moved")
 
 
 def test_a_policy_is_built_checked_and_tried(eye: Eye, sqs: Any) -> None:

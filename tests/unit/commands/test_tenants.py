@@ -258,3 +258,45 @@ async def test_tenants_move_between_pools_with_different_numbers_of_shards(here)
         await target.send(f"{tenant}/zone", "a repeat", key="k")
 
     assert (await source.peek(), [one["Body"] for one in await target.peek()]) == ([], list("015"))
+
+
+async def test_fullest_tenant_is_found_on_any_page(here, monkeypatch):
+    monkeypatch.setattr("cqs.commands.pools.PAGE", 1)
+    pool = await Pool.create(here)
+    for zone in "abcdd":
+        await pool.send(zone, "x")
+
+    assert [one["Tenant"] for one in await here.json("tenants", "jobs", "--sort", "backlog", "-n", "2")] == ["d", "a"]
+
+
+async def test_move_keeps_two_jobs_with_one_key(here):
+    source, target = await Pool.create(here), await Pool.create(here, "large")
+    await here.text("resend", "jobs", await source.send("acme", "first", key="k"), "--body", "second")
+
+    await here.text("move-tenant", "jobs", "acme", "--to", "large")
+
+    assert sorted(one["Body"] for one in await target.peek()) == ["first", "second"]
+
+
+async def test_commands_warn_of_a_duplicate_and_of_a_misspelt_tag(here):
+    created = await here.run("create", "jobs", "-t", "cqs:pol=true")
+    changed = await here.run("set", "jobs", "-t", "cqs:pool=true", "-t", "cqs:tenant_rate=1")
+    sent = await here.run("send", "jobs", "--lines", "-a", "cqs.key=k", given="a\nb")
+
+    assert (created.exit_code, changed.exit_code, sent.exit_code) == (0, 0, 0)
+    assert "did you mean cqs:pool?" in created.stderr
+    assert "did you mean cqs:tenant-rate?" in changed.stderr
+    assert sent.stderr.startswith("cqs: line 2 was not stored")
+
+
+async def test_dead_job_is_peeked_at_as_text_and_resent(here):
+    await here.text("create", "jobs", "-t", "cqs:pool=true", "--dead-letter", "dead")
+    pool = Pool(here, "jobs")
+    job = await pool.send("a", '{"task": "mail\\u001b[2J", "cqs.expires": 1}')
+    entry = {"Id": "a", "ReceiptHandle": (await pool.receive())["ReceiptHandle"], "Change": "dead-letter"}
+    await pool.call("ChangeLeases", Entries=[entry | {"Reason": "Oops\x9b", "Attempt": 4, "Traceback": "a\nb\r\x9b"}])
+
+    assert (await here.text("peek", "dead")).split()[-3:] == [r"mail\x1b[2J", "4", r"Oops\x9b"]
+    for options in (["--traceback"], ["--id", job]):
+        assert (await here.text("peek", "dead", *options)).splitlines()[-2:] == ["    a", r"    b\r\x9b"]
+    assert "had expired" in (await here.run("resend", "dead", job, "--to", "jobs")).stderr

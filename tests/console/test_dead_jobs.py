@@ -1,0 +1,105 @@
+"""The jobs of a pool in the console: why they died, retries, and sends and edits with a key."""
+
+import csv
+import io
+import json
+import re
+from html import unescape
+
+import pytest
+
+from cqs.admin.actions import redrive
+from cqs.service.by_id import resend
+from tests.console.hostile import let_through
+from tests.console.test_dead_letters import DEAD, bodies, job_ended, post_redrive
+from tests.console.test_tenants import JOBS
+from tests.protocol.test_pools import Jobs
+from tests.protocol.world import make_world
+
+pytestmark = pytest.mark.slow
+KEY = {"attribute_name": "cqs.key", "attribute_type": "String", "attribute_value": "k"}
+
+
+@pytest.fixture
+async def jobs(desk):
+    made = Jobs(await make_world(bench=desk.bench))
+    policy = json.dumps({"deadLetterTargetArn": (await desk.bench.create("dead")).arn, "maxReceiveCount": 1000})
+    await made.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"}, Attributes={"RedrivePolicy": policy})
+    await desk.get("/queues")
+    return made
+
+
+async def fail(jobs, task, reason, traceback="", **members):
+    sent = await jobs.send(json.dumps({"task": task, **members}))
+    await jobs.change((await jobs.receive())[0], "dead-letter", Reason=reason, Attempt=3, Traceback=traceback)
+    return sent
+
+
+async def test_failure_is_shown_as_text(desk, jobs):
+    markup = "<script>alert(1)</script>"
+    sent = await fail(jobs, f"=task{markup}", f"@reason{markup}", f"-first\n=last{markup}\x9b")
+
+    listed, page = await desk.get(f"{DEAD}/dead-letters"), await desk.get(f"{DEAD}/messages/{sent}")
+
+    assert f"@reason{markup}" in unescape(listed.text)
+    assert f"=task{markup}, attempt 3" in unescape(listed.text)
+    assert f"-first\n=last{markup}" in unescape(page.text)
+    assert let_through(listed.text) == let_through(page.text) == []
+    assert "cqs.traceback" not in (await desk.get(f"{DEAD}/messages/{sent}/edit")).text
+    for name in ("dead-letters", "messages"):
+        text = (await desk.get(f"{DEAD}/{name}.csv")).text
+        (row,) = csv.DictReader(io.StringIO(text))
+        assert (row["task"], row["reason"], row["attempt"]) == (f"'=task{markup}", f"'@reason{markup}", "3")
+        assert row["traceback"].startswith("'-first\n'=last")
+        assert "\x9b" not in text
+
+
+async def test_group_is_retried_without_other_tasks_or_errors(desk, jobs):
+    for number in (7, 123_456):
+        await fail(jobs, "mail", f"KeyError: {number}\r\n{'long ' * 30}", **{"cqs.expires": 1})
+    await fail(jobs, "index", f"KeyError: 7\r\n{'long ' * 30}")
+    await fail(jobs, "mail", "Timeout")
+    page = await desk.get(f"{DEAD}/dead-letters")
+    fields = re.findall(r'name="(from|shape|error)" value="([^"]*)"', page.text)[:3]
+
+    await post_redrive(desk, "matching", **{name: unescape(value) for name, value in fields})
+
+    job = await job_ended(desk)
+    assert page.words.count("Retry group") == 3
+    assert await bodies(desk, "jobs") == ['{"task":"mail"}'] * 2
+    assert "2 jobs had expired" in (await desk.get(f"/moves/job/{job.number}")).words
+
+
+async def test_jobs_that_fail_again_are_retried_once(desk, jobs, monkeypatch):
+    async def resend_and_fail(*args, **options):
+        resent = await resend(*args, **options)
+        await jobs.change((await jobs.receive())[0], "dead-letter", Reason="Timeout")
+        return resent
+
+    for _ in range(6):
+        await fail(jobs, "mail", "Timeout")
+    monkeypatch.setattr(redrive, "resend", resend_and_fail)
+    monkeypatch.setattr(redrive, "AT_A_TIME", 1)
+
+    await post_redrive(desk, "matching", shape="task mail")
+
+    assert (await job_ended(desk)).done == 6
+
+
+async def test_edit_is_stored_and_a_duplicate_is_reported(desk, jobs):
+    sent = await jobs.send("old", key="k")
+
+    await desk.post(f"{JOBS}/messages/{sent}/edit", body="edited", is_original_deleted="on", **KEY)
+    one = await desk.post(f"{JOBS}/send", body="typed with care", **KEY)
+    many = await desk.post(f"{JOBS}/send", lines='{"body": "x", "attributes": {"cqs.key": "k"}}', format="json")
+
+    assert await bodies(desk, "jobs") == ["edited"]
+    assert "has the same key" in one.words
+    assert "typed with care" in one.text
+    assert "0 messages sent. 1 was not stored" in many.words
+
+
+async def test_misspelt_tag_is_pointed_out(desk, jobs):
+    await jobs.call("TagQueue", Tags={"cqs:tenant-rates": "1"})
+
+    assert "did you mean cqs:tenant-rate?" in (await desk.get(JOBS)).words

@@ -1,0 +1,46 @@
+"""A misspelt `cqs:` tag is accepted with a warning."""
+
+import re
+from pathlib import Path
+
+import pytest
+from structlog.testing import capture_logs
+
+import cqs
+from cqs.config import load
+from cqs.queue import QueueName
+from cqs.service import queues, tags
+from cqs.tag_names import KNOWN, describe_unknown_tags
+from tests.engine import ACCOUNT, make_bench
+
+
+def test_known_tags_are_those_that_the_source_names():
+    source = "".join(path.read_text("utf-8") for path in Path(cqs.__file__).parent.rglob("*.py"))
+
+    assert set(re.findall(r'(?<!b)"cqs:([a-z-]+)"', source)) == set(KNOWN)
+    assert describe_unknown_tags(["team", "cqs-move:1f", *(f"cqs:{name}" for name in KNOWN)]) == []
+
+
+@pytest.mark.parametrize("key", ["cqs:pol", "CQS:Pool", "cqs.pool", "cqs:pool "])
+def test_nearest_tag_is_suggested(key):
+    assert describe_unknown_tags([key]) == [f"the tag '{key}' is unknown and has no effect; did you mean cqs:pool?"]
+
+
+async def test_server_logs_it():
+    engine = (await make_bench()).engine
+    with capture_logs() as logs:
+        queue = await queues.create(engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:pol": "true"})
+        await tags.tag(engine, queue, {"cqs:xyz": "1"})
+
+    logged = [text for one in logs if one["event"] == "tags_unknown" for text in one["warnings"]]
+    assert (
+        [text.split("'")[1] for text in logged] == list(engine.registry.find(queue.key).tags) == ["cqs:pol", "cqs:xyz"]
+    )
+
+
+def test_configuration_file_warns(tmp_path):
+    (path := tmp_path / "cqs.toml").write_text('[[queue]]\nname = "jobs"\ntags = { "cqs:pol" = "true" }')
+
+    (warning,) = load({}, {}, str(path)).warnings
+
+    assert "queue jobs: the tag 'cqs:pol' is unknown" in warning
