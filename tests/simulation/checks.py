@@ -236,7 +236,8 @@ def find_late_deletes(history: History) -> Iterator[Violation]:
                 is_later = held.number != delete.of.number and delete.of.taken < held.taken <= delete.ended
                 if is_later and _is_hidden(history, held, delete, changes[address]):
                     is_purged = _may_be_purged(history, sends[held.body], delete.ended)
-                    if not is_purged and not _may_not_know(history, held, delete):
+                    was_gone = history.expired.get(held.body, inf) < delete.began  # so this delete removed nothing
+                    if not is_purged and not was_gone and not _may_not_know(history, held, delete):
                         yield Violation(delete.ended, "deleted with an expired handle", (held.body,))
 
 

@@ -101,7 +101,8 @@ class Clients:
 
     def list_consumers(self) -> list:
         """They run until the queues are drained; once the faults have ended, they delete all that they get."""
-        dead = [self._consume(DEAD + self._name, pause_s=2.0)] if self._has_dead_letters else []
+        pause_s = 0.5 if self._world.plan.is_expiry_tagged else 2.0  # with the tag, most messages may end there
+        dead = [self._consume(DEAD + self._name, pause_s)] if self._has_dead_letters else []
         return [*(self._consume(self._name, self._pause_s) for _ in range(3)), *dead]
 
     @property

@@ -95,7 +95,7 @@ class History:
     retention_ms: float = inf
     is_expiry_tagged: bool = False
     expired: dict[str, int] = field(default_factory=dict)
-    """When a node first asked the store to delete a message for its age, by its body."""
+    """When a node first asked the store to delete or dead-letter a message for its age, by its body."""
     bodies: dict[str, str] = field(default_factory=dict)
     """By message id. A send with a pool's key may be answered with the id of an earlier message."""
     touches: defaultdict[str, list[Call]] = field(default_factory=lambda: defaultdict(list))

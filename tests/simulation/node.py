@@ -117,14 +117,17 @@ class SimulatedNode:
 
     def _watch_expiry(self, engine: Engine) -> None:
         """Fills `History.expired`. A listener would not hear of a delete whose answer is lost."""
-        world, delete = self._world, engine.coherence.expiry.delete
+        world, expiry = self._world, engine.coherence.expiry
 
-        async def record_and_delete(queue, addresses) -> None:
-            for address in addresses:
-                world.history.expired.setdefault(world.trace.names[address].strip("<>"), world.loop.ms)
-            await delete(queue, addresses)
+        def watch(remove):
+            async def record_and_remove(*arguments) -> None:
+                for address in arguments[-1]:
+                    world.history.expired.setdefault(world.trace.names[address].strip("<>"), world.loop.ms)
+                await remove(*arguments)
 
-        engine.coherence.expiry.delete = record_and_delete
+            return record_and_remove
+
+        expiry.delete, expiry.move = watch(expiry.delete), watch(expiry.move)
 
     async def _accept(self, engine: Engine) -> None:
         self.engine = engine
