@@ -7,7 +7,7 @@ import inspect
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import structlog
 
@@ -15,8 +15,6 @@ from cqs.consumer.job import Job, PreparedJob
 
 if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
-
-    from cqs.consumer.app import App
 
 _log = structlog.get_logger("cqs.consumer")
 
@@ -36,8 +34,8 @@ class Service(Protocol):
 class Outbox(Protocol):
     """Stores jobs in the application's transactions."""
 
-    def install(self, app: App) -> None:
-        """Adds the services that send the stored jobs."""
+    def install(self, app: Any) -> None:
+        """Adds to the `App` the services that send the stored jobs."""
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
         """Returns the job's id, or None if there is no transaction, so that the job is to be sent at once."""
