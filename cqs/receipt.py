@@ -39,6 +39,11 @@ def first_receive_number(now_ms: int) -> int:
     return max(0, now_ms - _NUMBERS_START_MS) * _NUMBERS_PER_MS
 
 
+def read_received_ms(handle: str) -> int:
+    """When the server gave out this handle, by its own clock. For workers, which can't verify it."""
+    return int.from_bytes(a2b_base64(handle)[-_MAC_BYTES - 6 : -_MAC_BYTES])
+
+
 class Receipt(msgspec.Struct, frozen=True, gc=False):
     """The content of a handle."""
 

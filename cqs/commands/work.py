@@ -2,33 +2,46 @@
 
 from __future__ import annotations
 
-import importlib
-import logging
+import asyncio
+import faulthandler
 import math
 import os
-import signal
+import queue
 import sys
+import threading
 import time
 from collections.abc import Sequence
 
 import click
 import prometheus_client
 import structlog
+from click.core import ParameterSource
 
-from cqs.client.options import ZERO_HOP_VARIABLE
+from cqs.client.options import ZERO_HOP_VARIABLE, Settings
 from cqs.commands.parameters import Seconds
-from cqs.consumer import App
-from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer, new_event_loop
+from cqs.consumer import lifetime
+from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer
+from cqs.consumer.loading import load_app
+from cqs.consumer.log import log_failure
+from cqs.consumer.processes import Options, Processes
+from cqs.consumer.threads import Executor
 from cqs.errors import CannotStart, ConfigError
 from cqs.limits import VISIBILITY_S_MAX
 from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals
 
+OVERTIME_S_MAX = 8
+"""After the grace period: for the last changes of leases, and the stop hooks."""
 _log = structlog.get_logger("cqs.consumer")
 
 
 @click.command(context_settings={"show_default": True})
 @click.argument("target", metavar="MODULE[:APP]")
 @click.option("-c", "--concurrency", type=click.IntRange(min=1), default=CONCURRENCY, help="Jobs that run at once.")
+@click.option(
+    "--processes", type=click.IntRange(min=1), help="Run jobs in so many child processes, one at a time in each."
+)
+@click.option("--max-jobs", type=click.IntRange(min=1), help="Replace a child process after so many jobs.")
+@click.option("--max-memory", type=click.IntRange(min=1), metavar="MIB", help="Replace one that uses more after a job.")
 @click.option("--pool", "pools", multiple=True, metavar="NAME|URL", help="Instead of the app's pools; may be repeated.")
 @click.option("--endpoint", metavar="URL", help="The server of pools that are given by name.")
 @click.option(
@@ -47,6 +60,9 @@ _log = structlog.get_logger("cqs.consumer")
 def command(
     target: str,
     concurrency: int,
+    processes: int | None,
+    max_jobs: int | None,
+    max_memory: int | None,
     pools: Sequence[str],
     endpoint: str | None,
     lease: int,
@@ -61,78 +77,94 @@ def command(
     On SIGTERM or Ctrl-C the worker fetches no more, gives back the jobs that have not started, lets the others finish
     within the grace period, and exits with 0; a second signal ends it at once.
     """
-    _set_up_log()
+    if processes is None and (max_jobs or max_memory):
+        raise click.UsageError("--max-jobs and --max-memory need --processes")
+    if processes and click.get_current_context().get_parameter_source("concurrency") is not ParameterSource.DEFAULT:
+        raise click.UsageError("give either --concurrency or --processes: a child process runs one job at a time")
+    concurrency, directory = processes or concurrency, os.getcwd()
     if no_zero_hop:
         os.environ[ZERO_HOP_VARIABLE] = "false"  # Also for the clients with which jobs enqueue others.
-    app = _import_app(target)
-    if endpoint:
-        app.use_endpoint(endpoint)
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    app = load_app(target, endpoint)
     try:
         consumer = app.build_consumer(pools=pools, endpoint=endpoint, concurrency=concurrency, lease=lease)
     except TypeError as error:
         raise ConfigError(str(error)) from error
+    if processes:
+        limits = max_jobs or math.inf, (max_memory or math.inf) * 2**20
+        consumer.runner = Processes(Options(directory, target, endpoint, processes, *limits))
+    log = _log.bind(
+        server=", ".join(dict.fromkeys(Settings(one.endpoint, {}).endpoint for one in consumer.locations)),
+        pools=[one.name for one in consumer.locations],
+        tasks=sorted(app.handlers),
+    )
     if metrics_port is not None:
         try:
             server, _ = prometheus_client.start_http_server(metrics_port, metrics_host, consumer.metrics.registry)
         except OSError as error:
             raise CannotStart(f"can't serve metrics on {metrics_host}:{metrics_port}: {error.strerror}") from error
-        _log.info("serving_metrics", host=metrics_host, port=server.server_port)
-    _stop_on_signals(consumer, grace)
-    _log.info("worker_started", pid=os.getpid(), concurrency=concurrency)
-    loop = new_event_loop()  # never closed: that would wait for handlers that ignore their cancellation
-    loop.run_until_complete(consumer.run(until_idle=until_idle))
-    _log.info("worker_stopped", **consumer.metrics.count_outcomes())
+        log.info("serving_metrics", host=metrics_host, port=server.server_port)
+    worker = _Worker(consumer, grace, directory)
+    log.info("worker_started", pid=os.getpid(), concurrency=concurrency, processes=processes or 0)
+    worker.run(until_idle)
 
 
-def _stop_on_signals(consumer: Consumer, grace_s: int) -> None:
-    """As the server's `Shutdown`, but not through the event loop, which a handler may be blocking."""
-    first_s = math.inf
+class _Worker:
+    """Stops the consumer at a signal, and starts the command anew if it is stuck. As the server's `Shutdown`, but not
+    through the event loop, which a handler may be blocking."""
 
-    def on_signal(number: int, _frame: object) -> None:
-        nonlocal first_s
-        first_s = min(first_s, time.monotonic())
-        if time.monotonic() - first_s > SAME_SIGNAL_S:
-            os._exit(128 + number)
-        consumer.stop(grace_s)
+    def __init__(self, consumer: Consumer, grace_s: int, directory: str) -> None:
+        self._consumer = consumer
+        self._grace_s = grace_s
+        self._directory = directory
+        self._signalled_s = math.inf
+        self._is_stuck = False
+        self._stopping: queue.SimpleQueue[None] = queue.SimpleQueue()  # unlike an Event, safe in a signal handler
+        consumer.on_stuck = self._on_stuck
+        lifetime.handle_signals(stop_signals(), self._on_signal)
+        threading.Thread(target=self._stop_in_time, name="cqs-stop", daemon=True).start()
+        faulthandler.enable(2)
 
-    for number in stop_signals():
-        signal.signal(number, on_signal)
+    def run(self, until_idle: bool) -> None:
+        async def consume() -> None:
+            asyncio.get_running_loop().set_default_executor(Executor(self._on_stuck))
+            await self._consumer.run(until_idle=until_idle)
 
-
-def _import_app(target: str) -> App:
-    """An error inside the module keeps its traceback."""
-    name, _, attribute = target.partition(":")
-    if not all(part.isidentifier() for part in name.split(".")) or name.endswith(".py"):
-        raise ConfigError(f"{target!r} can't be used; expected a module and its App, such as myapp.jobs:app")
-    sys.path.insert(0, os.getcwd())
-    try:
-        module = importlib.import_module(name)
-    except ModuleNotFoundError as error:
-        if not f"{name}.".startswith(f"{error.name}."):
+        try:
+            lifetime.run_to_end(consume())
+        except BaseException as error:
+            lifetime.limit_exit(2 if isinstance(error, ConfigError) else 1)
             raise
-        raise ConfigError(f"there is no module {name} in the current directory or among the installed ones") from error
-    app = getattr(module, attribute or "app", None)
-    if not isinstance(app, App):
-        raise ConfigError(f"the module {name} has no cqs.consumer.App called {attribute or 'app'}")
-    return app
+        _log.info("worker_stopped", **self._consumer.metrics.count_outcomes())
+        self._restart_if_stuck()
+        lifetime.limit_exit(0)
 
+    def _on_signal(self, number: int, _frame: object) -> None:
+        self._signalled_s = min(self._signalled_s, time.monotonic())
+        if time.monotonic() - self._signalled_s > SAME_SIGNAL_S:
+            lifetime.kill_children()
+            os._exit(128 + number)
+        self._stop()
 
-def _set_up_log() -> None:
-    """Text on a terminal, else JSON lines. Unlike the server's log, it shows exceptions whole: they are the
-    application's own. The application may configure structlog otherwise when it is imported."""
-    as_text = structlog.dev.ConsoleRenderer(
-        colors="NO_COLOR" not in os.environ, exception_formatter=structlog.dev.plain_traceback
-    )
-    as_json: list[structlog.typing.Processor] = [
-        structlog.processors.format_exc_info,
-        structlog.processors.JSONRenderer(),
-    ]
-    structlog.configure(
-        processors=[
-            structlog.processors.add_log_level,
-            structlog.processors.TimeStamper(fmt="iso"),
-            *([as_text] if sys.stderr.isatty() else as_json),
-        ],
-        logger_factory=structlog.WriteLoggerFactory(sys.stderr),
-    )
+    def _on_stuck(self) -> None:
+        if not self._is_stuck:
+            self._is_stuck = True
+            log_failure("worker_stuck", reason="interrupted handlers do not return, so the worker starts anew")
+            self._stop()
+
+    def _stop(self) -> None:
+        self._consumer.stop(self._grace_s)
+        self._stopping.put(None)
+
+    def _stop_in_time(self) -> None:
+        self._stopping.get()
+        time.sleep(self._grace_s + OVERTIME_S_MAX)
+        _log.warning("worker_stop_forced", reason="a handler blocks the event loop, or a hook does not return")
+        self._restart_if_stuck()
+        lifetime.exit_now(0)
+
+    def _restart_if_stuck(self) -> None:
+        if self._is_stuck and self._signalled_s == math.inf:
+            lifetime.kill_children()
+            lifetime.flush_output()
+            os.chdir(self._directory)
+            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])

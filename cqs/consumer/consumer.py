@@ -1,7 +1,7 @@
 """One consumer: QuiCK's scanner, manager and workers, on two event loops.
 
                  the manager's thread                        the caller's loop
-    pools ──► scanner ──► manager ─────────── take ────────► workers ──► threads, for plain handlers
+    pools ──► scanner ──► manager ─────────── take ────────► workers ──► a runner: here, or in child processes
       ▲                      │    ◄────────── end ──────────
       └── extend, complete, requeue, dead-letter
 
@@ -14,7 +14,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import structlog
@@ -24,10 +24,11 @@ from cqs.consumer.hooks import Hooks
 from cqs.consumer.manager import Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
+from cqs.consumer.runner import LocalRunner, Runner
 from cqs.consumer.scanner import Scanner
 from cqs.consumer.services import ServiceThread
 from cqs.consumer.source import Source
-from cqs.consumer.workers import Workers
+from cqs.consumer.workers import CANCEL_S_MAX, Workers
 from cqs.limits import VISIBILITY_S_MAX
 
 CONCURRENCY = 16
@@ -56,7 +57,11 @@ class Consumer:
             handler.check()
         self.metrics = Metrics()
         self._hooks = hooks
-        self._locations = locations
+        self.locations = locations
+        self.runner: Runner | None = None
+        """Set before `run`, for handlers to run elsewhere than in this process."""
+        self.on_stuck: Callable[[], None] = lambda: None
+        """Called when handlers that can't be stopped hold workers, or a task, that only a new process would free."""
         self._lease_s = lease_s
         self._manager = Manager(handlers, concurrency, lease_s, self.metrics)
         self._stopping: concurrent.futures.Future[float] = concurrent.futures.Future()
@@ -74,8 +79,9 @@ class Consumer:
         except with `until_idle`, which raises CallFailed. Raises ConfigError, such as NotAPool, and whatever the start
         of a service or a start hook raises."""
         async with contextlib.AsyncExitStack() as stack:
-            await self._hooks.start()
-            stack.push_async_callback(self._hooks.stop)
+            runner = self.runner or LocalRunner(self._hooks)
+            await runner.start(self._manager.set_concurrency)
+            stack.push_async_callback(runner.stop)
             services = [ServiceThread(service, self.metrics.registry, until_idle) for service in self._hooks.services]
             stack.push_async_callback(_stop_services, services)
             for service in services:
@@ -83,10 +89,10 @@ class Consumer:
                 if self._stopping.done():
                     return
                 service.ready.result()
-            await self._run_jobs(until_idle)
+            await self._run_jobs(runner, until_idle)
 
-    async def _run_jobs(self, until_idle: bool) -> None:
-        loop, workers = asyncio.get_running_loop(), Workers(self._manager, self.metrics)
+    async def _run_jobs(self, runner: Runner, until_idle: bool) -> None:
+        loop, workers = asyncio.get_running_loop(), Workers(self._manager, runner, self.metrics, self.on_stuck)
         self._manager.on_waiting = lambda: loop.call_soon_threadsafe(workers.start_waiting)
         self._manager.on_lost = lambda lease: loop.call_soon_threadsafe(workers.interrupt, lease)
         managed: concurrent.futures.Future[None] = concurrent.futures.Future()
@@ -115,13 +121,14 @@ class Consumer:
     async def _manage(self, until_idle: bool) -> None:
         manager, settled = self._manager, asyncio.Event()
         async with contextlib.AsyncExitStack() as stack:
-            sources = [Source(location, self._lease_s, self.metrics, not until_idle) for location in self._locations]
+            sources = [Source(location, self._lease_s, self.metrics, not until_idle) for location in self.locations]
             for source in sources:
                 stack.push_async_callback(source.client.close)
             tasks = await stack.enter_async_context(asyncio.TaskGroup())
             scanner = Scanner(sources, manager, tasks, until_idle)
 
             def on_progress() -> None:
+                manager.isolate_suspects()
                 scanner.scan()
                 if manager.has_leases or any(source.unacknowledged for source in sources):
                     settled.clear()
@@ -135,7 +142,7 @@ class Consumer:
                 on_progress()
 
             manager.on_progress = on_progress
-            loops = [tasks.create_task(manager.keep_leases(is_giving_back=not until_idle))]
+            loops = [tasks.create_task(manager.keep_leases(sources, is_giving_back=not until_idle))]
             for source in sources:
                 source.on_lost, source.on_changed = manager.lose, on_changed
                 loops.append(tasks.create_task(source.send_changes()))
@@ -146,7 +153,10 @@ class Consumer:
             if not until_idle:
                 _log.info("worker_stopping", grace_s=self._stopping.result())
             await scanner.finish()
-            await _wait_for(self._workers_finished)
+            try:
+                await asyncio.wait_for(_wait_for(self._workers_finished), self._stopping.result() + 2 * CANCEL_S_MAX)
+            except TimeoutError:  # a handler blocks the workers' loop
+                manager.give_back_running()
             on_progress()
             try:
                 await asyncio.wait_for(settled.wait(), ACKNOWLEDGE_S_MAX)

@@ -9,14 +9,11 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
-import structlog
-
 from cqs.consumer.job import Job, PreparedJob
+from cqs.consumer.log import log_failure
 
 if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
-
-_log = structlog.get_logger("cqs.consumer")
 
 
 class Service(Protocol):
@@ -67,7 +64,7 @@ class Hooks:
             try:
                 await _call(hook)
             except Exception as error:
-                _log.error("stop_hook_failed", exc_info=error)
+                log_failure("stop_hook_failed", error)
 
 
 async def _call(hook: Callable[[], object]) -> None:

@@ -5,6 +5,11 @@
 
 Every lease, of a waiting job too, is extended when a third of it has passed. The manager has a thread of its own, so a
 handler that blocks delays no extension. The workers call `take`, `end` and `free` from theirs.
+
+A job that may have crashed a worker is a suspect, and runs alone. The server clears a job's first-receive time at each
+requeue, so an old one shows that the last delivery had no outcome. Giving a suspect back would erase that, so suspects
+wait here and run in random order: each further crash leaves half of the innocent ones. Those whose receive count alone
+makes them suspects (`cqs.consumer.outcomes`) are given back instead, so that only the culprit's count reaches the end.
 """
 
 from __future__ import annotations
@@ -12,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+import random
 import threading
 import time
 from collections import Counter, deque
@@ -22,19 +28,25 @@ from typing import Any
 import msgspec
 import structlog
 
+from cqs.consumer.arguments import UnknownArgument
 from cqs.consumer.handler import Handler, decode_body
-from cqs.consumer.job import Job
+from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
+from cqs.consumer.outcomes import CRASHES_MAX, GIVEN_BACK, SUSPECT_CRASHES, Outcome, count_crashes, expire, postpone
+from cqs.consumer.overflow import Overflow
+from cqs.consumer.runner import Attempt
 from cqs.consumer.source import Change, Source
+from cqs.limits import RECEIVE_COUNT_MAX
+from cqs.receipt import read_received_ms
 from cqs.util.plural import counted
 
 TICK_S = 0.1
 WAIT_S = 0.5
-LIMITED_DELAY_S = 1.0
-"""For a job that is given back because its task is at its limit: jobs of other tasks come first meanwhile."""
-UNKNOWN_DELAY_S = 30.0
-CRASHES_MAX = 10
-"""Deliveries beyond a task's retries. They ended with no outcome, so the job probably kills its workers."""
+UNKNOWN = postpone("unknown", 30)
+SUSPECT_ATTEMPT_MIN = 3
+"""One death of a worker makes no suspects: it is rarely a job's fault, and running jobs alone is slow."""
+LAPSE_MS_MIN = 900
+"""Just under the shortest lease."""
 PREFETCH_S, PREFETCH_MAX = 0.01, 40
 """While a worker is free, also fetch the jobs that the workers would finish in this time: none, if jobs are slow."""
 
@@ -42,13 +54,9 @@ _log = structlog.get_logger("cqs.consumer")
 
 
 @dataclass(slots=True, eq=False)
-class Lease:
+class Lease(Attempt):
     source: Source
     handle: str
-    job: Job
-    handler: Handler
-    arguments: dict[str, Any]
-    trace: dict[str, str]
     extend_at_s: float
 
 
@@ -61,6 +69,7 @@ class Manager:
     """Called when there may be more room, or nothing left to do."""
 
     def __init__(self, handlers: Mapping[str, Handler], concurrency: int, lease_s: int, metrics: Metrics) -> None:
+        self.has_given_back = False
         self._handlers = handlers
         self._concurrency = concurrency
         self._lease_s = lease_s
@@ -68,24 +77,36 @@ class Manager:
         self._leases: dict[str, Lease] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_stopped = False
+        self._is_giving_back = False
+        self._is_skipping = False  # the last receive had jobs that were given back at once
+        self._sources: Sequence[Source] = ()
+        self._suspects: list[Lease] = []
+        self._alone: Lease | None = None
         self._lock = threading.Lock()  # for all below
         self._waiting: dict[Lease, float] = {}
         self._running = 0
         self._running_by_task: Counter[Handler] = Counter()
-        self._ended: deque[tuple[Lease, Change, str]] = deque()
+        self._overflows: dict[Handler, Overflow] = {}
+        self._ended: deque[tuple[Lease, Outcome]] = deque()
         self._is_woken = False
         self._mean_job_s = math.inf
         metrics.running.set_function(lambda: self._running)
-        metrics.waiting.set_function(lambda: len(self._waiting))
+        metrics.waiting.set_function(lambda: len(self._waiting) + len(self._suspects))
 
     @property
     def room(self) -> int:
         """How many more jobs to fetch."""
         with self._lock:
             prefetch = min(int(self._concurrency * PREFETCH_S / self._mean_job_s), PREFETCH_MAX)
-            if self._is_stopped or self._running >= self._concurrency:
+            if self._is_stopped or self._running >= self._concurrency or self._suspects or self._alone:
                 return 0
-            return self._concurrency + prefetch - self._running - len(self._waiting)
+            room = self._concurrency + prefetch - self._running - len(self._waiting)
+            if self._overflows:  # jobs that wait for their task's limit leave room for others
+                for handler, count in Counter(lease.handler for lease in self._waiting).items():
+                    if overflow := self._overflows.get(handler):
+                        blocked = count + self._running_by_task[handler] - overflow.concurrency
+                        room += min(max(blocked, 0), 2 * overflow.kept_max)
+            return max(room, RECEIVE_COUNT_MAX) if self._is_skipping and room > 0 else room
 
     @property
     def has_leases(self) -> bool:
@@ -93,25 +114,57 @@ class Manager:
 
     def accept(self, source: Source, messages: Sequence[dict[str, Any]]) -> None:
         now_s = time.monotonic()
-        leases = [lease for message in messages if (lease := self._admit(source, message, now_s))]
-        if leases:
-            self._leases.update((lease.handle, lease) for lease in leases)
-            with self._lock:
-                self._waiting.update(dict.fromkeys(leases, now_s))
-            if self._is_stopped:
-                self.give_back_waiting()
+        self._is_skipping = False
+        for message in messages:
+            if (lease := self._admit(source, message, now_s)) is None:
+                continue
+            self._leases[lease.handle] = lease
+            if lease.job.attempt >= SUSPECT_ATTEMPT_MIN and _is_suspect(lease, message):
+                self._suspects.append(lease)
+            elif self._alone:
+                self._settle(lease, GIVEN_BACK)
             else:
-                self.on_waiting()
+                with self._lock:
+                    if not self._try_skip(lease, now_s):
+                        self._waiting[lease] = now_s
+        if self._is_stopped:
+            self.give_back_waiting()
+        elif messages:
+            self.on_waiting()
 
-    async def keep_leases(self, is_giving_back: bool) -> None:
+    def isolate_suspects(self) -> None:
+        """Lets the next suspect start once nothing runs, and the servers know the outcomes that a crash would lose."""
+        if self._alone and self._alone.handle not in self._leases and not self._running:
+            self._alone = None
+        if not self._suspects:
+            return
+        random.shuffle(self._suspects)
+        for lease in self._suspects[0 if self._alone else 1 :]:
+            if count_crashes(lease.handler, lease.job) > SUSPECT_CRASHES:
+                self._suspects.remove(lease)
+                self._settle(lease, GIVEN_BACK)
+        if self._alone:
+            return
+        self._give_back(math.inf)
+        if self._running or self._ended or any(one.unacknowledged and not one.is_failing for one in self._sources):
+            return
+        lease = self._alone = self._suspects.pop(0)
+        _log.warning("job_runs_alone", task=lease.handler.name, job=lease.job.id, attempt=lease.job.attempt)
+        with self._lock:
+            self._waiting[lease] = time.monotonic()
+        self.on_waiting()
+
+    async def keep_leases(self, sources: Sequence[Source], is_giving_back: bool) -> None:
         """Runs until cancelled."""
-        self._loop = asyncio.get_running_loop()
+        self._loop, self._sources, self._is_giving_back = asyncio.get_running_loop(), sources, is_giving_back
         extension = Change("extend", self._lease_s)
         while True:
             await asyncio.sleep(TICK_S)
             now_s = time.monotonic()
             if is_giving_back and self._waiting:
                 self._give_back(now_s - WAIT_S)
+            if self._suspects or self._alone:
+                self.on_progress()
             for lease in self._leases.values():
                 if lease.extend_at_s <= now_s:
                     lease.extend_at_s = now_s + self._lease_s / 3
@@ -124,15 +177,30 @@ class Manager:
         self._metrics.get_jobs(lease.handler.name, "lost").inc()
         with self._lock:
             was_taken = self._waiting.pop(lease, None) is None
-        if was_taken:
+        if lease in self._suspects:
+            self._suspects.remove(lease)
+        elif was_taken:
             self.on_lost(lease)
 
     def stop(self) -> None:
         """From now on there is no room, and no job starts. May be called from any thread, or a signal handler."""
         self._is_stopped = True
 
+    def set_concurrency(self, concurrency: int) -> None:
+        self._concurrency = concurrency
+        self._wake()
+        if self._waiting:
+            self.on_waiting()
+
     def give_back_waiting(self) -> None:
         self._give_back(math.inf)
+        while self._suspects:
+            self._settle(self._suspects.pop(), GIVEN_BACK)
+
+    def give_back_running(self) -> None:
+        for lease in list(self._leases.values()):
+            lease.job.is_cancelled = True
+            self._settle(lease, GIVEN_BACK)
 
     def take(self) -> Lease | None:
         """The longest waiting job that the limits allow. It occupies a worker until `free`."""
@@ -146,14 +214,23 @@ class Manager:
                         return lease
         return None
 
-    def end(self, lease: Lease, change: Change, outcome: str) -> None:
+    def end(self, lease: Lease, outcome: Outcome) -> None:
         """Does nothing if the lease was lost or has ended."""
-        self._ended.append((lease, change, outcome))
+        self._ended.append((lease, outcome))
         self._wake()
 
-    def free(self, lease: Lease, took_s: float) -> None:
+    def abandon(self) -> None:
+        """Frees the worker of a job whose handler goes on. It counts against its task's limit until `free`."""
         with self._lock:
             self._running -= 1
+        self._wake()
+
+    def free(self, lease: Lease, took_s: float, was_abandoned: bool) -> None:
+        with self._lock:
+            if not was_abandoned:
+                self._running -= 1
+            if overflow := self._overflows.get(lease.handler):
+                overflow.note_run(took_s)
             self._running_by_task[lease.handler] -= 1
             mean_s = took_s if self._mean_job_s == math.inf else 0.9 * self._mean_job_s + 0.1 * took_s
             self._mean_job_s = max(mean_s, 1e-6)
@@ -172,11 +249,25 @@ class Manager:
             self._settle(*self._ended.popleft())
         self.on_progress()
 
-    def _settle(self, lease: Lease, change: Change, outcome: str) -> None:
+    def _settle(self, lease: Lease, outcome: Outcome) -> None:
         if self._leases.get(lease.handle) is lease:
             del self._leases[lease.handle]
-            lease.source.change(lease.handle, change)
-            self._metrics.get_jobs(lease.handler.name, outcome).inc()
+            self.has_given_back |= outcome.name == GIVEN_BACK.name
+            lease.source.end(lease.handle, lease.handler.name, *outcome)
+
+    def _try_skip(self, lease: Lease, now_s: float) -> bool:
+        """Gives the job back if enough others wait for its task's limit: twice as many, if none is its tenant's."""
+        handler = lease.handler
+        if handler.concurrency is None or not self._is_giving_back:
+            return False
+        overflow = self._overflows.get(handler) or self._overflows.setdefault(handler, Overflow(handler.concurrency))
+        tenants = [one.job.tenant for one in self._waiting if one.handler is handler]
+        blocked = len(tenants) + self._running_by_task[handler] - handler.concurrency
+        if blocked < overflow.kept_max * (1 if lease.job.tenant in tenants else 2) or not overflow.try_skip(now_s):
+            return False
+        self._settle(lease, postpone("given_back", overflow.choose_delay_s(lease.job.tenant, now_s)))
+        self._is_skipping = True
+        return True
 
     def _is_limited(self, handler: Handler) -> bool:
         return handler.concurrency is not None and self._running_by_task[handler] >= handler.concurrency
@@ -185,8 +276,10 @@ class Manager:
         with self._lock:
             for lease in [lease for lease, accepted_s in self._waiting.items() if accepted_s < accepted_before_s]:
                 del self._waiting[lease]
-                delay_s = LIMITED_DELAY_S if self._is_limited(lease.handler) and not self._is_stopped else 0
-                self._settle(lease, Change("requeue", delay_s, is_attempt=False), "given_back")
+                delay_s, overflow = 0.0, self._overflows.get(lease.handler)
+                if overflow and self._is_limited(lease.handler) and not self._is_stopped:
+                    delay_s = overflow.choose_delay_s(lease.job.tenant, time.monotonic())
+                self._settle(lease, postpone("given_back", delay_s))
 
     def _admit(self, source: Source, message: dict[str, Any], now_s: float) -> Lease | None:
         """None for a message that can't be run; its lease is ended here."""
@@ -194,9 +287,8 @@ class Manager:
         zone, attempt = attributes.get("MessageGroupId", ""), int(attributes["ApproximateReceiveCount"])
 
         def refuse(task: str, reason: str) -> None:
-            _log.error("job_refused", task=task, job=message["MessageId"], reason=reason)
-            source.change(handle, Change("dead-letter", reason=reason))
-            self._metrics.get_jobs(task, "dead").inc()
+            log_failure("job_refused", task=task, job=message["MessageId"], reason=reason)
+            source.end(handle, task, "dead", Change("dead-letter", reason=reason, attempt=attempt - 1))
 
         try:
             body = decode_body(message["Body"])
@@ -206,17 +298,29 @@ class Manager:
         job = body.build_job(message["MessageId"], zone, attempt)
         if (handler := self._handlers.get(body.task)) is None:
             _log.warning("task_unknown", task=body.task[:200], job=job.id)
-            source.change(handle, Change("requeue", UNKNOWN_DELAY_S, is_attempt=False))
-            self._metrics.get_jobs("", "unknown").inc()
+            source.end(handle, "", *UNKNOWN)
             return None
-        if handler.retries is not None and job.attempt > 1 + handler.retries + CRASHES_MAX:
+        if handler.is_expired(body, time.time() * 1_000):
+            source.end(handle, handler.name, *expire(job))
+            return None
+        if attempt > CRASHES_MAX and count_crashes(handler, job) > CRASHES_MAX:
             times = counted(job.attempt - 1, "time")
             refuse(handler.name, f"delivered {times} without an outcome; it may crash its workers")
             return None
         try:
             arguments = handler.decode(body.args)
+        except UnknownArgument as error:
+            _log.warning("argument_unknown", task=handler.name, job=job.id, reason=str(error))
+            source.end(handle, handler.name, *UNKNOWN)
+            return None
         except Exception as error:
             refuse(handler.name, f"the arguments do not fit {handler.name}: {error}")
             return None
         trace = {name: value.get("StringValue", "") for name, value in message.get("MessageAttributes", {}).items()}
-        return Lease(source, handle, job, handler, arguments, trace, now_s + self._lease_s / 3)
+        return Lease(job, handler, body, arguments, trace, source, handle, now_s + self._lease_s / 3)
+
+
+def _is_suspect(lease: Lease, message: dict[str, Any]) -> bool:
+    first_ms = int(message["Attributes"]["ApproximateFirstReceiveTimestamp"])
+    has_lapsed = read_received_ms(lease.handle) - first_ms >= LAPSE_MS_MIN
+    return has_lapsed or count_crashes(lease.handler, lease.job) > SUSPECT_CRASHES

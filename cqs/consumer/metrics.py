@@ -23,6 +23,7 @@ class Metrics:
         self.get_seconds = functools.cache(seconds.labels)
         self.running = Gauge("cqs_worker_running", "Busy workers.", registry=registry)
         self.waiting = Gauge("cqs_worker_waiting", "Jobs that are leased but not started.", registry=registry)
+        self.abandoned = Gauge("cqs_worker_abandoned", "Interrupted handlers that still run.", registry=registry)
         self.failed_calls = Counter("cqs_worker_failed_calls", "Failed calls to a server.", ["pool"], registry=registry)
 
     def count_outcomes(self) -> collections.Counter[str]:

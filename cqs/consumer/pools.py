@@ -82,4 +82,4 @@ async def _create(client: Actions, name: str) -> None:
     arn = (await client.get_queue_attributes(dead, ["QueueArn"]))["QueueArn"]
     policy = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": REDRIVE_COUNT_MAX})
     await client.create_queue(name, attributes={**retention, "RedrivePolicy": policy}, tags=_NEW_TAGS)
-    logging.getLogger("cqs.consumer").info("created the pool %s, with the dead-letter queue %s", name, dead_name)
+    logging.getLogger(__name__).info("created the pool %s, with the dead-letter queue %s", name, dead_name)

@@ -93,6 +93,8 @@ class Scanner:
     async def _receive(self, pool: _Pool, count: int, reservation: object) -> None:
         changes = self._changes
         wait_s = 0 if reservation in self._reserved or self._until_idle else WAIT_S_MAX
+        if self._until_idle and self._manager.has_given_back:
+            wait_s = 1  # the server takes a moment to make those jobs ready again
         turn = asyncio.get_running_loop().call_later(TURN_S, self._end_turn, pool, reservation)
         try:
             messages = await pool.source.receive(count, wait_s)

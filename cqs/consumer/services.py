@@ -5,14 +5,13 @@ from __future__ import annotations
 import threading
 from concurrent.futures import Future
 
-import structlog
 from prometheus_client import CollectorRegistry
 
 from cqs.consumer.hooks import Service
+from cqs.consumer.log import log_failure
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 10.0
 """After a failure; doubled while they go on."""
-_log = structlog.get_logger("cqs.consumer")
 
 
 class ServiceThread:
@@ -35,7 +34,7 @@ class ServiceThread:
             self._service.stop()
         except BaseException as error:
             if self.ready.done():
-                _log.error("service_failed", service=self._name, exc_info=error)
+                log_failure("service_failed", error, service=self._name)
             else:
                 self.ready.set_exception(error)
         self.stopped.set_result(None)
@@ -50,5 +49,5 @@ class ServiceThread:
             try:
                 wait_s, pause_s = self._service.run_once(), 0
             except Exception as error:
-                _log.error("service_failed", service=self._name, exc_info=error)
+                log_failure("service_failed", error, service=self._name)
                 wait_s = pause_s = min(max(2 * pause_s, PAUSE_S_MIN), PAUSE_S_MAX)

@@ -16,16 +16,19 @@ import structlog
 
 from cqs.client import AsyncClient, CallFailed
 from cqs.consumer import traces
+from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location, open_pool
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 
 REASON_LENGTH_MAX = 1_000
+TRACEBACK_BYTES_MAX = 8_000
 CHANGES_MAX = 100
 """In one call."""
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
 KEPT_DELAY_S = 300
 """How long a job waits whose dead-letter queue is missing."""
+_SYSTEM_ATTRIBUTES = ("ApproximateReceiveCount", "ApproximateFirstReceiveTimestamp", "MessageGroupId")
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -36,6 +39,10 @@ class Change(NamedTuple):
     seconds: float | None = None
     is_attempt: bool = True
     reason: str = ""
+    traceback: str = ""
+    attempt: int = 0
+    counted_as: tuple[str, str] | None = None
+    """The task and the outcome to count when the server has made the change."""
 
     def as_entry(self, number: int, handle: str) -> dict[str, object]:
         entry: dict[str, object] = {"Id": str(number), "ReceiptHandle": handle, "Change": self.kind}
@@ -45,6 +52,11 @@ class Change(NamedTuple):
             entry["CountAttempt"] = False
         if self.reason:
             entry["Reason"] = BAD_CHARACTER.sub("\ufffd", self.reason[:REASON_LENGTH_MAX])
+        if self.traceback:
+            text = BAD_CHARACTER.sub("\ufffd", self.traceback[-TRACEBACK_BYTES_MAX:])
+            entry["Traceback"] = text.encode()[-TRACEBACK_BYTES_MAX:].decode(errors="ignore")
+        if self.attempt:
+            entry["Attempt"] = self.attempt
         return entry
 
 
@@ -70,6 +82,10 @@ class Source:
     def unacknowledged(self) -> int:
         return len(self._changes) + self._sending
 
+    @property
+    def is_failing(self) -> bool:
+        return self._pause_s > 0
+
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
         """Raises NotAPool or CallFailed."""
         self._url = self._url or await open_pool(self.client, self._location, needs_leases=True)
@@ -81,7 +97,7 @@ class Source:
                 MaxNumberOfMessages=count,
                 WaitTimeSeconds=wait_s,
                 VisibilityTimeout=self._lease_s,
-                MessageSystemAttributeNames=("ApproximateReceiveCount", "MessageGroupId"),
+                MessageSystemAttributeNames=_SYSTEM_ATTRIBUTES,
                 MessageAttributeNames=(*traces.ATTRIBUTES, REQUIRE_LEASE),
             )
         except CallFailed as error:
@@ -95,6 +111,14 @@ class Source:
     def change(self, handle: str, change: Change) -> None:
         self._changes[handle] = change
         self._has_changes.set()
+
+    def end(self, handle: str, task: str, outcome: str, change: Change) -> None:
+        """Makes a lease's last change, and counts the outcome: that of a dead letter only once it has moved."""
+        if change.kind == "dead-letter":
+            change = change._replace(counted_as=(task, outcome))
+        else:
+            self._metrics.get_jobs(task, outcome).inc()
+        self.change(handle, change)
 
     async def send_changes(self) -> None:
         """Runs until cancelled. A call that hangs is given up while there is still time to extend by another."""
@@ -134,8 +158,11 @@ class Source:
 
     async def _read(self, batch: list[tuple[str, Change]], answer: dict[str, Any]) -> None:
         for entry in answer.get("Successful", ()):
+            change = batch[int(entry["Id"])][1]
+            if change.counted_as:
+                self._metrics.get_jobs(*change.counted_as).inc()
             if entry.get("Dropped"):
-                _log.error("job_dropped", pool=self._location.name, reason=batch[int(entry["Id"])][1].reason)
+                log_failure("job_dropped", pool=self._location.name, reason=change.reason)
         again = []
         for entry in answer.get("Failed", ()):
             handle, change = batch[int(entry["Id"])]
@@ -143,10 +170,12 @@ class Source:
                 again.append((handle, change))
             elif change.kind == "extend":
                 self.on_lost(handle)
-            elif change.kind == "dead-letter" and entry["Code"].endswith("NonExistentQueue"):
-                _log.error("dead_letter_queue_missing", pool=self._location.name, reason=change.reason)
-                self.change(handle, Change("requeue", KEPT_DELAY_S))
+            elif change.counted_as and entry["Code"].endswith("NonExistentQueue"):
+                log_failure("dead_letter_queue_missing", pool=self._location.name, reason=change.reason)
+                self.end(handle, change.counted_as[0], "kept", Change("requeue", KEPT_DELAY_S, is_attempt=False))
             else:
+                if change.counted_as:
+                    self._metrics.get_jobs(change.counted_as[0], "lost").inc()
                 _log.warning("lease_change_refused", pool=self._location.name, change=change.kind, code=entry["Code"])
         if again:
             await self._retry(again, CallFailed("the server could not change some leases"))

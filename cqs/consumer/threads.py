@@ -9,8 +9,38 @@ import contextvars
 import queue
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import ParamSpec, TypeVar
 
+from cqs.consumer.job import CURRENT, Job
+
+ABANDONED_MAX = 100
+"""Threads that go on after their job was interrupted."""
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 _Call = tuple[asyncio.Future[BaseException | None], contextvars.Context, Callable[[], object]]
+
+
+class Executor(ThreadPoolExecutor):
+    """For `asyncio.to_thread`. A few calls that hang would fill asyncio's own executor, which all jobs share. This one
+    has spare threads, and calls `on_stuck` when interrupted jobs hold all of those."""
+
+    def __init__(self, on_stuck: Callable[[], None]) -> None:
+        super().__init__(ABANDONED_MAX + 32, "asyncio")
+        self._on_stuck = on_stuck
+        self._jobs: dict[int, Job | None] = {}  # by busy thread
+
+    def submit(self, fn: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> Future[_T]:
+        def call(job: Job | None) -> _T:
+            self._jobs[threading.get_ident()] = job
+            try:
+                return fn(*args, **kwargs)
+            finally:
+                del self._jobs[threading.get_ident()]
+
+        if sum(job.is_cancelled for job in self._jobs.copy().values() if job) >= ABANDONED_MAX:
+            self._on_stuck()
+        return super().submit(call, CURRENT.get(None))
 
 
 class Threads:

@@ -213,12 +213,11 @@ async def test_messages_that_cannot_run_are_dead_with_the_reason_and_stop_nothin
         client.send_message(client.queue_url("jobs"), body)
     await note.enqueue("after")
 
-    assert await app.run_until_idle() == {"completed": 2, "dead": 5}
+    assert await app.run_until_idle() == {"completed": 2, "dead": 4, "unknown": 1}
     assert sorted(seen) == ["after", "before"]
     assert read_reasons(client) == [
         "the arguments do not fit note: `text` is missing",
         "the arguments do not fit note: `text`: Expected `str`, got `int`",
-        "the arguments do not fit note: there is no parameter `x`",
         "the message is no job: Expected `object`, got `array`",
         "the message is no job: Input data was truncated",
     ]
@@ -320,7 +319,7 @@ async def test_a_failed_job_stays_until_its_dead_letter_queue_exists_again(app, 
     await fail.enqueue()
     client.call("DeleteQueue", QueueUrl=client.queue_url("jobs-dead"))
     with capture_logs() as logs:
-        await app.run_until_idle()
+        assert await app.run_until_idle() == {"kept": 1}
     assert count_messages(client) == (0, 0, 1)
     assert "dead_letter_queue_missing" in [one["event"] for one in logs]
 

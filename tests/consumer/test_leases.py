@@ -65,12 +65,12 @@ async def test_a_task_at_its_limit_gives_jobs_back_and_holds_up_no_other(app):
     async def release():
         released.set()
 
-    for task in (limited, limited, limited, release):
+    for task in (limited, limited, limited, limited, release):
         await task.enqueue()
     async with consuming(app, concurrency=2) as outcomes:
-        await until(lambda: outcomes()["completed"] == 4)
+        await until(lambda: outcomes()["completed"] == 5)
 
-    assert attempts == [1, 1, 1]
+    assert attempts == [1, 1, 1, 1]
     assert outcomes()["given_back"] >= 2
 
 

@@ -1,0 +1,117 @@
+"""A child process of `cqs work --processes`; `cqs.consumer.processes` shows what the two say to each other."""
+
+from __future__ import annotations
+
+import asyncio
+import faulthandler
+import fcntl
+import os
+import pickle
+import signal
+import socket
+import sys
+import threading
+from contextlib import suppress
+
+import msgspec
+
+from cqs.consumer import lifetime
+from cqs.consumer.app import App
+from cqs.consumer.arguments import UnknownArgument
+from cqs.consumer.handler import Body
+from cqs.consumer.job import Job
+from cqs.consumer.loading import load_app
+from cqs.consumer.manager import UNKNOWN
+from cqs.consumer.outcomes import Outcome, judge
+from cqs.consumer.processes import READY, STARTED
+from cqs.consumer.runner import Attempt, LocalRunner
+from cqs.errors import ConfigError
+from cqs.util.frames import framed, take_frames
+from cqs.util.system import read_resident_bytes
+
+_PARENTS_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+"""A service manager may send them to all processes; the parent decides when its children stop."""
+
+
+def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target: str, endpoint: str) -> None:
+    os.setsid()
+    _die_with_parent(int(lifeline_fd))
+    os.dup2(int(output_fd), 1)
+    os.close(int(output_fd))
+    os.chdir(directory)
+    faulthandler.enable()
+    link = socket.socket(fileno=int(link_fd))
+    link.set_inheritable(False)  # the parent learns of this process's death when the socket closes
+    os.register_at_fork(after_in_child=link.close)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _PARENTS_SIGNALS)
+    code = 1
+    try:
+        app = load_app(target, endpoint)
+        lifetime.handle_signals(_PARENTS_SIGNALS, lambda *_: None)
+        lifetime.run_to_end(_serve(app, link))
+        code = 0
+    except ConfigError as error:
+        _send(link, ConfigError(str(error)))
+    finally:
+        link.detach()  # stays open while the `atexit` functions run
+        lifetime.limit_exit(code)
+
+
+def _die_with_parent(lifeline: int) -> None:
+    """Kills this process group when the parent's end of the pipe closes. Linux does that itself, which also works while
+    a handler holds the interpreter's lock."""
+
+    def watch() -> None:
+        os.read(lifeline, 1)
+        os.killpg(0, signal.SIGKILL)
+
+    os.set_inheritable(lifeline, False)
+    if sys.platform == "linux":
+        with suppress(OSError):
+            fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+            fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+    threading.Thread(target=watch, name="cqs-lifeline", daemon=True).start()
+
+
+async def _serve(app: App, link: socket.socket) -> None:
+    """The event loop also runs between jobs, for the connections and tasks that the start hooks have made."""
+    runner, held = LocalRunner(app.hooks), bytearray()
+    inbox: asyncio.Queue[bytes] = asyncio.Queue()
+
+    def read() -> None:
+        held.extend(link.recv(1 << 18))
+        for frame in take_frames(held):
+            inbox.put_nowait(frame)
+
+    await runner.start()
+    asyncio.get_running_loop().add_reader(link.fileno(), read)
+    _send(link, READY)
+    while (request := pickle.loads(await inbox.get())) is not None:
+        _send(link, STARTED)
+        outcome = await asyncio.create_task(_run(app, runner, *request))
+        lifetime.flush_output()
+        _send(link, (outcome, read_resident_bytes()))
+    await runner.stop()
+
+
+async def _run(app: App, runner: LocalRunner, job: Job, args: bytes, trace: dict[str, str]) -> Outcome:
+    """The parent has checked task and arguments, but the application's files may have changed since its start."""
+    body = Body(job.task, msgspec.Raw(args))
+    if (handler := app.handlers.get(job.task)) is None:
+        return UNKNOWN
+    try:
+        arguments = handler.decode(body.args)
+    except UnknownArgument:
+        return UNKNOWN
+    except Exception as error:
+        return judge(handler, job, error)
+    return await runner.run(Attempt(job, handler, body, arguments, trace))
+
+
+def _send(link: socket.socket, message: object) -> None:
+    link.sendall(framed(pickle.dumps(message)))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,86 @@
+"""What becomes of a job after a delivery.
+
+The server's receive count is the only record of a job's past. Failures raise it up to the task's number of attempts;
+only deliveries that end without an outcome, as when a worker crashes, raise it further:
+
+    1 ... attempts                + SUSPECT_CRASHES                + CRASHES_MAX
+    ── runs, and may fail ──┴── runs ───────────────┴── always runs alone ───────┴── dead
+"""
+
+from __future__ import annotations
+
+import traceback
+from typing import NamedTuple
+
+from cqs.consumer.handler import Handler
+from cqs.consumer.job import Job, PermanentError, Snooze
+from cqs.consumer.log import log_failure
+from cqs.consumer.source import Change
+
+SUSPECT_CRASHES, CRASHES_MAX = 5, 10
+COUNTED_ATTEMPTS_MAX = 20
+"""With unlimited retries, later failures are not counted, so that they never reach the pool's maxReceiveCount."""
+
+
+class Outcome(NamedTuple):
+    name: str
+    change: Change
+
+
+class ProcessDied(Exception):
+    """The child process that ran the job has ended."""
+
+
+COMPLETED = Outcome("completed", Change("complete"))
+GIVEN_BACK = Outcome("given_back", Change("requeue", 0, is_attempt=False))
+
+
+def count_crashes(handler: Handler, job: Job) -> int:
+    """The earlier deliveries that failures can't explain."""
+    return max(0, job.attempt - (COUNTED_ATTEMPTS_MAX if handler.retries is None else 1 + handler.retries))
+
+
+def postpone(name: str, delay_s: float) -> Outcome:
+    return Outcome(name, Change("requeue", delay_s, is_attempt=False))
+
+
+def expire(job: Job) -> Outcome:
+    log_failure("job_expired", task=job.task, job=job.id, zone=job.zone)
+    reason = "expired before it could start"
+    return Outcome("expired", Change("dead-letter", reason=reason, attempt=job.attempt - 1))
+
+
+def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
+    """The outcome of an attempt that raised `error`. Logs a failure."""
+    if error is None:
+        return COMPLETED
+    if isinstance(error, Snooze):
+        return postpone("snoozed", error.seconds)
+    if handler.retries is not None:
+        is_counted, is_last = True, job.attempt > handler.retries
+    elif isinstance(error, ProcessDied):
+        is_counted, is_last = True, count_crashes(handler, job) >= SUSPECT_CRASHES
+    else:
+        is_counted, is_last = job.attempt < COUNTED_ATTEMPTS_MAX, False
+    reason = _describe(error)
+    if is_last or isinstance(error, PermanentError):
+        outcome = Outcome("dead", Change("dead-letter", reason=reason, traceback=_format(error), attempt=job.attempt))
+    else:
+        outcome = Outcome("retried", Change("requeue", handler.choose_backoff_s(job.attempt), is_counted))
+    fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
+    log_failure("job_failed", error, **fields, outcome=outcome.name, reason=reason)
+    return outcome
+
+
+def _describe(error: BaseException) -> str:
+    try:
+        return f"{type(error).__name__}: {error}".removesuffix(": ")
+    except Exception:
+        return type(error).__name__
+
+
+def _format(error: BaseException) -> str:
+    try:
+        return "".join(traceback.format_exception(error)) if error.__traceback__ else ""
+    except Exception:
+        return ""

@@ -1,0 +1,193 @@
+"""Calls handlers in child processes, one job at a time in each, so that a crash or a kill hits that job alone.
+
+    this process: leases, services, metrics                      `cqs.consumer.child`: hooks, handlers
+                         ◄── READY, or a ConfigError ──
+                         ── job, arguments, trace ────►
+                         ◄── STARTED ──────────────────          a death before this is not the job's fault
+                         ◄── outcome, memory ──────────
+                         ── None ─────────────────────►          runs the stop hooks, and exits
+
+A child is a new interpreter and leads a process group. Whatever its jobs have started is killed with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import pickle
+import signal
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import cast
+
+import structlog
+
+from cqs.consumer.log import log_failure
+from cqs.consumer.outcomes import GIVEN_BACK, Outcome, ProcessDied, judge
+from cqs.consumer.runner import Attempt
+from cqs.errors import CannotStart, ConfigError, CqsError
+from cqs.util.child_process import Child
+
+READY, STARTED = "ready", "started"
+STOP_S_MAX = 5.0
+RESTART_S = 1.0
+"""The pause after a child has died without a job."""
+_log = structlog.get_logger("cqs.consumer")
+
+
+@dataclass(frozen=True)
+class Options:
+    directory: str
+    target: str
+    endpoint: str | None
+    count: int
+    jobs_max: float
+    bytes_max: float
+
+
+class _Process:
+    def __init__(self, options: Options) -> None:
+        """Raises OSError."""
+        self.jobs = 0
+        self.left: asyncio.Event = asyncio.Event()
+        """It takes no more jobs."""
+        self.death = ""
+        self._inbox: asyncio.Queue[bytes | None] = asyncio.Queue()
+        self._ended = asyncio.Event()
+        output = os.dup(1)
+        lifeline, self._lifeline = os.pipe()
+        try:
+            self._child = Child(
+                "cqs.consumer.child",
+                [str(lifeline), str(output), options.directory, options.target, options.endpoint or ""],
+                heard=self._inbox.put_nowait,
+                ended=self._note_end,
+                pass_fds=(lifeline, output),
+            )
+        except OSError:
+            os.close(self._lifeline)
+            raise
+        finally:
+            os.close(lifeline)
+            os.close(output)
+        self.pid = self._child.pid
+
+    def send(self, message: object) -> None:
+        self._child.send(pickle.dumps(message))
+
+    async def receive(self) -> object:
+        """None if it has ended."""
+        frame = await self._inbox.get()
+        return None if frame is None else pickle.loads(frame)
+
+    def kill(self) -> None:
+        if not self.death:
+            with suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.pid, signal.SIGKILL)
+            self._child.kill()  # it may not have its group yet
+
+    async def stop(self) -> None:
+        self.send(None)
+        limit = asyncio.get_running_loop().call_later(STOP_S_MAX, self.kill)
+        await self._ended.wait()
+        limit.cancel()
+
+    def _note_end(self, code: int) -> None:
+        self.kill()
+        os.close(self._lifeline)
+        self.death = f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
+        self._inbox.put_nowait(None)
+        self.left.set()
+        self._ended.set()
+
+
+class Processes:
+    """A `Runner`."""
+
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._idle: list[_Process] = []
+        self._busy: dict[Attempt, _Process] = {}
+        self._supervisors: list[asyncio.Task[None]] = []
+
+    async def start(self, on_capacity: Callable[[int], None]) -> None:
+        """Raises ConfigError or CannotStart if one of the first children can't start. Later ones are tried again."""
+        self._on_capacity = on_capacity
+        starts = [asyncio.get_running_loop().create_future() for _ in range(self._options.count)]
+        self._supervisors = [asyncio.create_task(self._supervise(started)) for started in starts]
+        try:
+            await asyncio.gather(*starts)
+        except BaseException:
+            await self.stop()
+            raise
+
+    async def run(self, attempt: Attempt) -> Outcome:
+        if not self._idle or attempt.job.is_cancelled:
+            return GIVEN_BACK
+        process = self._busy[attempt] = self._idle.pop()
+        process.send((attempt.job, bytes(attempt.body.args), attempt.trace))
+        has_started = await process.receive() == STARTED
+        answer = await process.receive() if has_started else None
+        del self._busy[attempt]
+        process.jobs += 1
+        outcome = GIVEN_BACK
+        if isinstance(answer, tuple) and not attempt.job.is_cancelled:
+            outcome, size = cast("tuple[Outcome, int]", answer)
+            if process.jobs < self._options.jobs_max and size <= self._options.bytes_max and not process.death:
+                self._idle.append(process)
+                return outcome
+            _log.info("process_replaced", pid=process.pid, jobs=process.jobs, resident_bytes=size)
+        elif has_started and not attempt.job.is_cancelled:
+            outcome = judge(attempt.handler, attempt.job, ProcessDied(process.death))
+        process.left.set()
+        self._report_capacity()
+        return outcome
+
+    def interrupt(self, attempt: Attempt) -> None:
+        if (process := self._busy.get(attempt)) is not None:
+            process.kill()
+
+    async def stop(self) -> None:
+        for supervisor in self._supervisors:
+            supervisor.cancel()
+        await asyncio.wait(self._supervisors)
+
+    async def _supervise(self, started: asyncio.Future[None]) -> None:
+        """Keeps one child running, until cancelled."""
+        while True:
+            try:
+                await self._run_child(started)
+            except (OSError, CqsError) as error:
+                if not started.done():
+                    started.set_exception(error)
+                    return
+                log_failure("process_failed", reason=str(error))
+                await asyncio.sleep(RESTART_S)
+
+    async def _run_child(self, started: asyncio.Future[None]) -> None:
+        process, answer = _Process(self._options), None
+        try:
+            if isinstance(answer := await process.receive(), ConfigError):
+                raise answer
+            if answer != READY:
+                raise CannotStart(f"a child process ended at its start, with {process.death}")
+            self._idle.append(process)
+            self._report_capacity()
+            if not started.done():
+                started.set_result(None)
+            await process.left.wait()
+            if process in self._idle:
+                self._idle.remove(process)
+                self._report_capacity()
+                raise ChildProcessError(f"an idle child process ended with {process.death}")
+            await process.stop()  # if this is cancelled, its stop hooks are still waited for below
+        except asyncio.CancelledError:
+            if answer is None:
+                process.kill()
+            raise
+        finally:
+            await process.stop()
+
+    def _report_capacity(self) -> None:
+        self._on_capacity(len(self._idle) + len(self._busy))

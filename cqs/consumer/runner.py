@@ -1,0 +1,94 @@
+"""Calls handlers in this process: async ones on the event loop, plain ones in threads."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import signal
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from cqs.consumer import traces
+from cqs.consumer.handler import Body, Handler
+from cqs.consumer.hooks import Hooks
+from cqs.consumer.job import CURRENT, Job, PermanentError, Snooze
+from cqs.consumer.outcomes import GIVEN_BACK, Outcome, judge
+from cqs.consumer.threads import Threads
+
+
+@dataclass(slots=True, eq=False)
+class Attempt:
+    job: Job
+    handler: Handler
+    body: Body
+    arguments: dict[str, Any]
+    trace: dict[str, str]
+
+
+class Runner(Protocol):
+    """Where handlers run. Used from one event loop."""
+
+    async def start(self, on_capacity: Callable[[int], None]) -> None:
+        """Runs the start hooks. A runner that can take only so many attempts at once reports each new number."""
+
+    async def run(self, attempt: Attempt) -> Outcome:
+        """Needs a task and a context of its own. The outcome of a job that `is_cancelled` means nothing."""
+
+    def interrupt(self, attempt: Attempt) -> None:
+        """Stops the handler, if it runs and can be stopped."""
+
+    async def stop(self) -> None:
+        """Runs the stop hooks."""
+
+
+class LocalRunner:
+    def __init__(self, hooks: Hooks) -> None:
+        self._hooks = hooks
+        self._threads = Threads()
+        self._cancellable: dict[Attempt, asyncio.Task[Any] | None] = {}
+
+    async def start(self, on_capacity: object = None) -> None:
+        await self._hooks.start()
+
+    async def run(self, attempt: Attempt) -> Outcome:
+        """Even `sys.exit()` or a stray CancelledError only fail the job."""
+        handler, job, failure = attempt.handler, attempt.job, None
+        CURRENT.set(job)
+        for _ in range(1 + handler.inline_retries):
+            if job.is_cancelled or isinstance(failure, (PermanentError, Snooze)):
+                break
+            try:
+                with traces.start_span(handler.name, job, attempt.trace):
+                    await self._call(attempt)
+                return judge(handler, job, None)
+            except BaseException as error:
+                if handler.is_async and _may_be_ctrl_c(error):
+                    raise
+                failure = error
+        return GIVEN_BACK if job.is_cancelled else judge(handler, job, failure)
+
+    def interrupt(self, attempt: Attempt) -> None:
+        if (task := self._cancellable.pop(attempt, None)) is not None:
+            task.cancel()
+
+    async def stop(self) -> None:
+        self._threads.close()
+        await self._hooks.stop()
+
+    async def _call(self, attempt: Attempt) -> None:
+        if attempt.handler.is_async:
+            self._cancellable[attempt] = asyncio.current_task()
+            try:
+                await attempt.handler.call_async(attempt.job, attempt.arguments)
+            finally:
+                self._cancellable.pop(attempt, None)
+        else:
+            returned = self._threads.start(functools.partial(attempt.handler.call, attempt.job, attempt.arguments))
+            if (error := await returned) is not None:
+                raise error
+
+
+def _may_be_ctrl_c(error: BaseException) -> bool:
+    """Never in `cqs work`, which handles the signal."""
+    return isinstance(error, KeyboardInterrupt) and signal.getsignal(signal.SIGINT) is signal.default_int_handler

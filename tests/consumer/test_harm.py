@@ -1,0 +1,262 @@
+"""One job can't harm another, in real `cqs work` processes with and without children."""
+
+import asyncio
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+from urllib.request import urlopen
+
+import pytest
+
+from tests.consumer import harmful_jobs as jobs
+from tests.consumer.helpers import count_messages, read_reasons, until
+
+pytestmark = pytest.mark.slow
+extended = pytest.mark.extended
+both = pytest.mark.parametrize("mode", ["--concurrency=3", pytest.param("--processes=2", marks=extended)])
+
+
+class Site:
+    def __init__(self, path):
+        self.path, self.workers = path, []
+        (path / "events").touch()
+        self.add_code(Path(jobs.__file__).read_text())
+
+    def add_code(self, code):
+        with (self.path / "myapp.py").open("a") as file:
+            print(code, file=file)
+
+    def start(self, *arguments, **options):
+        command = [sys.executable, "-P", "-m", "cqs", "work", "myapp", *arguments]
+        with (self.path / "log").open("a") as log:
+            self.workers.append(subprocess.Popen(command, cwd=self.path, stdout=log, stderr=log, **options))
+        return self.workers[-1]
+
+    def run(self, *arguments, **options):
+        return self.start("--until-idle", *arguments, **options).wait(180)
+
+    def read(self, event):
+        return [line.split()[1] for line in (self.path / "events").read_text().splitlines() if line.split()[0] == event]
+
+    @property
+    def log(self):
+        return (self.path / "log").read_text()
+
+
+@pytest.fixture
+def site(cqs_server, tmp_path):
+    site = Site(tmp_path)
+    yield site
+    for worker in site.workers:
+        worker.kill()
+        worker.wait()
+    print(site.log[-5_000:])
+
+
+def is_running(pid):
+    try:
+        os.kill(int(pid), 0)
+        return sys.platform != "linux" or ") Z " not in Path(f"/proc/{pid}/stat").read_text()
+    except (ProcessLookupError, FileNotFoundError):
+        return False
+
+
+async def enqueue(task, count):
+    await asyncio.gather(*(task.enqueue() for _ in range(count)))
+
+
+@both
+async def test_what_a_job_sets_raises_or_forks_stays_its_own(site, client, mode):
+    site.add_code("import logging; logging.basicConfig(handlers=[logging.StreamHandler(), logging.FileHandler('own')])")
+    for task in (jobs.interrupt, jobs.exit_in_task, jobs.terminate_child):
+        await task.enqueue()
+    await enqueue(jobs.log_in, 30)
+
+    assert site.run(mode) == 0
+
+    assert site.read("user") == ["nobody"] * 30
+    assert site.read("exit_code") == ["-15"]
+    assert read_reasons(client) == ["KeyboardInterrupt", "SystemExit: 3"]
+    assert site.log.count("job_failed") == site.log.count('"event": "job_failed"') == 2
+    assert (site.path / "own").read_text().count("job_failed") == 2
+
+
+@extended
+async def test_a_job_that_crashes_its_workers_dies_alone(site, client, cqs_server):
+    await jobs.segfault.with_options(zone="culprit").enqueue()
+    for number in range(5):
+        await jobs.healthy.with_options(zone=f"t{number}").enqueue(0.3)
+
+    for _ in range(11):
+        assert site.run() == -signal.SIGSEGV
+        cqs_server.advance(60)
+    assert site.run() == 0
+
+    assert len(site.read("healthy")) >= 5
+    assert count_messages(client) == (0, 0, 0)
+    assert read_reasons(client) == ["delivered 11 times without an outcome; it may crash its workers"]
+
+
+async def test_a_job_that_crashes_a_child_dies_alone(site, client):
+    await jobs.healthy.enqueue(0.5)
+    await jobs.segfault.enqueue()
+    await enqueue(jobs.healthy, 4)
+
+    assert site.run("--processes=2") == 0
+
+    assert len(site.read("healthy")) == 5
+    (reason,) = read_reasons(client)
+    assert reason.startswith("ProcessDied: signal 11 (Segmentation fault")
+
+
+@extended
+async def test_unlimited_retries_do_not_cover_crashes(site, client):
+    site.add_code("import cqs.consumer.outcomes as o; o.COUNTED_ATTEMPTS_MAX = o.SUSPECT_CRASHES = 1")
+    await jobs.always_exit.enqueue()
+
+    site.start("--processes=1")
+
+    await until(lambda: count_messages(client) == (0, 0, 0))
+    assert read_reasons(client) == ["ProcessDied: exit code 7"]
+
+
+@both
+async def test_jobs_that_hang_give_up_their_workers(site, client, mode):
+    await enqueue(jobs.hang, 3)
+    await jobs.healthy.with_options(priority=9).enqueue()
+    site.start(mode)
+
+    await until(lambda: site.read("healthy") and count_messages(client) == (0, 0, 0))
+
+    assert read_reasons(client) == ["TimeoutError: not done within 0.5 s"] * 3
+    assert sum(map(is_running, site.read("on_start"))) <= 2
+
+
+@extended
+@pytest.mark.parametrize(("task", "count"), [(jobs.hang, 60), (jobs.hang_in_executor, 130), (jobs.hang_at_limit, 2)])
+async def test_a_worker_whose_threads_are_stuck_starts_anew(site, client, task, count):
+    site.add_code("import cqs.consumer.workers; cqs.consumer.workers.STUCK_S = 0.1")
+    await enqueue(task, count)
+    worker = site.start("--concurrency=25", "--grace=1")
+
+    await until(lambda: len(site.read("on_start")) >= 2 and count_messages(client, "jobs-dead")[0] == count)
+
+    assert set(site.read("on_start")) == {str(worker.pid)}
+
+
+@both
+async def test_nothing_that_a_job_starts_holds_or_outlives_the_worker(site, client, mode):
+    site.add_code("import atexit; atexit.register(record, 'atexit')")
+    await jobs.start_much.enqueue()
+    worker = site.start(mode, "--grace=0")
+    await until(lambda: site.read("pid"))
+
+    worker.terminate()
+
+    assert worker.wait(60) == 0
+    assert str(worker.pid) in site.read("atexit")
+    await until(lambda: not any(map(is_running, site.read("pid"))) and count_messages(client) == (1, 0, 0))
+
+
+@extended
+async def test_a_blocked_event_loop_does_not_hold_the_worker(site, client):
+    await jobs.block_loop.enqueue()
+    worker = site.start("--grace=0", "--lease=600")
+    await until(lambda: site.read("pid"))
+
+    worker.terminate()
+
+    assert (worker.wait(60), count_messages(client)) == (0, (1, 0, 0))
+
+
+@both
+async def test_a_task_at_its_limit_holds_up_no_other_in_its_zone(site, mode):
+    """Jobs that have waited too long are never given back here, so only skipping reaches the last one."""
+    site.add_code("import cqs.consumer.manager; cqs.consumer.manager.WAIT_S = 600")
+    await enqueue(jobs.limited, 1_000)
+    await jobs.healthy.enqueue()
+    site.start(mode)
+
+    await until(lambda: site.read("healthy"))
+
+
+@extended
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere a child needs the interpreter's lock to end")
+async def test_children_and_theirs_die_with_a_killed_parent(site):
+    await jobs.hold_interpreter.enqueue()
+    worker = site.start("--processes=2")
+    await until(lambda: len(site.read("pid")) == 2)
+
+    worker.kill()
+
+    await until(lambda: not any(map(is_running, site.read("pid") + site.read("on_start"))))
+
+
+@extended
+async def test_children_are_replaced_after_jobs_memory_or_death_and_share_one_metrics_port(site):
+    await jobs.grow.enqueue()
+    await enqueue(jobs.healthy, 4)
+    worker = site.start("--processes=1", "--max-jobs=3", "--max-memory=200", "--metrics-port=0")
+
+    def has_completed(count):
+        with urlopen(f"http://127.0.0.1:{json.loads(site.log.splitlines()[0])['port']}/metrics") as response:
+            return f'{{outcome="completed",task="healthy"}} {count}.0' in response.read().decode()
+
+    await until(lambda: site.read("healthy") and has_completed(4))
+    os.kill(int(site.read("healthy")[-1]), signal.SIGKILL)
+    await jobs.healthy.enqueue()
+    await until(lambda: has_completed(5))
+    worker.terminate()
+
+    assert worker.wait(60) == 0
+    grown, tired, killed, last = site.read("on_start")
+    assert Counter(site.read("healthy")) == {tired: 3, killed: 1, last: 1}
+    assert site.read("on_stop") == [grown, tired, last]
+
+
+@both
+async def test_the_log_says_what_is_served_and_the_endpoint_holds_for_jobs(site, client, mode):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        env = os.environ | {"AWS_ENDPOINT_URL_SQS": f"http://127.0.0.1:{closed.getsockname()[1]}"}
+        await jobs.enqueue_another.enqueue()
+        assert site.run(mode, "--endpoint", client.endpoint, "--pool=jobs", "--pool=new", env=env) == 0
+
+    first, *others = (json.loads(line) for line in site.log.splitlines() if line != "enqueuing")
+    assert (first["server"], first["pools"]) == (client.endpoint, ["jobs", "new"])
+    assert first["tasks"] == sorted(jobs.app.handlers)
+    assert [one["event"] for one in others] == ["pool_created", "worker_stopped"]
+    assert len(site.read("healthy")) == site.log.count("enqueuing") == 1
+
+
+@extended
+@pytest.mark.parametrize(
+    ("code", "arguments", "status", "text"),
+    [
+        ("app.task(name='nightly', cron='61 * * * *')(lambda: None)", [], 2, "cqs: task nightly: cron is '61 * * * *'"),
+        ("app.on_start(lambda: 1 / 0)", ["--processes=2"], 1, "cqs: a child process ended at its start"),
+        ("", ["--processes=2", "-c2"], 2, "either --concurrency or --processes"),
+        ("", ["--max-jobs=2"], 2, "need --processes"),
+    ],
+)
+def test_a_worker_that_cannot_start_says_why(site, code, arguments, status, text):
+    site.add_code(code)
+
+    assert site.run(*arguments) == status
+    assert text in site.log.splitlines()[-1]
+
+
+@extended
+@both
+async def test_django_is_set_up_before_the_app_is_imported(site, mode):
+    (site.path / "settings.py").write_text("INSTALLED_APPS = ['django.contrib.contenttypes']")
+    site.add_code("import django.contrib.contenttypes.models")
+    await jobs.healthy.enqueue()
+
+    assert site.run(mode, env=os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}) == 0
+    assert len(site.read("healthy")) == 1
