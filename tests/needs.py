@@ -29,6 +29,7 @@ PACKAGES = {
     "promtool": "prometheus",
     "systemd-analyze": "systemd",
     "prlimit": "util-linux",
+    "pg_ctlcluster": "postgresql",
 }
 
 

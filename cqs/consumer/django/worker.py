@@ -8,7 +8,9 @@ from contextlib import asynccontextmanager, contextmanager
 import django
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.apps import apps
+from django.conf import settings
 from django.db import close_old_connections, connections, reset_queries
+from django.utils.module_loading import autodiscover_modules
 
 from cqs.consumer.app import App
 from cqs.consumer.job import Job
@@ -21,6 +23,14 @@ def set_up() -> None:
 
 
 def install(app: App) -> None:
+    """Prepares the app for running jobs. If the Tasks framework uses CQS, that includes importing the `tasks` module of
+    each installed app. Idempotent."""
+    manage_connections(app)
+    if any("app" in backend.get("OPTIONS", {}) for backend in getattr(settings, "TASKS", {}).values()):
+        autodiscover_modules("tasks")
+
+
+def manage_connections(app: App) -> None:
     """Gives each job, and all its middleware, database connections that work. Idempotent."""
     if _renew_connections not in app.hooks.around_run:
         app.hooks.around_run[:0] = [_renew_connections, _use_own_thread]

@@ -1,0 +1,123 @@
+"""A backend for Django's Tasks framework: `django.tasks`, or its backport `django_tasks` if that is an installed app.
+
+Each Django task becomes a task of an `App` when it is defined. A worker never imports what a message names.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import importlib
+import math
+import os
+import socket
+import threading
+import traceback
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import django
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.utils import timezone
+from django.utils.module_loading import import_string
+
+from cqs.consumer.app import App
+from cqs.consumer.job import Snooze, get_current_job
+from cqs.consumer.task import Task
+from cqs.pool import PRIORITY_DEFAULT
+
+_PACKAGE = "django_tasks" if django.VERSION < (6,) or "django_tasks" in settings.INSTALLED_APPS else "django.tasks"
+_framework = importlib.import_module(f"{_PACKAGE}.base")
+_signals = importlib.import_module(f"{_PACKAGE}.signals")
+_Base: Any = import_string(f"{_PACKAGE}.backends.base.BaseTaskBackend")
+_Status = _framework.TaskResultStatus
+_registered: dict[tuple[App, str], Task[..., None]] = {}
+"""Shared, because Django makes a backend for each thread."""
+_registering = threading.Lock()
+
+
+class Backend(_Base):
+    """The option `app` is the dotted path of an `App`; the others are those of `App.task`. A queue is a zone."""
+
+    supports_defer = supports_async_task = supports_priority = True
+
+    def validate_task(self, task: Any) -> None:
+        super().validate_task(task)
+        self._register(task)
+
+    def enqueue(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
+        super().validate_task(task)
+        result = self._describe(task, args, kwargs, timezone.now())
+        at = task.run_after
+        sender = self._register(task).with_options(
+            pool=self.options.get("pool"),
+            zone=task.queue_name,
+            priority=_convert_priority(task.priority),
+            at=timezone.make_aware(at) if at and timezone.is_naive(at) else at,
+        )
+        result = dataclasses.replace(result, id=sender.enqueue_sync(result.args, result.kwargs, result.enqueued_at))
+        _signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def _register(self, task: Any) -> Task[..., None]:
+        options = dict(self.options)
+        path = options.pop("app", None)
+        if not isinstance(path, str) or not isinstance(app := import_string(path), App):
+            raise ImproperlyConfigured(
+                f"TASKS[{self.alias!r}]['OPTIONS']['app'] is {path!r}; expected the dotted path of a cqs.consumer.App"
+            )
+
+        def run(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> None:
+            self._run(self._describe(task, args, kwargs, enqueued_at))
+
+        with _registering:
+            if (app, task.module_path) not in _registered:
+                _registered[app, task.module_path] = app.task(name=task.module_path, **options)(run)
+            return _registered[app, task.module_path]
+
+    def _describe(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object], enqueued_at: datetime) -> Any:
+        return _framework.TaskResult(
+            task=task,
+            id="",
+            status=_Status.READY,
+            enqueued_at=enqueued_at,
+            started_at=None,
+            last_attempted_at=None,
+            finished_at=None,
+            args=args,
+            kwargs=kwargs,
+            backend=self.alias,
+            errors=[],
+            worker_ids=[],
+        )
+
+    def _run(self, result: Any) -> None:
+        job, now = get_current_job(), timezone.now()
+        workers = [""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"]  # Django counts attempts by them
+        result = dataclasses.replace(
+            result, id=job.id, status=_Status.RUNNING, started_at=now, last_attempted_at=now, worker_ids=workers
+        )
+        _signals.task_started.send(type(self), task_result=result)
+        context = [_framework.TaskContext(task_result=result)] if result.task.takes_context else []
+        try:
+            value = result.task.call(*context, *result.args, **result.kwargs)
+        except Snooze:
+            raise
+        except BaseException as error:
+            path = f"{type(error).__module__}.{type(error).__qualname__}"
+            result.errors.append(_framework.TaskError(exception_class_path=path, traceback=traceback.format_exc()))
+            self._finish(result, _Status.FAILED, None)
+            raise
+        self._finish(result, _Status.SUCCESSFUL, value)
+
+    def _finish(self, result: Any, status: object, value: object) -> None:
+        """A receiver that fails is logged; it does not repeat the job."""
+        for name, member in (("status", status), ("finished_at", timezone.now()), ("_return_value", value)):
+            object.__setattr__(result, name, member)  # frozen; the framework's own backends change it this way
+        _signals.task_finished.send_robust(type(self), task_result=result)
+
+
+def _convert_priority(priority: int) -> int:
+    """From 100 (first) … -100 to 0 (first) … 9. Only the default becomes the default."""
+    return PRIORITY_DEFAULT + (-math.ceil(priority / 20) if priority > 0 else math.ceil(-priority / 25))

@@ -1,0 +1,168 @@
+"""Moves committed rows of the outbox to their pools. No transaction is open while a server is called.
+
+A relay that dies between its send and its delete leaves a row whose job exists. What stops the second copy depends on
+when the row is claimed again:
+
+    the first copy:  waits or runs ───────────────┬─ has committed its effects ────────────────────►
+    the row:         is sent, as a duplicate key  │  is deleted unsent, because the job has a record
+                                  a send that crosses this line runs, finds the record, and does nothing
+
+So no copy is sent long after a record is written, and the record need only outlive the queues' retention.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from typing import Protocol
+
+import msgspec
+from prometheus_client import CollectorRegistry, Gauge
+
+from cqs.client import CallFailed
+from cqs.consumer import messages
+from cqs.consumer.app import App
+from cqs.consumer.job import PreparedJob
+from cqs.consumer.outbox.tables import Row, Tables, read_clock_ms
+
+KEEP_COMPLETED = timedelta(days=45)
+"""A repeat can spend 14 days in its pool, 14 as a dead letter, and 14 in the pool again."""
+POLL_S, PRUNE_S = 1, 60
+SEND_TIMEOUT_S, CLAIM_MS = 5, 15_000
+RETRY_S_MAX, RETRY_REFUSED_S_MAX = 8, 300
+_log = logging.getLogger("cqs.consumer")
+
+
+class Database(Protocol):
+    """The application's database, through a connection of the calling thread that commits each statement."""
+
+    remedy: str
+    """How to create the tables."""
+
+    def open(self) -> Tables:
+        """May be called again without `close`."""
+
+    def close(self) -> None: ...
+
+
+class Relay:
+    """A `Service`, which also prunes the records of completed jobs."""
+
+    def __init__(self, database: Database, keep_completed: timedelta) -> None:
+        if not isinstance(keep_completed, timedelta) or keep_completed <= timedelta(0):
+            raise ValueError(f"keep_completed is {keep_completed!r}; expected a positive timedelta")
+        self._database = database
+        self._keep_ms = keep_completed // timedelta(milliseconds=1)
+        self._app: App | None = None
+        self._paused_until_s: dict[str, float] = {}
+        self._prune_at_s = 0.0
+        self._oldest_ms: int | None = None
+        self._reset()
+        os.register_at_fork(after_in_child=self._reset)
+
+    def _reset(self) -> None:
+        self._sending = threading.Lock()  # so that `run_until_idle` waits for rows that this process has claimed
+
+    def install(self, app: App) -> None:
+        if self._app not in (None, app):
+            raise ValueError("this outbox belongs to another App")
+        self._app = app
+        app.add_service(self)
+
+    def start(self, registry: CollectorRegistry) -> None:
+        try:
+            self._database.open().check(self._database.remedy)
+        finally:
+            self._database.close()
+        age = Gauge("cqs_worker_outbox_age_seconds", "How long the oldest job has waited unsent.", registry=registry)
+        age.set_function(lambda: max(0, read_clock_ms() - (self._oldest_ms or math.inf)) / 1_000)
+
+    def run_once(self) -> float:
+        tables = self._database.open()
+        self._oldest_ms = tables.find_oldest_ms()
+        is_busy = self._oldest_ms is not None and self.send_due()
+        if time.monotonic() >= self._prune_at_s:
+            self._prune_at_s = time.monotonic() + PRUNE_S  # also if it fails, which must not slow the sends
+            if tables.prune(read_clock_ms() - self._keep_ms):
+                self._prune_at_s, is_busy = 0, True
+        return 0 if is_busy else POLL_S
+
+    def stop(self) -> None:
+        self._database.close()
+
+    def send_due(self) -> bool:
+        """Gives each pool one turn. Returns whether there were rows to claim. Thread-safe."""
+        tables, has_claimed = self._database.open(), False
+        with self._sending:
+            for pool in tables.list_due_pools(read_clock_ms()):
+                if self._paused_until_s.get(pool, 0) <= time.monotonic():
+                    now_ms = read_clock_ms()
+                    if rows := tables.claim(pool, now_ms, now_ms + CLAIM_MS):
+                        self._relay(tables, pool, rows)
+                        has_claimed = True
+        return has_claimed
+
+    def _relay(self, tables: Tables, pool: str, rows: Sequence[Row]) -> None:
+        done = tables.find_completed([row.id for row in rows if row.attempts > 1])
+        jobs: dict[Row, PreparedJob] = {}
+        failed: dict[Row, Exception] = {}
+        early = defaultdict(list)
+        for row in rows:
+            try:
+                if row.id not in done:
+                    jobs[row] = _decode(row)
+            except (ValueError, RecursionError) as error:
+                failed[row] = error
+        now_ms = read_clock_ms()
+        for (row, job), result in zip(jobs.items(), self._send(pool, list(jobs.values())), strict=True):
+            if isinstance(result, str):
+                done.add(row.id)
+            elif job.at_ms and job.at_ms > now_ms and "cqs.deliver-at" in str(result):
+                # It is due beyond the pool's retention, which only the server knows: ask again when half-way there.
+                early[max((now_ms + job.at_ms) // 2, now_ms + 1_000)].append(row.id)
+            else:
+                failed[row] = result
+        tables.delete(sorted(done))
+        for until_ms, ids in early.items():
+            tables.postpone(ids, until_ms)
+        _back_off(tables, pool, failed)
+
+    def _send(self, pool: str, jobs: Sequence[PreparedJob]) -> Sequence[str | Exception]:
+        """A pool that takes nothing is left alone for a while, so most of the time goes to the others."""
+        assert self._app is not None
+        started_s = time.monotonic()
+        results = self._app.send_sync(jobs, SEND_TIMEOUT_S)
+        if results and all(map(_is_pool_failure, results)):
+            self._paused_until_s[pool] = time.monotonic() + max(POLL_S, 2 * (time.monotonic() - started_s))
+        return results
+
+
+def _decode(row: Row) -> PreparedJob:
+    job = msgspec.json.decode(row.job, type=PreparedJob)
+    messages.check(msgspec.structs.replace(job, id=""))  # as at the enqueue, which left room for id and key
+    if job.key is None:
+        job.key, job.key_until = row.id, "finished"
+    return job
+
+
+def _is_pool_failure(result: str | Exception) -> bool:
+    """Whether any other job would have failed too."""
+    if isinstance(result, CallFailed):
+        return result.is_transient or result.status != 400
+    return isinstance(result, Exception)
+
+
+def _back_off(tables: Tables, pool: str, failed: Mapping[Row, Exception]) -> None:
+    alike = defaultdict(list)
+    for row, error in failed.items():
+        most_s = RETRY_S_MAX if isinstance(error, CallFailed) and error.is_transient else RETRY_REFUSED_S_MAX
+        alike[str(error)[:500].replace("\0", ""), min(2 ** min(row.attempts - 1, 16), most_s)].append(row.id)
+    for (reason, wait_s), ids in alike.items():
+        _log.warning("%d jobs for the pool %s stay in the outbox, such as %s: %s", len(ids), pool, ids[0], reason)
+        tables.record_failure(ids, reason, read_clock_ms() + wait_s * 1_000)

@@ -1,0 +1,80 @@
+"""Runs the relay in the process that has committed, so that jobs leave at once and no commit waits for a server."""
+
+from __future__ import annotations
+
+import atexit
+import logging
+import os
+import threading
+import time
+
+from cqs.consumer.outbox.relay import Relay
+
+GATHER_S = 0.01
+"""Commits within this time share a batch."""
+WAITS_S = (0.02, 0.2, 1.0)
+"""Between looks that find nothing: SQLAlchemy announces a commit before it happens. Then the thread ends."""
+EXIT_S_MAX = 3
+_log = logging.getLogger("cqs.consumer")
+
+
+class Sender:
+    """Has a thread and a connection only while there are commits. What it misses, a worker's relay sends."""
+
+    def __init__(self, relay: Relay) -> None:
+        self._relay = relay
+        self._reset()
+        os.register_at_fork(after_in_child=self._reset)
+        atexit.register(self.finish)
+
+    def _reset(self) -> None:
+        self._changed = threading.Condition()
+        self._thread: threading.Thread | None = None
+        self._is_woken = self._is_finishing = False
+
+    def wake(self) -> None:
+        """Neither blocks nor raises."""
+        with self._changed:
+            self._is_woken, self._is_finishing = True, False
+            self._changed.notify()
+            if self._thread is None:
+                thread = threading.Thread(target=self._run, name="cqs-outbox", daemon=True)
+                try:
+                    thread.start()
+                except RuntimeError:  # the interpreter is exiting, or has no threads left
+                    return
+                self._thread = thread
+
+    def finish(self, timeout_s: float = EXIT_S_MAX) -> None:
+        """Waits until what has committed is sent, and the thread has ended."""
+        with self._changed:
+            thread = self._thread
+            self._is_woken = self._is_finishing = True
+            self._changed.notify()
+        if thread is not None:
+            thread.join(timeout_s)
+
+    def _run(self) -> None:
+        waits_s: list[float] = []
+        try:
+            while True:
+                with self._changed:
+                    if not self._is_woken:
+                        if self._is_finishing or not waits_s:
+                            self._thread = None
+                            return
+                        self._changed.wait(waits_s.pop(0))
+                    if self._is_woken:
+                        self._is_woken, waits_s = False, list(WAITS_S)
+                self._send()
+        finally:
+            self._relay.stop()
+
+    def _send(self) -> None:
+        try:
+            time.sleep(GATHER_S)
+            while self._relay.send_due():
+                time.sleep(GATHER_S)
+        except Exception:
+            _log.warning("jobs stay in the outbox for now", exc_info=True)
+            time.sleep(WAITS_S[-1])

@@ -1,0 +1,1 @@
+"""A Django project for tests. `python -m bank STEP...` runs functions of its `__main__`."""

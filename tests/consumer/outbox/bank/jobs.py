@@ -1,0 +1,31 @@
+from django.db import transaction
+from django.db.models import F
+
+from bank.models import Account, Note
+from cqs.consumer import App
+from cqs.consumer.django import DjangoOutbox
+
+outbox = DjangoOutbox()
+app = App(outbox=outbox)
+
+
+@app.task(retries=0)
+def note(text: str):
+    Note.objects.create(text=text)
+
+
+@app.task(retries=0)
+async def note_async(text: str):
+    await Note.objects.acreate(text=text)
+
+
+@app.task(retries=None, backoff=0.1)
+def book(number: int):
+    """Moves `number` coins from one of the accounts 0 to 9 to one of 10 to 16."""
+    with transaction.atomic():
+        if not outbox.complete():
+            Note.objects.create(text="repeat")
+            return
+        Note.objects.create(text=str(number))
+        Account.objects.filter(id=number % 10).update(balance=F("balance") - number)
+        Account.objects.filter(id=10 + number % 7).update(balance=F("balance") + number)

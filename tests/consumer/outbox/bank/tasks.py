@@ -1,0 +1,30 @@
+import django
+
+from bank.models import Note
+from cqs.consumer import get_current_job
+
+if django.VERSION >= (6,):
+    from django.tasks import signals, task
+else:
+    from django_tasks import signals, task
+
+
+@task(takes_context=True)
+def fail_once(context, *words, **named):
+    assert context.task_result.id == get_current_job().id
+    if context.attempt == 1:
+        raise KeyError
+    return f"{words} {named} in {get_current_job().zone}"
+
+
+@task
+async def echo(text):
+    return text
+
+
+def note_result(task_result, **_):
+    errors = task_result.errors
+    Note.objects.create(text=errors[0].exception_class_path if errors else task_result.return_value)
+
+
+signals.task_finished.connect(note_result)
