@@ -48,7 +48,7 @@ bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
 bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy)
-	for name in pickup zones jobs scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
+	for name in pickup zones jobs transactions scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
 	for name in calls backlog overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 

@@ -41,7 +41,7 @@ ratio is the median of the rounds' ratios. Rounds can differ twofold: **compare 
 {machines}
 
 `make bench` installs what the commands on this page need and measures the core scenarios; `make bench-page bench-spark`
-measures everything, in three hours. They need java, mvn, go, redis-server and haproxy. In `.venv`,
+measures everything, in three hours. They need java, mvn, go, redis-server, postgresql and haproxy. In `.venv`,
 `python -m benchmarks.plan --only RUN` repeats one run. [benchmarks/results](../benchmarks/results) has the raw results,
 with commands and commits. Some workloads come from [the papers](architecture.md#papers) that CQS builds on.
 
@@ -119,6 +119,12 @@ Empty jobs, with one producer and one worker process; the others use Redis witho
 job. CQS, taskiq and Docket enqueue from 100 tasks; `cqs-serial`, Celery and Dramatiq one job at a time.
 
 {jobs}
+
+[Transactional jobs](transactions.md) through Django, beside Procrastinate 3.10 on the same PostgreSQL 15, which syncs
+to disk. One process commits a row and a job at a time, and one worker runs the empty jobs; in `cqs-complete` each also
+records its completion in a transaction.
+
+{transactions}
 
 Jobs that sleep for 50 ms, 16 at a time in each `cqs work` process:
 
@@ -222,7 +228,7 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         journal=_journal(),
         spark=_spark(),
         hint=_hint(),
-        **{name: _stored(f"pools.{name}") for name in ("pickup", "zones", "jobs", "scaling")},
+        **{name: _stored(f"pools.{name}") for name in ("pickup", "zones", "jobs", "transactions", "scaling")},
         **{name: _stored(f"shards.{name}") for name in ("servers", "ramp")},
         zero_hop=_stored("zero_hop", _compare_routes),
         fan_out=_stored("topics", lambda rows: [row for row in rows if "server" in row]),

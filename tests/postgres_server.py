@@ -8,10 +8,21 @@ import signal
 import subprocess
 import tempfile
 import time
+import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+
+import psycopg
+
+
+def create_database(host: str) -> str:
+    """Returns its name."""
+    name = f"d{uuid.uuid4().hex}"
+    with psycopg.connect(host=host, user="postgres", autocommit=True) as admin:
+        admin.execute(f"CREATE DATABASE {name}")
+    return name
 
 
 @contextmanager

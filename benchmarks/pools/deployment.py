@@ -74,13 +74,17 @@ class Deployment:
 
 
 @contextlib.contextmanager
-def deployed(library: Library, worker_count: int = 1) -> Iterator[Deployment]:
-    """Starts the processes, warms them up, and always stops them at the end."""
+def deployed(library: Library, worker_count: int = 1, postgres: str = "") -> Iterator[Deployment]:
+    """Starts the processes, warms them up, and always stops them at the end. Given `postgres` as HOST/DATABASE,
+    a peer gets no broker."""
     python = library.find_python()
     with contextlib.ExitStack() as stack:
         tallies = stack.enter_context(tempfile.TemporaryDirectory())
-        url, broker_pid = stack.enter_context(_run_redis() if library.requirement else _run_cqs())
+        url, broker_pid = "", 0
+        if not (postgres and library.requirement):
+            url, broker_pid = stack.enter_context(_run_redis() if library.requirement else _run_cqs())
         variables = {"BENCH_BROKER": url, "BENCH_TALLIES": tallies, "BENCH_SENDERS": str(library.senders)}
+        variables["BENCH_POSTGRES"] = postgres
 
         def start(arguments: str) -> subprocess.Popen[bytes]:
             return stack.enter_context(_run([python, "-m", *arguments.split()], variables))

@@ -3,15 +3,13 @@ import os
 import shutil
 import subprocess
 import sys
-import uuid
 from pathlib import Path
 
-import psycopg
 import pytest
 import sqlalchemy as sa
 
 from tests.needs import needs
-from tests.postgres_server import run_postgres
+from tests.postgres_server import create_database, run_postgres
 
 
 @pytest.fixture(scope="session")
@@ -25,10 +23,8 @@ def engine(request, tmp_path):
     """On an empty database."""
     url = f"sqlite:///{tmp_path}/db?timeout=60"
     if request.param == "postgresql":
-        host, name = request.getfixturevalue("postgres"), f"d{uuid.uuid4().hex}"
-        with psycopg.connect(host=host, user="postgres", autocommit=True) as admin:
-            admin.execute(f"CREATE DATABASE {name}")
-        url = f"postgresql+psycopg://postgres@/{name}?host={host}"
+        host = request.getfixturevalue("postgres")
+        url = f"postgresql+psycopg://postgres@/{create_database(host)}?host={host}"
     engine = sa.create_engine(url)
     yield engine
     engine.dispose()

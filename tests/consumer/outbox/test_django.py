@@ -57,3 +57,9 @@ def test_example(cqs_server, tmp_path):
     printed = []  # on a very slow machine the program exits with the row claimed, and the first worker finds nothing
     until(lambda: printed.extend(run("-m cqs work signup:app --until-idle")) or printed, 120)
     assert printed == ["created team 1 of ada"]
+
+
+@pytest.mark.extended
+def test_a_project_can_test_its_jobs(cqs_server, start, capfd):
+    assert start("django test bank.tests").wait() == 0
+    assert "Ran 2 tests" in capfd.readouterr().err
