@@ -6,11 +6,12 @@ from django.db import transaction
 
 from benchmarks.pools.apps import BROKER, count_job, in_django
 from cqs.consumer import App
-from cqs.consumer.django import DjangoOutbox
+from cqs.consumer.django import DjangoOutbox, install
 
 in_django.set_up("cqs.consumer.django")
 outbox = DjangoOutbox()
 app = App(pool="jobs", endpoint=BROKER, outbox=outbox)
+install(app)  # as `cqs work` does for a project with a settings module
 
 
 @app.task

@@ -31,7 +31,7 @@ class DjangoOutbox:
 
     def install(self, app: App) -> None:
         self._relay.install(app)
-        manage_connections(app)
+        manage_connections(app, may_keep=False)
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
         if transaction is not None and transaction is not True:

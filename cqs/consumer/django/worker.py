@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from typing import Any
 
 import django
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
@@ -25,23 +26,39 @@ def set_up() -> None:
 def install(app: App) -> None:
     """Prepares the app for running jobs. If the Tasks framework uses CQS, that includes importing the `tasks` module of
     each installed app. Idempotent."""
-    manage_connections(app)
+    manage_connections(app, may_keep=True)
     if any("app" in backend.get("OPTIONS", {}) for backend in getattr(settings, "TASKS", {}).values()):
         autodiscover_modules("tasks")
 
 
-def manage_connections(app: App) -> None:
-    """Gives each job, and all its middleware, database connections that work. Idempotent."""
-    if _renew_connections not in app.hooks.around_run:
-        app.hooks.around_run[:0] = [_renew_connections, _use_own_thread]
+def manage_connections(app: App, *, may_keep: bool) -> None:
+    """Wraps each job and all its middleware. Only a worker process may keep connections: after `run_until_idle`, those
+    of its threads would stop Django from dropping a test's database."""
+    others = [
+        one for one in app.hooks.around_run if one not in (_renew_connections, _close_connections, _use_own_thread)
+    ]
+    app.hooks.around_run[:] = [_renew_connections if may_keep else _close_connections, _use_own_thread, *others]
+
+
+def _list_open() -> list[Any]:
+    return [one for one in connections.all(initialized_only=True) if one.connection is not None]
+
+
+@contextmanager
+def _close_connections(_job: Job) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        for connection in _list_open():
+            connection.close()
 
 
 @contextmanager
 def _renew_connections(_job: Job) -> Iterator[None]:
     """A kept connection is tried first: if the database has dropped it, that must not cost the job an attempt."""
     reset_queries()
-    for connection in connections.all(initialized_only=True):
-        if connection.connection is not None and not connection.is_usable():
+    for connection in _list_open():
+        if not connection.is_usable():
             connection.close()
     try:
         yield
