@@ -123,10 +123,11 @@ class Tables:
 
     def prune(self, before_ms: int) -> bool:
         """Deletes some old records, but none of a job that is still in the outbox. Returns whether more may be left."""
+        # For NOT EXISTS, PostgreSQL may read both tables whole.
         found = self._run(
             f"""DELETE FROM {self.completed} WHERE id IN (
                 SELECT id FROM {self.completed} AS done
-                WHERE at_ms < :before AND NOT EXISTS (SELECT 1 FROM {self.outbox} WHERE id = done.id)
+                WHERE at_ms < :before AND (SELECT 1 FROM {self.outbox} WHERE id = done.id) IS NULL
                 ORDER BY at_ms LIMIT {PRUNE_ROWS} {self._skip_locked}) RETURNING id""",
             before=before_ms,
         )
