@@ -16,7 +16,7 @@ from cqs.errors import ConfigError
 
 OUTBOX, COMPLETED = "cqs_outbox", "cqs_completed"
 CLAIM_ROWS, CLAIM_BYTES = 100, 4 << 20
-PRUNE_ROWS = 1_000
+PRUNE_ROWS = 250
 
 Rows = Sequence[Sequence[Any]]
 Execute = Callable[[str, Mapping[str, object]], Rows]
@@ -85,11 +85,11 @@ class Tables:
 
     def claim(self, pool: str, now_ms: int, until_ms: int) -> list[Row]:
         """Hides some due rows from other relays, and returns them, the oldest first."""
-        length = "octet_length" if self.dialect == "postgresql" else "length"
+        length, lock = ("octet_length", "FOR UPDATE SKIP LOCKED") if self.dialect == "postgresql" else ("length", "")
         found = self._run(
             f"""WITH due AS MATERIALIZED (
                 SELECT id, {length}(job) AS size FROM {self.outbox} WHERE pool = :pool AND next_ms <= :now
-                ORDER BY next_ms LIMIT {CLAIM_ROWS} {self._skip_locked}),
+                ORDER BY next_ms LIMIT {CLAIM_ROWS} {lock}),
             summed AS (SELECT id, sum(size) OVER (ORDER BY id) - size AS ahead FROM due)
             UPDATE {self.outbox} SET next_ms = :until, attempts = attempts + 1
             WHERE id IN (SELECT id FROM summed WHERE ahead < {CLAIM_BYTES}) RETURNING id, job, attempts""",
@@ -123,19 +123,12 @@ class Tables:
 
     def prune(self, before_ms: int) -> bool:
         """Deletes some old records, but none of a job that is still in the outbox. Returns whether more may be left."""
-        # For NOT EXISTS, PostgreSQL may read both tables whole.
-        found = self._run(
-            f"""DELETE FROM {self.completed} WHERE id IN (
-                SELECT id FROM {self.completed} AS done
-                WHERE at_ms < :before AND (SELECT 1 FROM {self.outbox} WHERE id = done.id) IS NULL
-                ORDER BY at_ms LIMIT {PRUNE_ROWS} {self._skip_locked}) RETURNING id""",
-            before=before_ms,
-        )
-        return len(found) >= PRUNE_ROWS
-
-    @property
-    def _skip_locked(self) -> str:
-        return "FOR UPDATE SKIP LOCKED" if self.dialect == "postgresql" else ""
+        oldest = f"SELECT id FROM {self.completed} WHERE at_ms < :before ORDER BY at_ms LIMIT {PRUNE_ROWS}"
+        ids = [job_id for (job_id,) in self._run(oldest, before=before_ms)]
+        # No join: for one, PostgreSQL may read both tables whole.
+        kept = {job_id for (job_id,) in self._run_on(ids, f"SELECT id FROM {self.outbox}")}
+        self._run_on([job_id for job_id in ids if job_id not in kept], f"DELETE FROM {self.completed}")
+        return len(kept) < len(ids) == PRUNE_ROWS
 
     def _run(self, statement: str, **parameters: object) -> Rows:
         return self.execute(statement, parameters)
