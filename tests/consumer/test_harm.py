@@ -186,7 +186,6 @@ async def test_a_task_at_its_limit_holds_up_no_other_in_its_zone(site, mode):
 
 
 @extended
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere a child needs the interpreter's lock to end")
 async def test_children_and_theirs_die_with_a_killed_parent(site):
     await jobs.hold_interpreter.enqueue()
     worker = site.start("--processes=2")

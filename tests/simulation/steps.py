@@ -102,7 +102,9 @@ STEPS = {
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
     "check of a suspect cache": Step(_READ + "_read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)),
     "handoff": Step("coherence.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
-    "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), (PLAIN, BUSY, "put", HELD_UP)),
+    "tombstones": Step(
+        "cache.memory.tombstones.Tombstones.add", returns(), (PLAIN, BUSY, "put", "remove", "flush_cache")
+    ),
     "sweep": Step("coherence.sweep.Sweep.run", answers(), ("kill_node",)),
     "stored leases": Step(
         "coherence.loader.to_entry",
