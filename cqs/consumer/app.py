@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 import math
 from collections import Counter
@@ -15,7 +16,7 @@ from cqs.consumer.handler import Handler
 from cqs.consumer.hooks import Hooks, Outbox, Service
 from cqs.consumer.job import Job, PreparedJob
 from cqs.consumer.periodic import Scheduler
-from cqs.consumer.pools import locate
+from cqs.consumer.pools import Location, locate
 from cqs.consumer.producer import TIMEOUT_S, Action, Producer
 from cqs.consumer.schedule import Schedule
 from cqs.consumer.task import P, R, Task
@@ -200,16 +201,32 @@ class App:
         lease: int = LEASE_S,
     ) -> Consumer:
         """What `cqs work` runs. Without `pools`, it serves the app's pool and those of its tasks."""
+        return Consumer(self._handlers, self._locate(pools, endpoint), concurrency, lease, self.hooks)
+
+    def _locate(self, pools: Sequence[str], endpoint: str | None = None) -> list[Location]:
         pools = pools or [self._pool, *(handler.pool for handler in self._handlers.values())]
-        locations = dict.fromkeys(locate(pool, endpoint or self._producer.endpoint) for pool in pools)
-        return Consumer(self._handlers, list(locations), concurrency, lease, self.hooks)
+        return list(dict.fromkeys(locate(pool, endpoint or self._producer.endpoint) for pool in pools))
 
     async def run_until_idle(self, *, pools: Sequence[str] = (), concurrency: int = CONCURRENCY) -> Counter[str]:
         """For tests: runs jobs until none is running or ready; those that are not yet due stay. Returns how often each
         outcome occurred, such as {"completed": 3, "retried": 1}. Raises NotAPool or CallFailed."""
-        consumer = self.build_consumer(pools=pools, concurrency=concurrency)
-        await consumer.run(until_idle=True)
-        return consumer.metrics.count_outcomes()
+        if self.hooks.outbox is None:
+            return await _run_until_idle(self.build_consumer(pools=pools, concurrency=concurrency))
+        # The pool can be idle while jobs that jobs have committed are in the outbox. A new consumer sends those first.
+        hooks, locations = dataclasses.replace(self.hooks, on_start=[], on_stop=[]), self._locate(pools)
+        total: Counter[str] = Counter()
+        await self.hooks.start()
+        try:
+            while outcomes := await _run_until_idle(Consumer(self._handlers, locations, concurrency, LEASE_S, hooks)):
+                total += outcomes
+        finally:
+            await self.hooks.stop()
+        return total
+
+
+async def _run_until_idle(consumer: Consumer) -> Counter[str]:
+    await consumer.run(until_idle=True)
+    return consumer.metrics.count_outcomes()
 
 
 def _build_cancel(id: str | None, key: str | None, zone: str | None) -> Action[str]:

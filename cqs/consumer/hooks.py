@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -52,23 +52,30 @@ class Hooks:
     )
     services: list[Service] = field(default_factory=list)
     outbox: Outbox | None = None
+    around_plain_hook: Callable[[], AbstractContextManager[object]] = nullcontext
+    around_async_hook: Callable[[], AbstractAsyncContextManager[object]] = nullcontext
 
     async def start(self) -> None:
         """Raises what a hook raises."""
         for hook in self.on_start:
-            await _call(hook)
+            await self._call(hook)
 
     async def stop(self) -> None:
         """Calls all hooks, the last first, and logs their failures."""
         for hook in reversed(self.on_stop):
             try:
-                await _call(hook)
+                await self._call(hook)
             except Exception as error:
                 log_failure("stop_hook_failed", error)
 
+    async def _call(self, hook: Callable[[], object]) -> None:
+        """A plain hook runs in a thread, as a plain handler does: Django refuses queries on an event loop."""
 
-async def _call(hook: Callable[[], object]) -> None:
-    """A plain hook runs in a thread, as a plain handler does: Django refuses queries on an event loop."""
-    result = hook() if inspect.iscoroutinefunction(hook) else await asyncio.to_thread(hook)
-    if inspect.isawaitable(result):
-        await result
+        def call_plain() -> object:
+            with self.around_plain_hook():
+                return hook()
+
+        result = hook() if inspect.iscoroutinefunction(hook) else await asyncio.to_thread(call_plain)
+        if inspect.isawaitable(result):
+            async with self.around_async_hook():
+                await result

@@ -32,12 +32,13 @@ def install(app: App) -> None:
 
 
 def manage_connections(app: App, *, may_keep: bool) -> None:
-    """Wraps each job and all its middleware. Only a worker process may keep connections: after `run_until_idle`, those
+    """Wraps hooks, jobs and all middleware. Only a worker process may keep connections: after `run_until_idle`, those
     of its threads would stop Django from dropping a test's database."""
     others = [
         one for one in app.hooks.around_run if one not in (_renew_connections, _close_connections, _use_own_thread)
     ]
     app.hooks.around_run[:] = [_renew_connections if may_keep else _close_connections, _use_own_thread, *others]
+    app.hooks.around_plain_hook, app.hooks.around_async_hook = _close_connections, _use_own_thread
 
 
 def _list_open() -> list[Any]:
@@ -45,7 +46,7 @@ def _list_open() -> list[Any]:
 
 
 @contextmanager
-def _close_connections(_job: Job) -> Iterator[None]:
+def _close_connections(_job: Job | None = None) -> Iterator[None]:
     try:
         yield
     finally:
@@ -67,7 +68,7 @@ def _renew_connections(_job: Job) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def _use_own_thread(_job: Job) -> AsyncIterator[None]:
+async def _use_own_thread(_job: Job | None = None) -> AsyncIterator[None]:
     """Otherwise the queries of all async jobs would wait for one thread, and share its connection."""
     async with ThreadSensitiveContext():
         try:
