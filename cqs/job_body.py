@@ -12,7 +12,7 @@ _decode_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 def read_task(body: str) -> str:
     """The start of the task's name; "" if the body is no job."""
     try:
-        members = _decode_members(body)
+        members = _decode_members(body.encode())
         task = msgspec.json.decode(members["task"], type=str)
     except (ValueError, KeyError, RecursionError):
         return ""
@@ -23,7 +23,7 @@ def read_task(body: str) -> str:
 def remove_past_expiry(body: str, now_ms: int) -> str:
     """The body without an expiry that has passed. The other members keep their exact text."""
     try:
-        members = _decode_members(body)
+        members = _decode_members(body.encode())
         expires_ms = msgspec.json.decode(members.pop(_EXPIRES), type=int)
     except (ValueError, KeyError, RecursionError):
         return body

@@ -12,6 +12,7 @@ IN_TASKS = {
     "api/http/body.py",
     "client/asynchronous.py",
     "cluster/worker_rpc.py",
+    "consumer/consumer.py",
     "consumer/source.py",
     "cache/redis/connection.py",
     "server.py",

@@ -22,7 +22,7 @@ from cqs.api.shapes.batches import (
     SendMessageBatchResult,
     SendMessageBatchResultEntry,
 )
-from cqs.api.shapes.pools import SentEntry
+from cqs.api.shapes.pools import DUPLICATE_ENTRY
 from cqs.errors import MissingParameter, SqsError
 from cqs.message import format_sequence
 from cqs.service import delete, send, visibility
@@ -50,14 +50,13 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
         context.engine, queue, drafts, context.caller.sender_id, context.name_producer(queue)
     )
     successful: list[SendMessageBatchResultEntry] = [
-        SentEntry(
+        (DUPLICATE_ENTRY if sent.is_duplicate else SendMessageBatchResultEntry)(
             id=entry.id,
             message_id=sent.message_id,
             md5_of_message_body=sent.md5_of_body,
             md5_of_message_attributes=sent.md5_of_attributes,
             md5_of_message_system_attributes=sent.md5_of_system_attributes if entry.message_system_attributes else "",
             sequence_number=format_sequence(sent.sequence),
-            duplicate=sent.is_duplicate,
         )
         for entry, sent in zip(parsed, answers, strict=True)
         if isinstance(sent, Sent)

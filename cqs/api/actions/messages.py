@@ -26,7 +26,7 @@ from cqs.api.shapes.messages import (
     SendMessageRequest,
     SendMessageResult,
 )
-from cqs.api.shapes.pools import SentResult
+from cqs.api.shapes.pools import DUPLICATE_RESULT
 from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
 from cqs.limits import REQUIRE_LEASE
 from cqs.message import Message as StoredMessage
@@ -56,13 +56,12 @@ async def send_message(context: Context, request: SendMessageRequest) -> SendMes
     queue = await context.queue(request.queue_url)
     message = parse_message(context, queue, request, find_trace_header(context.head))
     sent = await send.send(context.engine, queue, message, context.caller.sender_id, context.name_producer(queue))
-    return SentResult(
+    return (DUPLICATE_RESULT if sent.is_duplicate else SendMessageResult)(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
         md5_of_message_attributes=sent.md5_of_attributes,
         md5_of_message_system_attributes=sent.md5_of_system_attributes if request.message_system_attributes else "",
         sequence_number=format_sequence(sent.sequence),
-        duplicate=sent.is_duplicate,
     )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from cqs.api.shapes.batches import BatchResultErrorEntry, SendMessageBatchResultEntry
 from cqs.api.shapes.messages import SendMessageResult
 from cqs.api.shapes.shape import Int32, Output, Shape
@@ -14,6 +16,10 @@ class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
 
 class SentEntry(SendMessageBatchResultEntry, frozen=True, kw_only=True, gc=False):
     duplicate: bool = False
+
+
+DUPLICATE_RESULT, DUPLICATE_ENTRY = partial(SentResult, duplicate=True), partial(SentEntry, duplicate=True)
+"""Every other send is answered with exactly AWS's members."""
 
 
 class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):

@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import json
+import sys
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
 
@@ -308,7 +309,7 @@ async def test_it_can_be_turned_off_and_is_off_for_commands(site):
 
 def test_the_flag_of_a_worker_turns_it_off_for_all_its_clients(monkeypatch):
     monkeypatch.setenv("CQS_ZERO_HOP", "true")
-    monkeypatch.setattr(work, "_set_up_log", lambda: None)
+    monkeypatch.setattr(work, "load_app", lambda *_: sys.exit(2))
     CliRunner().invoke(cli, ["work", "no such module", "--no-zero-hop"])
 
     assert not Settings("http://127.0.0.1", {}).is_zero_hop
