@@ -131,17 +131,19 @@ class Caller(ABC):
 async def call_until(caller: Caller, deadline_s: float, call: Callable[[], Awaitable[T]], may_repeat: bool) -> T:
     """Runs `call`, which uses `caller`, until `time.monotonic` reaches the deadline. With `may_repeat`, it is run again
     after each transient failure. Raises CallFailed, which is in doubt if any run was."""
-    failure = build_failure(caller._settings, TimeoutError(), was_sent=False)
+    failure, is_in_doubt = None, False
     while time.monotonic() < deadline_s:
         try:
             return await caller._limit_time(deadline_s, call)
         except TimeoutError:
-            failure.is_in_doubt = True
+            is_in_doubt = True
             break
         except CallFailed as error:
-            error.is_in_doubt |= failure.is_in_doubt
+            error.is_in_doubt = is_in_doubt = is_in_doubt or error.is_in_doubt
             if not (may_repeat and error.is_transient):
                 raise
             failure = error
         await caller._sleep(random.uniform(0, _BACKOFF_S_FIRST))
+    failure = failure or build_failure(caller._settings, TimeoutError(), was_sent=False)
+    failure.is_in_doubt = is_in_doubt
     raise failure

@@ -35,12 +35,15 @@ class Arguments:
         namespace = getattr(inspect.unwrap(function), "__globals__", {})
         parameters = self._signature.parameters
         self._codecs = {name: _Codec(_resolve(one.annotation, namespace)) for name, one in parameters.items()}
+        self._positional = [name for name, one in parameters.items() if one.kind is not one.KEYWORD_ONLY]
         self._required = {name for name, one in parameters.items() if one.default is one.empty}
 
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
         """Raises TypeError, which names the argument."""
-        encoded = {}
-        for name, value in self._signature.bind(*args, **kwargs).arguments.items():
+        encoded, given = {}, dict(zip(self._positional, args, strict=False), **kwargs)
+        if len(given) < len(args) + len(kwargs) or not self._required <= given.keys() <= self._codecs.keys():
+            self._signature.bind(*args, **kwargs)  # slow, but it says what is wrong
+        for name, value in given.items():
             try:
                 encoded[name] = self._codecs[name].encode(value)
             except (TypeError, ValueError, OverflowError, RecursionError) as error:
@@ -118,7 +121,7 @@ def _has_model(annotation: object) -> bool:
 def _simplify(value: Any) -> object:
     """What is encoded for a value that msgspec does not know."""
     if _is_model(type(value)):
-        return value.model_dump(mode="json", by_alias=True, round_trip=True)
+        return value.model_dump(mode="json", by_alias=True, round_trip=True, exclude=_find_unset(value))
     if isinstance(value, str):
         return str.__str__(value)
     if isinstance(value, date | time):
@@ -127,6 +130,24 @@ def _simplify(value: Any) -> object:
         if isinstance(value, plain):
             return plain(value)
     raise TypeError(f"a value of type {type(value).__name__} can't be sent; pass plain data, such as its id")
+
+
+def _find_unset(value: Any) -> dict[object, object]:
+    """The fields that are not sent, so that they arrive unset, as Pydantic's `exclude`. A value from a default factory
+    is sent, and so is a literal, which may tell the members of a union apart."""
+    if _is_model(type(value)):
+        fields, found = type(value).model_fields, {}
+        for name, field in fields.items():
+            item = getattr(value, name)
+            is_unset = name not in value.model_fields_set and typing.get_origin(field.annotation) is not typing.Literal
+            is_default = item == field.default or (field.default_factory in (list, dict, set) and not item)
+            found[name] = (is_unset and is_default) or _find_unset(item)
+    else:
+        items = (
+            value.items() if isinstance(value, dict) else enumerate(value if isinstance(value, list | tuple) else ())
+        )
+        found = {place: _find_unset(item) for place, item in items}
+    return {place: unset for place, unset in found.items() if unset}
 
 
 def _build(cls: Any, value: object) -> object:

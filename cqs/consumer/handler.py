@@ -139,6 +139,9 @@ class Handler:
         """Runs an async function inside all middleware."""
         if is_obsolete(job, self.schedule):
             return
+        if not self.hooks.around_run:
+            await self.function(**arguments)
+            return
         async with AsyncExitStack() as stack:
             for around in self.hooks.around_run:
                 if isinstance(middleware := around(job), AbstractContextManager):

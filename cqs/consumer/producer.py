@@ -11,7 +11,7 @@ import asyncio
 import os
 import time
 import weakref
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
@@ -47,8 +47,8 @@ class Producer:
     def call_sync(self, name: str, action: Action[_T], *, may_repeat: bool = False) -> _T:
         return finish(finish(self._connect_blocking(name)).call(action, self._timeout_s, may_repeat))
 
-    async def send(self, job: PreparedJob, must_be_new: bool) -> str:
-        return await self.call(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
+    def send(self, job: PreparedJob, must_be_new: bool) -> Awaitable[str]:
+        return self.call(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
 
     def send_sync(self, job: PreparedJob, must_be_new: bool) -> str:
         return self.call_sync(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
@@ -84,8 +84,8 @@ class _Pool:
         self._client = client
         self._url = ""
 
-    async def call(self, action: Action[_T], timeout_s: float, may_repeat: bool) -> _T:
-        return await call_until(self._client, time.monotonic() + timeout_s, partial(self._try, action), may_repeat)
+    def call(self, action: Action[_T], timeout_s: float, may_repeat: bool) -> Coroutine[Any, Any, _T]:
+        return call_until(self._client, time.monotonic() + timeout_s, partial(self._try, action), may_repeat)
 
     async def _try(self, action: Action[_T]) -> _T:
         """A pool that has gone since the last call is created again."""

@@ -115,3 +115,14 @@ def test_a_value_that_would_change_is_refused_by_name(annotation, value):
 def test_a_new_argument_is_told_from_a_wrong_one():
     with pytest.raises(UnknownArgument, match="`new`"):
         Arguments(lambda old: None).decode(msgspec.Raw(b'{"new": 1}'))
+
+
+def test_unset_fields_of_a_model_stay_unset():
+    class Patch(pydantic.BaseModel):
+        name: str = ""
+        age: int | None = None
+        dogs: list[Dog] = []
+
+    got = carry(Patch, Patch(age=None, dogs=[Dog()]))
+
+    assert got.model_dump(exclude_unset=True) == {"age": None, "dogs": [{"kind": "dog"}]}
