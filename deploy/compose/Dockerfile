@@ -7,6 +7,8 @@ RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
 FROM python:3.14-slim
+# For the health checks that people write in their own Compose files.
+RUN apt-get update && apt-get install -y --no-install-recommends curl && rm -rf /var/lib/apt/lists/*
 # The user that deploy/kubernetes runs it as.
 RUN useradd --system --uid 999 --create-home --home-dir /var/lib/cqs cqs
 COPY --from=build /opt/cqs /opt/cqs

@@ -44,10 +44,9 @@ x-redis: &redis
   restart: unless-stopped
 
 x-api: &api
+  # Built by the service schema; no registry has it.
   image: cqs
-  build:
-    context: ../..
-    dockerfile: deploy/compose/Dockerfile
+  pull_policy: never
   environment: &api-environment
     CQS_HOST: 0.0.0.0
     CQS_OPEN_TO_NETWORK: "true"
@@ -86,6 +85,7 @@ services:
 
   schema:
     image: cqs
+    pull_policy: build
     build:
       context: ../..
       dockerfile: deploy/compose/Dockerfile

@@ -90,6 +90,13 @@ def test_files_that_are_mounted_and_copied_exist(services: dict[str, Any]) -> No
     assert all((COMPOSE / one["context"] / one["dockerfile"]).is_file() for one in built)
 
 
+def test_the_image_is_built_once_and_never_pulled(services):
+    ours = {name: ("build" in one, one["pull_policy"]) for name, one in services.items() if one["image"] == "cqs"}
+
+    assert ours == {"schema": (True, "build"), "api-1": (False, "never"), "api-2": (False, "never")}
+    assert all("schema" in services[name]["depends_on"] for name in ("api-1", "api-2"))
+
+
 def test_nothing_is_published_beyond_loopback_while_auth_is_open(services: dict[str, Any]) -> None:
     ports = [port for one in services.values() for port in one.get("ports", [])]
 

@@ -64,6 +64,12 @@ def test_the_hosts_network_is_not_opened(interfaces):
     assert entrypoint.prepare_server([], {}) == {}
 
 
+def test_the_last_stage_installs_curl_while_it_is_root():
+    stage = (ROOT / "deploy" / "compose" / "Dockerfile").read_text().rpartition("\nFROM ")[2]
+
+    assert re.search(r"(?m)^RUN apt-get update && apt-get install -y .*\bcurl\b", stage.partition("\nUSER ")[0])
+
+
 @pytest.mark.slow
 def test_the_image_serves_is_healthy_stops_and_keeps_its_data(tmp_path):
     text = (ROOT / "deploy" / "compose" / "Dockerfile").read_text().replace(" /source/", f" {ROOT}/")
