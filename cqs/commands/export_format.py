@@ -21,6 +21,7 @@ from msgspec import UNSET, UnsetType
 from cqs.api.shapes.extensions import PeekedMessage
 from cqs.commands.pools import OwnLimits
 from cqs.errors import CqsError
+from cqs.util.json_syntax import find_mistake_in_line
 from cqs.util.plural import counted
 
 VERSION, VERSION_WITH_TOPICS = 1, 2
@@ -106,7 +107,7 @@ def decode_lines(texts: Iterable[str]) -> Iterator[tuple[int, Line]]:
             line: Line = _decode(text)
         except (ValueError, RecursionError) as error:
             what = "not the start of an export" if previous is None else "damaged or cut off"
-            raise BadLine(number, f"{what} ({error})") from error
+            raise BadLine(number, f"{what} ({find_mistake_in_line(text) or error})") from error
         if fault := _find_fault(previous, line):
             raise BadLine(number, fault)
         if not isinstance(line, Header):

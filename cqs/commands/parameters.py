@@ -10,6 +10,8 @@ from typing import Any
 import click
 
 from cqs.config import values
+from cqs.errors import InvalidParameterValue
+from cqs.util.json_syntax import check_policies, find_mistake
 from cqs.util.text import decode_text, read_lines, read_text
 
 STDIN, STDIN_NAME = "-", "standard input"
@@ -58,7 +60,8 @@ def read_attributes(given: Sequence[str]) -> dict[str, str]:
 
 
 def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
-    """As `read_attributes`. Also, `-` stands for standard input, and seconds may have a unit."""
+    """As `read_attributes`. Also, `-` stands for standard input, seconds may have a unit, and a policy that is no JSON
+    raises InvalidParameterValue with the position."""
     attributes = read_attributes(given)
     for name, value in attributes.items():
         if value == STDIN:
@@ -67,13 +70,31 @@ def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
                 raise click.UsageError(f"{name}: {STDIN_NAME} is empty; `{name}=` sets it to nothing")
         if name in _IN_SECONDS:
             value = str(Seconds(click.STRING).convert(value, click.Option(["--attribute"]), None))
-        attributes[name] = value
+        attributes[name] = _check_policy(name, value)
     return attributes
 
 
+def read_policy(name: str, given: str) -> str:
+    """As `read_document`, for the attribute of this name. Raises InvalidParameterValue, with the position, if it is no
+    JSON."""
+    return _check_policy(name, read_document(given))
+
+
+def _check_policy(name: str, value: str) -> str:
+    try:
+        check_policies({name: value})
+    except ValueError as error:
+        raise InvalidParameterValue(str(error)) from error
+    return value
+
+
 def read_document(given: str) -> str:
-    """The text itself, or that of `file://PATH`, or for `-` of standard input."""
-    return decode_text(sys.stdin.buffer.read(), STDIN_NAME).strip() if given == STDIN else _read_value(given)
+    """The text itself, or that of `file://PATH`, or for `-` of standard input. Faulty JSON keeps the space before
+    it, which counts in the position of the mistake."""
+    if given != STDIN:
+        return _read_value(given)
+    text = decode_text(sys.stdin.buffer.read(), STDIN_NAME).rstrip()
+    return text if text.lstrip().startswith("{") and find_mistake(text) else text.lstrip()
 
 
 def read_body(given: str | None) -> str:

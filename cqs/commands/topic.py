@@ -10,7 +10,7 @@ import msgspec
 
 from cqs.commands.create import find_or_create
 from cqs.commands.export_format import SubscriptionEntry
-from cqs.commands.parameters import pairs, read_attributes, read_body, read_document, read_queue_attributes
+from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.server_command import Session, confirmed, server_command, table
 from cqs.commands.topic_calls import create_topic, describe_topic, find_subscription, find_topic, list_topics
 from cqs.commands.topic_kept import kept, purge, redrive
@@ -90,7 +90,7 @@ def subscribe(
     attributes = {"RawMessageDelivery": "true"} if is_raw else {}
     if policy is not None:
         attributes |= {
-            "FilterPolicy": read_document(policy),
+            "FilterPolicy": read_policy("FilterPolicy", policy),
             "FilterPolicyScope": FILTER_SCOPES[filter_on or "attributes"],
         }
         if not attributes["FilterPolicy"]:

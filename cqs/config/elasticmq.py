@@ -13,8 +13,8 @@ from typing import Any
 
 import hocon
 
-from cqs.config.foreign import Section, to_dead_letter, to_table
-from cqs.util.text import read_text
+from cqs.config.foreign import FIFO, Section, describe_ignored, to_dead_letter, to_table
+from cqs.util.text import normalize_line_ends, read_text
 
 _NON_FILE_INCLUDE = re.compile(
     r"""^[ \t]*include[ \t]+(required\([ \t]*)?
@@ -29,11 +29,10 @@ _DURATIONS = {
     "receiveMessageWait": "ReceiveMessageWaitTimeSeconds",
     "messageRetentionPeriod": "MessageRetentionPeriod",
 }
-_FIFO = ".fifo"
 
 
 def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
-    """Our table, and the names of what is ignored. Raises ValueError; UnreadableText for an included file."""
+    """Our table, and warnings of what is not taken over. Raises ValueError; UnreadableText for an included file."""
     ignored: list[str] = []
     root = Section(_parse(text, path, environ, ignored))
     rest, aws = root.section("rest-sqs"), root.section("aws")
@@ -44,8 +43,12 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
     if host := rest.text("bind-hostname"):
         ignored.append(f"rest-sqs.bind-hostname (to listen there, pass --host {host})")
     declared = root.section("queues")
-    queues = [_translate_queue(name, declared.section(name)) for name in declared.names()]
-    return to_table(settings, queues), [*ignored, *root.ignored()]
+    queues = {name: _translate_queue(name, declared.section(name), ignored) for name in declared.names()}
+    for queue in queues.values():
+        if target := queues.get(queue.get("dead_letter", "")):
+            queue["dead_letter"] = target["name"]  # with the suffix that `fifo = true` adds
+    table, warnings = to_table(settings, list(queues.values()))
+    return table, [*describe_ignored([*ignored, *root.ignored()]), *warnings]
 
 
 def _parse(text: str, path: Path, environ: Mapping[str, str], ignored: list[str]) -> dict[str, object]:
@@ -58,7 +61,7 @@ def _parse(text: str, path: Path, environ: Mapping[str, str], ignored: list[str]
 
     def read_included(name: str) -> str:
         try:
-            return _NON_FILE_INCLUDE.sub(drop_include, read_text(Path(name)))
+            return _NON_FILE_INCLUDE.sub(drop_include, normalize_line_ends(read_text(Path(name))))
         except FileNotFoundError:
             if name.endswith(".conf") and Path(name).name not in _OWN_DEFAULTS:
                 ignored.append(f"include {name} (no such file)")
@@ -83,14 +86,17 @@ def _as_written(value: hocon.HoconValue | None) -> object:
     return None if value is None or hocon.is_null(value) else value.raw
 
 
-def _translate_queue(name: str, queue: Section) -> dict[str, Any]:
+def _translate_queue(name: str, queue: Section, ignored: list[str]) -> dict[str, Any]:
     if isinstance(queue.peek("fifo"), dict):
         raise ValueError(f'{queue.path}.fifo: a name with a dot needs quotes: "{name}.fifo"')
-    if _convert(queue, "fifo", "switch") == "true" and not name.endswith(_FIFO):
-        name += _FIFO
+    fifo = _convert(queue, "fifo", "switch")
+    if fifo == "true" and not name.endswith(FIFO):
+        name += FIFO
+    elif fifo == "false" and name.endswith(FIFO):
+        ignored.append(f"{queue.path}.fifo (its name makes it a FIFO queue)")
     attributes = {ours: _convert(queue, theirs, "duration") for theirs, ours in _DURATIONS.items()}
     attributes["MaximumMessageSize"] = _convert(queue, "maximumMessageSize", "size")
-    if name.endswith(_FIFO):
+    if name.endswith(FIFO):
         attributes["ContentBasedDeduplication"] = _convert(queue, "contentBasedDeduplication", "switch")
     tags = queue.section("tags")
     entry: dict[str, Any] = {
@@ -103,7 +109,7 @@ def _translate_queue(name: str, queue: Section) -> dict[str, Any]:
         target, count = dead.text("name"), dead.text("maxReceiveCount")
         if not (target and count):
             raise ValueError(f"{dead.path} needs name and maxReceiveCount")
-        entry |= to_dead_letter(target.removesuffix(_FIFO) + _FIFO if name.endswith(_FIFO) else target, count)
+        entry |= to_dead_letter(target, count)
     return entry
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from cqs.config import stray
 from cqs.config.values import with_home
 from cqs.errors import ConfigError, UnreadableText
-from cqs.util.text import read_text
+from cqs.util.text import normalize_line_ends, read_text
 from cqs.util.toml import parse_toml
 
 _ELASTICMQ_SECTION = r"(queues|aws|node-address|rest-sqs|rest-stats|(queues|messages)-storage|auto-create-queues)"
@@ -19,9 +19,9 @@ _ELASTICMQ = re.compile(rf'^[ \t{{]*(include[ \t]+[\w(]*"|"?{_ELASTICMQ_SECTION}
 
 
 def read_file(path: str, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
-    """The settings and tables, as our TOML has them, and the names of what is ignored. Raises ConfigError."""
+    """The settings and tables, as our TOML has them, and warnings of what is not taken over. Raises ConfigError."""
     try:
-        text = read_text(with_home(path))
+        text = normalize_line_ends(read_text(with_home(path)))
     except UnreadableText as error:
         raise ConfigError(f"config: file {error}") from error
     except (OSError, ValueError) as error:

@@ -6,6 +6,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+FIFO = ".fifo"
+
 
 class Section:
     """A mapping of such a file, whose scalars are text as written. Keys match in any case, with or without hyphens.
@@ -74,9 +76,37 @@ def to_dead_letter(name: str, count: str) -> dict[str, object]:
     return {"dead_letter": name, "max_receive_count": int(count) if count.isdecimal() else count}
 
 
-def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> dict[str, Any]:
-    """The settings that are given, and the queues with the dead-letter queues that are only referred to."""
+def to_table(settings: Mapping[str, str], queues: list[dict[str, Any]]) -> tuple[dict[str, Any], list[str]]:
+    """The settings that are given, and the queues with the dead-letter queues that they need. Also a warning for each
+    queue whose dead letters go to another queue than the file names, or to one that it does not declare."""
     names = {queue["name"] for queue in queues}
-    implied = dict.fromkeys(queue["dead_letter"] for queue in queues if "dead_letter" in queue)
+    entries, implied, warnings = [], {}, []
+    for queue in queues:
+        if (written := queue.get("dead_letter")) is None:
+            entries.append(queue)
+            continue
+        name, target = queue["name"], _match_type(queue["name"], written)
+        entries.append(queue | {"dead_letter": target})
+        if target not in names:
+            implied[target] = {"name": target}
+        if target != written:
+            kind = "a FIFO queue" if name.endswith(FIFO) else "a standard queue"
+            reason = f"as on SQS, the dead-letter queue of {kind} must be one too"
+            warnings.append(f"queue {name}: its dead letters go to {target}, not to {written}: {reason}")
+        elif target not in names:
+            warnings.append(f"queue {name}: its dead-letter queue {target} is not declared, and is created")
     given = {name: value for name, value in settings.items() if value}
-    return {**given, "queue": [*queues, *({"name": name} for name in implied if name not in names)]}
+    return {**given, "queue": [*entries, *implied.values()]}, warnings
+
+
+def _match_type(source: str, target: str) -> str:
+    """The target if it has the source's type; else the nearest name of that type which is not the source's own."""
+    if source.endswith(FIFO) == target.endswith(FIFO):
+        return target
+    stem, suffix = target.removesuffix(FIFO), FIFO if source.endswith(FIFO) else ""
+    return f"{stem}-dead{suffix}" if stem + suffix == source else stem + suffix
+
+
+def describe_ignored(names: list[str]) -> list[str]:
+    """One warning for all of them, or none."""
+    return [f"ignored: {', '.join(names)}"] if names else []

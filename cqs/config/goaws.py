@@ -8,10 +8,11 @@ from typing import Any
 
 import yaml
 
-from cqs.config.foreign import Section, to_dead_letter, to_table
+from cqs.config.foreign import Section, describe_ignored, to_dead_letter, to_table
 from cqs.errors import InvalidParameter
 from cqs.filters import parser
 from cqs.limits import TOPIC_NAME
+from cqs.util.json_syntax import find_mistake
 
 _PORT_DEFAULT = "4100"
 _ATTRIBUTES = ("VisibilityTimeout", "ReceiveMessageWaitTimeSeconds", "MaximumMessageSize", "MessageRetentionPeriod")
@@ -27,7 +28,7 @@ for _tag in ("bool", "int", "float", "timestamp"):
 
 
 def translate(text: str) -> tuple[dict[str, Any], list[str]]:
-    """Our table, and the names of what is ignored. Raises ValueError."""
+    """Our table, and warnings of what is not taken over. Raises ValueError."""
     try:
         root = Section(yaml.load(text, _Loader))
     except (yaml.YAMLError, RecursionError) as error:
@@ -50,14 +51,15 @@ def translate(text: str) -> tuple[dict[str, Any], list[str]]:
             entry = _translate_subscription(section)
             if entry["queue"] and all(queue["name"] != entry["queue"] for queue in queues):
                 queues.append({"name": entry["queue"], "attributes": defaults})
-            if obstacle := _find_obstacle(name, entry, section):
+            if obstacle := _find_obstacle(name, entry):
                 skipped.append(f"{section.path} ({obstacle})")
-            elif subscriptions is not None:
-                subscriptions[entry["queue"]] = entry
+            elif subscriptions is not None and subscriptions.setdefault(entry["queue"], entry) != entry:
+                skipped.append(f"{section.path} ({entry['queue']} is subscribed already, with other options)")
         if subscriptions is None:
             skipped.append(f"{topic.path} (no valid Name)")
     tables = [{"name": name, "subscription": list(by_queue.values())} for name, by_queue in topics.items()]
-    return to_table(settings, queues) | {"topic": tables}, [*root.ignored(), *skipped]
+    table, warnings = to_table(settings, queues)
+    return table | {"topic": tables}, [*describe_ignored([*root.ignored(), *skipped]), *warnings]
 
 
 def _choose_environment(root: Section) -> Section:
@@ -83,26 +85,31 @@ def _translate_queue(queue: Section, defaults: dict[str, str]) -> dict[str, Any]
         except (ValueError, RecursionError):
             target = count = ""
         if not (target and count):
-            raise ValueError(f"{queue.path}.RedrivePolicy must be JSON with deadLetterTargetArn and maxReceiveCount")
+            rule = f"{queue.path}.RedrivePolicy must be JSON with deadLetterTargetArn and maxReceiveCount"
+            raise ValueError(f"{rule} (in its value, {mistake})" if (mistake := find_mistake(written)) else rule)
         entry |= to_dead_letter(target.rpartition(":")[2], count)  # goaws, too, reads only the name in the ARN
     return entry
 
 
 def _translate_subscription(section: Section) -> dict[str, Any]:
+    """Without a queue unless the protocol is SQS's, so that none is created for it."""
+    queue, protocol = section.text("QueueName"), section.text("Protocol")
     return {
-        "queue": section.text("QueueName"),
+        "queue": queue if protocol.lower() in ("", "sqs") else "",
         "raw": _BOOLEANS.get(section.text("Raw").lower()),
         "filter": section.text("FilterPolicy"),
     }
 
 
-def _find_obstacle(topic: str, entry: dict[str, Any], subscription: Section) -> str:
+def _find_obstacle(topic: str, entry: dict[str, Any]) -> str:
     """Why a subscription can't be made; "" if it can. None prevents the start, which the file's queues do not need."""
     queue = entry["queue"]
-    if "http" in subscription.text("Protocol") or not queue:
+    if not queue:
         return "only queues can subscribe"
     if entry["raw"] is None:
         return "Raw must be true or false"
+    if entry["filter"] and (mistake := find_mistake(entry["filter"])):
+        return f"FilterPolicy is not valid JSON: in its value, {mistake}"
     try:
         parser.parse(entry["filter"] or "{}", False)
     except InvalidParameter as error:

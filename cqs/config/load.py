@@ -71,9 +71,8 @@ def load_schema(
     environ = {name.strip("\ufeff "): value for name, value in environ.items()}  # a .env file's byte order mark
     warnings: list[str] = []
     path = _clean("config", file or environ.get(_FILE_VARIABLE, ""), _FILE, warnings)
-    table, ignored = read_file(path, environ) if path else ({}, [])
-    if ignored:
-        warnings.append(f"config: file {path}: ignored: {', '.join(ignored)}")
+    table, deviations = read_file(path, environ) if path else ({}, [])
+    warnings += [f"config: file {path}: {text}" for text in deviations]
     queue_tables, topic_tables = table.pop("queue", []), table.pop("topic", [])
     given = (
         _from_file(table, known, f"file {path}")

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cqs.errors import ConfigError
+from cqs.util.json_syntax import check_policies
 
 
 class Key(NamedTuple):
@@ -40,7 +41,17 @@ class Table:
         table = self.values.get(key, {})
         if not isinstance(table, dict) or not all(isinstance(value, str | int) for value in table.values()):
             raise self.refuse(key)
-        return {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in table.items()}
+        texts = {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in table.items()}
+        if key == "attributes":
+            self.check_policies(texts)
+        return texts
+
+    def check_policies(self, attributes: Mapping[str, str]) -> None:
+        """Refuses a policy that is no JSON, with the position in its value."""
+        try:
+            check_policies(attributes)
+        except ValueError as error:
+            raise ConfigError(f"{self.label}: ({self.origin}) {error}") from error
 
     def refuse(self, key: str) -> ConfigError:
         given = f"{key} = {self.values[key]!r} ({self.origin})"

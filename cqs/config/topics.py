@@ -109,6 +109,8 @@ def _read_filter(table: Table) -> str:
     policy = table.values["filter"]
     if not isinstance(policy, str | dict):
         raise table.refuse("filter")
+    if isinstance(policy, str):
+        table.check_policies({"FilterPolicy": policy})
     try:
         return policy if isinstance(policy, str) else json.dumps(policy, ensure_ascii=False, allow_nan=False)
     except (TypeError, ValueError, RecursionError) as error:  # TOML has dates and infinity

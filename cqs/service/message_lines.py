@@ -19,6 +19,7 @@ from cqs import limits
 from cqs.errors import InvalidParameterValue
 from cqs.message import Attribute
 from cqs.service.message_rules import MessageInput, size_of
+from cqs.util.json_syntax import find_mistake_in_line
 
 
 class LineFormat(StrEnum):
@@ -61,7 +62,9 @@ def parse_lines(texts: Iterable[str], line_format: LineFormat) -> Iterator[Line]
             try:
                 message = _parse_json(text)
             except (ValueError, RecursionError, InvalidParameterValue) as error:
-                raise InvalidParameterValue(f"Line {number}: {error}") from error
+                mistake = find_mistake_in_line(text)
+                reason = f"JSON is malformed at {mistake}" if mistake else error
+                raise InvalidParameterValue(f"Line {number}: {reason}") from error
             yield Line(number, text, message)
 
 

@@ -29,6 +29,11 @@ def decode_text(data: bytes, name: str) -> str:
     return "".join(_decode(BytesIO(data), name)).replace("\r\n", "\n")
 
 
+def normalize_line_ends(text: str) -> str:
+    """With LF for CRLF and for a lone CR. For formats in which a CR is never content, unlike a message's body."""
+    return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
 def read_lines(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
     """Yields each line, without its end, as soon as it has arrived. Every line before an unreadable one is yielded.
     Only LF and CRLF end a line."""

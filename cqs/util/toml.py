@@ -6,6 +6,8 @@ import re
 import tomllib
 from typing import Any
 
+from cqs.util.text import normalize_line_ends
+
 _LINE = re.compile(r"\(at line (\d+),")
 _UNQUOTED = re.compile(r"\s*([\w-]+)\s*=\s*[^\s\"'\[{=#]")
 
@@ -13,6 +15,7 @@ _UNQUOTED = re.compile(r"\s*([\w-]+)\s*=\s*[^\s\"'\[{=#]")
 def parse_toml(text: str) -> dict[str, Any]:
     """Raises ValueError with the place, and with the cause if it is a usual one. The error repeats no value, which may
     be a secret."""
+    text = normalize_line_ends(text)
     try:
         return tomllib.loads(text)
     except RecursionError as error:

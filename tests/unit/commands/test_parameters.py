@@ -71,6 +71,33 @@ async def test_attribute_comes_from_a_file_or_standard_input(shell: Shell, tmp_p
     assert (message["Body"], values) == ("body", {"policy": policy, "dash": "-"})
 
 
+@pytest.mark.parametrize(
+    ("name", "arguments"),
+    [
+        ("FilterPolicy", ("topic", "subscribe", "t", "orders", "--filter", "{}")),
+        ("DeliveryPolicy", ("topic", "create", "t", "-a", "DeliveryPolicy={}")),
+        ("Policy", ("create", "new", "-a", "Policy={}")),
+        ("RedrivePolicy", ("set", "orders", "-a", "RedrivePolicy={}")),
+    ],
+)
+async def test_mistake_in_json_has_its_line_and_column(shell, tmp_path, name, arguments):
+    text = '\n{\n  "kind": ["order"],\n}\n'
+    (tmp_path / "policy.json").write_text(text)
+
+    for source in (text, "-", f"file://{tmp_path / 'policy.json'}"):
+        result = await shell.run(*arguments[:-1], arguments[-1].format(source), given=text)
+
+        assert str(result.exception) == f"{name} is not valid JSON: line 3, column 20: remove the trailing comma"
+
+
+@pytest.mark.parametrize("arguments", [("import", "-"), ("send", "orders", "--lines", "--format", "json")])
+async def test_mistake_in_json_lines_has_its_line_and_column(shell, arguments):
+    result = await shell.run(*arguments, given='\n{"body": "ü",}\n')
+
+    assert "line 2" in str(result.exception).lower()
+    assert "column 13: remove the trailing comma" in str(result.exception)
+
+
 async def test_ids_handles_and_bodies_come_from_standard_input(shell: Shell) -> None:
     await shell.node.bench.send(shell.node.world.standard, "a", "b", "c")
     (received,) = await shell.json("receive", "orders")

@@ -90,7 +90,7 @@ def summarize(loaded):
 
 
 def ignored(loaded):
-    (warning,) = loaded.warnings
+    (warning,) = (one for one in loaded.warnings if ": ignored: " in one)
     return warning.partition(": ignored: ")[2]
 
 
@@ -157,6 +157,87 @@ def test_the_dead_letter_queue_of_an_elasticmq_fifo_queue_is_one_too(read):
     loaded = read("e.conf", 'queues.jobs { fifo = true, deadLettersQueue { name = "dead", maxReceiveCount = 2 } }')
 
     assert sorted(summarize(loaded)) == ["dead.fifo", "jobs.fifo"]
+
+
+def declare_in_elasticmq(source, target, others):
+    dead = f'deadLettersQueue {{ name = "{target}", maxReceiveCount = 2 }}'
+    return "e.conf", "\n".join([f'queues."{source}" {{ {dead} }}', *(f'queues."{name}" {{}}' for name in others)])
+
+
+def declare_in_goaws(source, target, others):
+    policy = json.dumps({"maxReceiveCount": 2, "deadLetterTargetArn": f"arn:aws:sqs:local:queue:{target}"})
+    queues = [{"Name": source, "RedrivePolicy": policy}, *({"Name": name} for name in others)]
+    return "g.yaml", json.dumps({"Local": {"Queues": queues}})
+
+
+@pytest.mark.parametrize("declare", [declare_in_elasticmq, declare_in_goaws])
+@pytest.mark.parametrize(
+    ("source", "written", "used"),
+    [
+        ("jobs.fifo", "dead", "dead.fifo"),
+        ("jobs", "dead.fifo", "dead"),
+        ("jobs.fifo", "jobs", "jobs-dead.fifo"),
+        ("jobs", "jobs.fifo", "jobs-dead"),
+    ],
+)
+async def test_dead_letter_queue_of_the_other_type_is_replaced_with_a_warning(read, declare, source, written, used):
+    loaded, bench = read(*declare(source, written, [written])), await make_bench()
+
+    await declared_queues.declare(bench.engine, loaded.queues)
+
+    (warning,) = loaded.warnings
+    assert f"queue {source}: its dead letters go to {used}, not to {written}: " in warning
+    assert summarize(loaded) == {source: ({}, (used, 2)), written: ({}, ""), used: ({}, "")}
+    assert bench.engine.registry.find(QueueName("000000000000", source)).settings.redrive.target_arn.endswith(used)
+
+
+@pytest.mark.parametrize("declare", [declare_in_elasticmq, declare_in_goaws])
+def test_dead_letter_queue_is_announced_unless_it_is_declared(read, declare):
+    (warning,) = read(*declare("jobs", "dead", ["deda"])).warnings
+
+    assert warning.endswith("queue jobs: its dead-letter queue dead is not declared, and is created")
+    assert read(*declare("jobs", "dead", ["dead"])).warnings == ()
+
+
+def test_elasticmq_dead_letter_queue_is_found_by_the_name_of_its_section(read):
+    text = "queues { a { fifo = true, deadLettersQueue { name = b, maxReceiveCount = 2 } }, b.fifo = true }"
+
+    loaded = read("e.conf", text)
+
+    assert (summarize(loaded)["a.fifo"], loaded.warnings) == (({}, ("b.fifo", 2)), ())
+
+
+def test_elasticmq_queue_that_denies_its_suffix_is_named(read):
+    loaded = read("e.conf", 'queues { "a.fifo" { fifo = false } }')
+
+    assert ignored(loaded) == "queues.a.fifo.fifo (its name makes it a FIFO queue)"
+
+
+def test_goaws_subscriptions_that_are_dropped_are_named_and_create_no_queue(read):
+    listeners = [{"QueueName": "a", "Raw": True}, {"QueueName": "a"}, {"QueueName": "b", "Protocol": "email"}]
+
+    loaded = read("g.yaml", json.dumps({"Local": {"Topics": [{"Name": "news", "Subscriptions": listeners}]}}))
+
+    (kept,) = loaded.topics[0].subscriptions
+    assert (kept.queue, kept.attributes["RawMessageDelivery"]) == ("a", "true")
+    assert list(summarize(loaded)) == ["a"]
+    assert "[1] (a is subscribed already, with other options)" in ignored(loaded)
+    assert "[2] (only queues can subscribe)" in ignored(loaded)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("cqs.toml", '# ours\r[[queue]]\rname = "a"\r'),
+        ("e.conf", "// theirs\rqueues {\r  # one\r  a {}\r}\r"),
+        ("e.conf", 'include "more.conf"'),
+        ("g.yaml", "Local:\r  Queues:\r    - Name: a\r"),
+    ],
+)
+def test_lines_may_end_with_cr(read, tmp_path, name, text):
+    (tmp_path / "more.conf").write_bytes(b"# more\rqueues.a {}\r")
+
+    assert list(summarize(read(name, text))) == ["a"]
 
 
 def test_elasticmq_file_turns_on_auto_create(read):
