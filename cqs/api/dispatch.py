@@ -29,6 +29,7 @@ from cqs.api.protocol.codec import REQUEST_ID, Codec
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, is_for_sns
+from cqs.api.protocol.sts import StsCodec, is_for_sts
 from cqs.api.request import SLICE_BYTES, Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
@@ -88,6 +89,7 @@ class RateLimiter:
 _QUERY = QueryCodec(is_json=False)
 _QUERY_AS_JSON = QueryCodec(is_json=True)
 _SNS = SnsCodec()
+_STS = StsCodec()
 _TARGET = TARGET_PREFIX.encode()
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 
@@ -150,15 +152,15 @@ class Dispatcher:
                 raise MethodNotAllowed
             else:
                 try:
-                    caller = self._access.authenticate(request, head, codec.is_sns)
+                    caller = self._access.authenticate(request, head, codec.service)
                 except KeysOutdated:
                     await self._catch_up()
-                    caller = self._access.authenticate(request, head, codec.is_sns)
+                    caller = self._access.authenticate(request, head, codec.service)
                 if self._rate_limiter is not None:
                     self._rate_limiter.check(caller)
                 operation, given = await codec.read(request, head)
                 action = operation.name
-                if not codec.is_sns:  # Its actions check the role together with the topic.
+                if codec.service == "sqs":  # SNS checks the role together with the topic, and STS needs none.
                     self._access.authorize_call(caller, action)
                 if action not in URGENT:
                     permit, size = self.admission.weigh(caller.account, action, given, len(request.body))
@@ -222,12 +224,14 @@ class Dispatcher:
             return self._json_in_query_mode if is_query_mode else self._json
         if is_for_sns(request):
             return _SNS
+        if is_for_sts(request):
+            return _STS
         return _QUERY_AS_JSON if head.get(b"accept", b"").startswith(b"application/json") else _QUERY
 
     def _error_reply(self, codec: Codec, error: Exception, request_id: str, action: str) -> tuple[str, Reply]:
         """The error's code, and the reply to the client."""
         if isinstance(error, SqsError):
-            entry, text = to_sns_error(error) if codec.is_sns else (to_wire_error(error), str(error))
+            entry, text = to_sns_error(error) if codec.service == "sns" else (to_wire_error(error), str(error))
         else:
             entry, text = UNAVAILABLE, _UNAVAILABLE_TEXT
         if entry is UNAVAILABLE:

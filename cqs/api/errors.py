@@ -29,8 +29,8 @@ class UnknownOperation(SqsError):
 
 
 class InvalidAction(SqsError):
-    def __init__(self, action: str) -> None:
-        super().__init__(f"The action {action} is not valid for this endpoint.")
+    def __init__(self, action: str, hint: str = "") -> None:
+        super().__init__(f"The action {action} is not valid for this endpoint. {hint}".rstrip())
 
 
 class NoSuchVersion(SqsError):

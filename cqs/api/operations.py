@@ -24,6 +24,7 @@ from cqs.api.actions import (
     queues,
     redis_servers,
     shards,
+    sts,
     tags,
 )
 from cqs.api.actions.sns import kept, publishing, subscriptions, topics
@@ -111,6 +112,8 @@ SNS: tuple[Operation, ...] = tuple(
     )
 )
 SNS_BY_NAME = {operation.name: operation for operation in SNS}
+
+GET_CALLER_IDENTITY = define(sts.get_caller_identity, is_on_queue=False)
 
 EXTENSIONS: tuple[Operation, ...] = (
     define(messages.pop_messages),

@@ -24,7 +24,8 @@ _KEY_NEEDED = (
 
 @click.command(cls=SettingsCommand)
 @with_settings
-def command(**given: object) -> None:
+@click.option("--sts", is_flag=True, help="Also send all STS calls here. Only GetCallerIdentity is answered.")
+def command(sts: bool, **given: object) -> None:
     """Print the environment variables that point AWS clients here: `eval $(cqs env)`.
 
     Reads the same settings as `cqs serve`, so give it the same --port or --config. It then tries the server, unless
@@ -38,6 +39,8 @@ def command(**given: object) -> None:
     listening, account, region = config.listening, config.behaviour.account, config.behaviour.region
     endpoint = listening.public_url or local_url(listening)
     exports = {"AWS_ENDPOINT_URL_SQS": endpoint, "AWS_ENDPOINT_URL_SNS": endpoint}
+    if sts:
+        exports["AWS_ENDPOINT_URL_STS"] = endpoint
     exports |= {"AWS_REGION": region, "AWS_DEFAULT_REGION": region}
     is_open = config.security.auth == "open"
     if listening.public_url:

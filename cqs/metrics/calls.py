@@ -7,7 +7,7 @@ from collections import Counter
 from cqs.metrics.declarations import REQUEST_SECONDS
 from cqs.metrics.histogram import Histogram
 
-ACTIONS_MAX = 64
+ACTIONS_MAX = 96
 OK = "ok"
 UNREADABLE = "none"
 """The action of a request that named none, or one that does not exist."""

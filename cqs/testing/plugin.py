@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping
+from typing import Any
 
 import pytest
 
@@ -12,12 +13,12 @@ from cqs.testing.server import Server
 
 @pytest.fixture(scope="session")
 def cqs_settings() -> Mapping[str, object]:
-    """The settings of `cqs_server`, by name. To change them, override this fixture in the top conftest.py."""
+    """The keywords of `cqs_server`'s `Server`. To change them, override this fixture in the top conftest.py."""
     return {}
 
 
 @pytest.fixture(scope="session")
-def _cqs_session_server(cqs_settings: Mapping[str, object]) -> Iterator[Server]:
+def _cqs_session_server(cqs_settings: Mapping[str, Any]) -> Iterator[Server]:
     with Server(**cqs_settings) as server:
         yield server
 

@@ -38,9 +38,12 @@ class Server:
 
     Keywords are the settings of `cqs serve`, and `config` is its file; `CQS_*` variables are not read. Entering raises
     ConfigError or CannotStart. Safe to use from several threads.
+
+    With `sts`, `environ` also sends all STS calls here, although only GetCallerIdentity is answered.
     """
 
-    def __init__(self, **settings: object) -> None:
+    def __init__(self, *, sts: bool = False, **settings: object) -> None:
+        self._is_sts_offered = sts
         self._settings = settings
         self._lock = threading.Lock()
         self._numbers = itertools.count()
@@ -73,7 +76,8 @@ class Server:
     def environ(self) -> dict[str, str]:
         """The variables that point AWS SDKs and tools here: endpoint, region and, with `auth="open"`, keys."""
         self._get_child()
-        return dict(self._environ)
+        sts = {"AWS_ENDPOINT_URL_STS": self._environ[ENDPOINT_VARIABLE]} if self._is_sts_offered else {}
+        return self._environ | sts
 
     @property
     def log(self) -> str:

@@ -35,7 +35,7 @@ class TracedDispatcher(Dispatcher):
     async def _traced(self, request: Request) -> Reply:
         head = index_headers(request.headers) if request.head is None else request.head
         parent = find_parent(head)
-        SERVICE.set("sns" if self._negotiate(request, head).is_sns else "sqs")
+        SERVICE.set(self._negotiate(request, head).service)
         with self._tracer.start_as_current_span(SERVICE.get(), parent, SpanKind.SERVER) as span:
             reply = await super().dispatch(request)
             if span.is_recording():
@@ -49,7 +49,9 @@ class TracedDispatcher(Dispatcher):
         span = get_current_span()
         if span.is_recording():
             span.update_name(f"{SERVICE.get()} {action or 'unreadable'}")
-            span.set_attributes({"messaging.system": _SYSTEMS[SERVICE.get()], "rpc.method": action})
+            span.set_attribute("rpc.method", action)
+            if system := _SYSTEMS.get(SERVICE.get()):
+                span.set_attribute("messaging.system", system)
             if code:
                 span.set_attribute("error.type", code)
 

@@ -17,7 +17,7 @@ from cqs.topic import Notification, Published, Topic
 from cqs.tracing.origins import parse_traceparent, parse_xray
 
 SERVICE: ContextVar[str] = ContextVar("service", default="sqs")
-"""Whose API the current call belongs to: "sqs" or "sns"."""
+"""Whose API the current call belongs to: "sqs", "sns" or "sts"."""
 _PARENT = "traceparent"
 
 

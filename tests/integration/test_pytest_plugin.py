@@ -51,7 +51,7 @@ import os, boto3, pytest
 
 @pytest.fixture(scope="session")
 def cqs_settings():
-    return {"region": "eu-west-2"}
+    return {"region": "eu-west-2", "sts": True}
 
 @pytest.mark.parametrize("turn", [1, 2])
 def test_empty(cqs_server, turn):
@@ -63,6 +63,7 @@ def test_empty(cqs_server, turn):
     assert sns.meta.endpoint_url == cqs_server.url
     assert sns.list_topics()["Topics"] == []
     sns.create_topic(Name="events")
+    assert os.environ["AWS_ENDPOINT_URL_STS"] == cqs_server.url
 
 def test_environment_is_restored():
     assert (os.environ["AWS_ENDPOINT_URL_SQS"], os.environ.get("AWS_REGION")) == ("mine", None)

@@ -63,6 +63,20 @@ def poll(server, sqs):
         server.reset()
 
 
+def test_sts_names_the_account_of_the_queues_but_is_not_offered_unasked(server):
+    for key, account in (("test", "000000000000"), ("111122223333", "111122223333")):
+        sqs = connect(server, key)
+        sts = boto3.Session(key, "any", region_name="us-east-1").client("sts", endpoint_url=server.url)
+
+        caller = sts.get_caller_identity()
+
+        assert (caller["Account"], caller["Arn"]) == (account, f"arn:aws:iam::{account}:root")
+        assert arn(sqs, create(sqs)).split(":")[4] == account
+    with pytest.raises(sts.exceptions.ClientError, match=r"InvalidAction.*only GetCallerIdentity"):
+        sts.get_session_token()
+    assert "AWS_ENDPOINT_URL_STS" not in server.environ
+
+
 def test_advance_passes_delay_visibility_timeout_and_retention(server, sqs):
     url = create(sqs, DelaySeconds=900, VisibilityTimeout=3_600, MessageRetentionPeriod=DAY_S)
     send(sqs, url)

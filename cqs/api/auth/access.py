@@ -27,8 +27,9 @@ class Access(Protocol):
     mode: Mode
     """Decides about topics (`cqs.auth.topics`)."""
 
-    def authenticate(self, request: Request, head: Head, is_sns: bool = False) -> Caller:
-        """Returns who makes the request, to SQS or to SNS. Raises AccessDenied, or what signature checks raise."""
+    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
+        """Returns who makes the request, to "sqs", "sns" or "sts". Raises AccessDenied, or what signature checks
+        raise."""
 
     def renewed(self, caller: Caller) -> Caller:
         """The caller as of now, for a call that has waited. Raises what `authenticate` would raise now."""
@@ -55,7 +56,7 @@ class OpenAccess:
         self._starts: dict[bytes, Caller] = {}
         """By the beginning of an Authorization header, up to the end of the key ID."""
 
-    def authenticate(self, request: Request, head: Head, is_sns: bool = False) -> Caller:
+    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
         text = head.get(b"authorization")
         if text is None:
             return self._identify(_join_parameters(request, head))

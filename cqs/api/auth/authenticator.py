@@ -121,14 +121,14 @@ class SignedAccess:
     def __init__(self, verifier: Verifier, proxies: Proxies | None = None, home: str = DEFAULT_ACCOUNT) -> None:
         """`home`: the server's own account."""
         self._verifier = verifier
-        self._sns_verifier = verifier.copy_for("sns")
+        self._verifiers = {"sqs": verifier, "sns": verifier.copy_for("sns"), "sts": verifier.copy_for("sts")}
         self._proxies = proxies or Proxies()
         self._home = home
 
-    def authenticate(self, request: Request, head: Head, is_sns: bool = False) -> Caller:
+    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
         """Raises what `Verifier.verify` raises, and ServiceUnavailable while access keys can't be checked."""
         host = self._proxies.host(request, head) if self._proxies.is_any else None
-        verifier = self._sns_verifier if is_sns else self._verifier
+        verifier = self._verifiers[service]
         return verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
 
     def renewed(self, caller: Caller) -> Caller:
@@ -163,8 +163,8 @@ class EnforcedAccess(SignedAccess):
         self._clock = clock
         self._decisions = DecisionCache()
 
-    def authenticate(self, request: Request, head: Head, is_sns: bool = False) -> Caller:
-        base = super().authenticate(request, head, is_sns)
+    def authenticate(self, request: Request, head: Head, service: str = "sqs") -> Caller:
+        base = super().authenticate(request, head, service)
         at_s = self._clock.now_ms() // 1_000
         self._decisions.advance(at_s)
         forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()

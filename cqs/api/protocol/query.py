@@ -29,7 +29,7 @@ _UNKNOWN = TABLE[UnknownOperation]
 class QueryCodec:
     """`is_json`: the client's Accept header starts with JSON."""
 
-    is_sns = False
+    service = "sqs"
 
     def __init__(self, *, is_json: bool) -> None:
         self._content_type = query_json.CONTENT_TYPE if is_json else xml.CONTENT_TYPE

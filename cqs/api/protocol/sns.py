@@ -19,14 +19,15 @@ _WORD = re.compile(rb"[A-Za-z0-9-]{0,80}")
 
 def is_for_sns(request: Request) -> bool:
     """By its version, or without one by its action, as in an UnsubscribeURL. The form is not parsed."""
-    version = _find(request, b"Version=")
+    version = find_word(request, b"Version=")
     if version:
         return version == VERSION
-    action = _find(request, b"Action=")
+    action = find_word(request, b"Action=")
     return action in SNS_BY_NAME and action not in BY_NAME
 
 
-def _find(request: Request, name: bytes) -> str:
+def find_word(request: Request, name: bytes) -> str:
+    """The letters, digits and hyphens after `name`, such as `Action=`, in the query or the body; "" = none."""
     for part in (request.target.partition(b"?")[2], request.body):
         at = 0 if part.startswith(name) else part.find(b"&" + name) + 1 or -1
         if at >= 0 and (word := _WORD.match(part, at + len(name))):
@@ -35,7 +36,7 @@ def _find(request: Request, name: bytes) -> str:
 
 
 class SnsCodec:
-    is_sns = True
+    service = "sns"
 
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         parameters = await read_parameters(request, head)
@@ -56,7 +57,7 @@ class SnsCodec:
             ) from error
 
     def find_action(self, request: Request, head: Head) -> str:
-        action = _find(request, b"Action=")
+        action = find_word(request, b"Action=")
         return action if action in SNS_BY_NAME else ""
 
     def write_result(

@@ -43,6 +43,13 @@ async def test_open_server_gets_a_key_for_its_own_account() -> None:
     assert of_account["AWS_ACCESS_KEY_ID"] == "111122223333"
 
 
+async def test_endpoint_of_sts_is_printed_when_asked_for() -> None:
+    async with measured() as node:
+        exports, _ = await env(node.door.port, "--sts")
+
+    assert exports["AWS_ENDPOINT_URL_STS"] == exports["AWS_ENDPOINT_URL_SQS"]
+
+
 async def test_absent_server_is_told_beside_the_exports() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -58,7 +65,7 @@ async def test_key_of_the_user_stays_if_the_server_checks_it(
 ) -> None:
     admit = OpenAccess.authenticate
 
-    def authenticate(access: OpenAccess, request: Request, head: Head, _: bool) -> Caller:
+    def authenticate(access: OpenAccess, request: Request, head: Head, _: str) -> Caller:
         if b"authorization" not in head:
             raise MissingAuthenticationToken
         if b"Credential=RIGHT/" not in head[b"authorization"]:

@@ -9,10 +9,8 @@ variable "endpoint" {
 }
 
 provider "aws" {
-  region                      = "eu-west-2"
-  skip_credentials_validation = true
-  skip_metadata_api_check     = true
-  skip_requesting_account_id  = true
+  region                  = "eu-west-2"
+  skip_metadata_api_check = true
   endpoints {
     sns = var.endpoint
     sqs = var.endpoint

@@ -1,0 +1,49 @@
+"""STS's dialect of the Query protocol, on the same port as SQS's."""
+
+from __future__ import annotations
+
+from cqs.api.errors import InvalidAction, WireError
+from cqs.api.operations import GET_CALLER_IDENTITY, Operation
+from cqs.api.protocol import form, xml
+from cqs.api.protocol.codec import Undelivered
+from cqs.api.protocol.query import build_headers, read_parameters
+from cqs.api.protocol.sns import find_word
+from cqs.api.request import Head, Reply, Request
+from cqs.api.shapes.shape import Shape
+
+VERSION = "2011-06-15"
+NAMESPACE = f"https://sts.amazonaws.com/doc/{VERSION}/"
+_ACTION = GET_CALLER_IDENTITY.name
+_THROTTLING = WireError("", "Throttling", 400)
+
+
+def is_for_sts(request: Request) -> bool:
+    """By its version, or without one by its action. The form is not parsed."""
+    version = find_word(request, b"Version=")
+    return version == VERSION if version else find_word(request, b"Action=") == _ACTION
+
+
+class StsCodec:
+    service = "sts"
+
+    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+        parameters = await read_parameters(request, head)
+        action = parameters.get("Action", "")
+        if action != _ACTION:
+            raise InvalidAction(action[:100], f"Of STS, this server has only {_ACTION}.")
+        return GET_CALLER_IDENTITY, form.expand(GET_CALLER_IDENTITY.input, parameters)
+
+    def find_action(self, request: Request, head: Head) -> str:
+        return _ACTION if find_word(request, b"Action=") == _ACTION else ""
+
+    def write_result(
+        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
+    ) -> Reply:
+        body = xml.encode(operation.name, output, request_id, NAMESPACE)
+        return Reply(200, build_headers(request_id, xml.CONTENT_TYPE), body, undelivered)
+
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
+        if entry.query_code == "RequestThrottled":
+            entry = _THROTTLING
+        body = xml.encode_error(entry, text, request_id, NAMESPACE)
+        return Reply(entry.status, build_headers(request_id, xml.CONTENT_TYPE), body)
