@@ -51,6 +51,26 @@ async def test_what_waits_for_localstack_waits_until_the_server_is_ready(path: b
         assert searched not in early.body
 
 
+async def test_init_stages_of_localstack_have_no_scripts_and_follow_readiness() -> None:
+    world = await make_world()
+    problem = "filling"
+    async with world.listening(why_not_ready=lambda: problem) as door:
+
+        async def probe(rest: str) -> tuple[int, object]:
+            answer = await door.exchange(GET % f"/_localstack/init{rest}".encode())
+            state = json.loads(answer.body)
+            assert state["scripts"] == []
+            return answer.status, state["completed"]
+
+        assert await probe("") == (503, {"BOOT": True, "START": True, "READY": False, "SHUTDOWN": False})
+        problem = ""
+        stages = {"BOOT": True, "START": True, "READY": True, "SHUTDOWN": False}
+        assert await probe("") == (200, stages)
+        for stage, is_completed in stages.items():
+            assert await probe(f"/{stage}") == await probe(f"/{stage.lower()}") == (200, is_completed)
+        assert (await door.exchange(GET % b"/_localstack/init/later")).status == 404
+
+
 async def test_mounted_application_serves_everything_below_its_prefix() -> None:
     world = await make_world()
 

@@ -21,6 +21,7 @@ from multidict import CIMultiDict
 
 from cqs.api.dispatch import Dispatcher
 from cqs.api.errors import BadRequest, HttpError, RequestShed
+from cqs.api.http import localstack_probes
 from cqs.api.http.body import Body
 from cqs.api.http.connection import ApiResponse, Connection
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
@@ -30,8 +31,7 @@ from cqs.api.request import Reply, Request
 
 HEALTH_PATHS = frozenset({"/health", "/healthz"})
 READY_PATHS = frozenset({"/ready", "/readyz"})
-_LOCALSTACK_PATHS = frozenset({"/_localstack/health", "/_localstack/init/ready"})
-_PROBE_PATHS = HEALTH_PATHS | READY_PATHS | _LOCALSTACK_PATHS
+_PROBE_PATHS = HEALTH_PATHS | READY_PATHS | localstack_probes.PATHS
 _TO_ROOT = {"/": "", "/admin": "", "/admin/": "../"}
 """Where people look for the console, and the way from there to the root. Relative, as a proxy may add a prefix."""
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -122,7 +122,7 @@ class Router:
             return _health_response("", self._facts)
         if path in READY_PATHS:
             return _health_response(self._why_not_ready(), self._facts, self._troubles())
-        return _localstack_response(is_ready=not self._why_not_ready())
+        return localstack_probes.answer_probe(path, is_ready=not self._why_not_ready())
 
     async def _serve(self, request: web.BaseRequest, raw: Request) -> ApiResponse:
         if request.headers.get(hdrs.EXPECT, "").lower() == "100-continue" and request.transport is not None:
@@ -186,14 +186,3 @@ def _health_response(problem: str, facts: dict[str, str], troubles: Sequence[str
     if troubles and not problem:
         state = {"status": "degraded", "troubles": list(troubles)}
     return web.json_response(state | facts, status=503 if problem else 200, headers={hdrs.SERVER: SERVER})
-
-
-def _localstack_response(*, is_ready: bool) -> web.Response:
-    """Readiness, as scripts that wait for LocalStack read it. Some search the text for `"sqs": "running"` and some for
-    `"sqs": "available"`, so it has both."""
-    state = {
-        "completed": is_ready,
-        "services": dict.fromkeys(("sqs", "sns"), "running" if is_ready else "starting"),
-        "features": {"sqs": "available", "sns": "available", "initScripts": "initialized"} if is_ready else {},
-    }
-    return web.json_response(state, status=200 if is_ready else 503, headers={hdrs.SERVER: SERVER})

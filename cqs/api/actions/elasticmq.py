@@ -1,0 +1,65 @@
+"""ElasticMQ's statistics, of the queues of the caller's account. They show nothing that ListQueues and
+GetQueueAttributes would not show the caller."""
+
+from __future__ import annotations
+
+import asyncio
+
+from cqs import limits
+from cqs.api import attributes
+from cqs.api.context import Context
+from cqs.api.shapes.peers import (
+    CountedQueue,
+    CountQueuesRequest,
+    CountQueuesResult,
+    DescribeQueueRequest,
+    DescribeQueueResult,
+    QueueStatistics,
+)
+from cqs.cache.interface import Counts
+from cqs.errors import AccessDenied, QueueDoesNotExist
+from cqs.queue import Queue, QueueName
+from cqs.service import counts as counting
+
+QUEUES_MAX = 10_000
+_QUEUES_PER_TURN = 500
+
+
+async def count_queues(context: Context, request: CountQueuesRequest) -> CountQueuesResult:
+    """The first QUEUES_MAX by name, without those whose attributes a policy denies the caller. Raises what
+    `cqs.service.counts.count` raises."""
+    listed = context.engine.registry.page(context.caller.account, "", "", QUEUES_MAX + 1)
+    first = listed[:QUEUES_MAX]
+    counted: list[CountedQueue] = []
+    for start in range(0, len(first), _QUEUES_PER_TURN):
+        queues = [queue for queue in first[start : start + _QUEUES_PER_TURN] if _may_count(context, queue)]
+        counted += map(_show, queues, await counting.count_each(context.engine, queues))
+        await asyncio.sleep(0)
+    return CountQueuesResult(queues=counted, is_truncated=len(listed) > QUEUES_MAX)
+
+
+async def describe_queue(context: Context, request: DescribeQueueRequest) -> DescribeQueueResult:
+    """As GetQueueAttributes for All, but `auto_create` does not apply."""
+    if not limits.QUEUE_NAME.fullmatch(request.name):
+        raise QueueDoesNotExist
+    queue = await context.engine.coherence.registry_sync.find(QueueName(context.caller.account, request.name))
+    context.access.authorize(context.caller, "GetQueueAttributes", queue)
+    counts = await counting.count(context.engine, queue)
+    return DescribeQueueResult(name=queue.name, attributes=attributes.read(queue, attributes.NAMES, counts))
+
+
+def _may_count(context: Context, queue: Queue) -> bool:
+    try:
+        context.access.authorize(context.caller, "GetQueueAttributes", queue)
+    except AccessDenied:
+        return False
+    return True
+
+
+def _show(queue: Queue, counts: Counts) -> CountedQueue:
+    statistics = QueueStatistics(
+        approximate_number_of_visible_messages=counts.ready,
+        approximate_number_of_invisible_messages=counts.in_flight,
+        approximate_number_of_messages_delayed=counts.delayed,
+    )
+    return CountedQueue(name=queue.name, statistics=statistics)

@@ -1,0 +1,54 @@
+"""The wire form of ElasticMQ's statistics: `GET /statistics/queues` and `/statistics/queues/NAME`, in JSON."""
+
+from __future__ import annotations
+
+from urllib.parse import unquote
+
+import msgspec
+
+from cqs.api import urls
+from cqs.api.errors import WireError
+from cqs.api.operations import COUNT_QUEUES, DESCRIBE_QUEUE, Operation
+from cqs.api.protocol import query_json
+from cqs.api.protocol.codec import TRUNCATED, Undelivered
+from cqs.api.protocol.query import build_headers
+from cqs.api.protocol.sns import find_word
+from cqs.api.request import Head, Reply, Request
+from cqs.api.shapes.peers import CountQueuesRequest, CountQueuesResult, DescribeQueueRequest
+from cqs.api.shapes.shape import Shape
+
+_PATH = "/statistics/queues"
+
+
+def is_for_statistics(request: Request) -> bool:
+    """A request that names an action is a call of the API, as at any other path."""
+    if request.method != b"GET":
+        return False
+    return f"{urls.parse_path(request.target)}/".startswith(f"{_PATH}/") and not find_word(request, b"Action=")
+
+
+class StatisticsCodec:
+    service = "sqs"
+
+    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+        name = _parse_name(request)
+        return (DESCRIBE_QUEUE, DescribeQueueRequest(name=name)) if name else (COUNT_QUEUES, CountQueuesRequest())
+
+    def find_action(self, request: Request, head: Head) -> str:
+        return (DESCRIBE_QUEUE if _parse_name(request) else COUNT_QUEUES).name
+
+    def write_result(
+        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
+    ) -> Reply:
+        headers = build_headers(request_id, query_json.CONTENT_TYPE)
+        if not isinstance(output, CountQueuesResult):
+            return Reply(200, headers, msgspec.json.encode(output))
+        return Reply(200, [*headers, TRUNCATED] if output.is_truncated else headers, msgspec.json.encode(output.queues))
+
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
+        body = query_json.encode_error(entry, text, request_id)
+        return Reply(entry.status, build_headers(request_id, query_json.CONTENT_TYPE), body)
+
+
+def _parse_name(request: Request) -> str:
+    return unquote(urls.parse_path(request.target).removeprefix(_PATH).strip("/"))
