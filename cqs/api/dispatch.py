@@ -26,7 +26,9 @@ from cqs.api.errors import UNAVAILABLE, MethodNotAllowed, to_sns_error, to_wire_
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import REQUEST_ID, Codec
+from cqs.api.protocol.elasticmq import StatisticsCodec, is_for_statistics
 from cqs.api.protocol.json import JsonCodec
+from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_peek
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, is_for_sns
 from cqs.api.protocol.sts import StsCodec, is_for_sts
@@ -90,6 +92,7 @@ _QUERY = QueryCodec(is_json=False)
 _QUERY_AS_JSON = QueryCodec(is_json=True)
 _SNS = SnsCodec()
 _STS = StsCodec()
+_STATISTICS = StatisticsCodec()
 _TARGET = TARGET_PREFIX.encode()
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 
@@ -131,6 +134,7 @@ class Dispatcher:
         self._record = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
         self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
+        self._is_strict = is_strict
         by_target = BY_TARGET if is_strict else EXTENDED
         self._json = JsonCodec(is_query_mode=False, by_target=by_target)
         self._json_in_query_mode = JsonCodec(is_query_mode=True, by_target=by_target)
@@ -219,14 +223,22 @@ class Dispatcher:
             drop_contents(context.deliveries)
 
     def _negotiate(self, request: Request, head: Head) -> Codec:
+        is_peek = request.target != b"/" and is_for_peek(request)
         if request.method == b"POST" and _is_json(head):
             is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
+            if is_peek:
+                return JsonPeekCodec(is_query_mode=is_query_mode, is_strict=self._is_strict)
             return self._json_in_query_mode if is_query_mode else self._json
+        is_json_accepted = head.get(b"accept", b"").startswith(b"application/json")
+        if is_peek:
+            return QueryPeekCodec(is_json=is_json_accepted, is_strict=self._is_strict)
+        if is_for_statistics(request):
+            return _STATISTICS
         if is_for_sns(request):
             return _SNS
         if is_for_sts(request):
             return _STS
-        return _QUERY_AS_JSON if head.get(b"accept", b"").startswith(b"application/json") else _QUERY
+        return _QUERY_AS_JSON if is_json_accepted else _QUERY
 
     def _error_reply(self, codec: Codec, error: Exception, request_id: str, action: str) -> tuple[str, Reply]:
         """The error's code, and the reply to the client."""

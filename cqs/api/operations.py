@@ -15,8 +15,10 @@ import msgspec
 from cqs.api.actions import (
     batches,
     cluster,
+    elasticmq,
     extensions,
     imports,
+    localstack,
     messages,
     move_tasks,
     permissions,
@@ -114,6 +116,11 @@ SNS: tuple[Operation, ...] = tuple(
 SNS_BY_NAME = {operation.name: operation for operation in SNS}
 
 GET_CALLER_IDENTITY = define(sts.get_caller_identity, is_on_queue=False)
+
+# The routes of other local servers. Each is authorized, admitted and counted as the action whose name it has.
+LIST_MESSAGES = msgspec.structs.replace(define(localstack.list_messages), name="PeekMessages")
+COUNT_QUEUES = msgspec.structs.replace(define(elasticmq.count_queues), name="ListQueues")
+DESCRIBE_QUEUE = msgspec.structs.replace(define(elasticmq.describe_queue), name="GetQueueAttributes")
 
 EXTENSIONS: tuple[Operation, ...] = (
     define(messages.pop_messages),

@@ -42,6 +42,18 @@ async def count(engine: Engine, queue: Queue) -> Counts:
     )
 
 
+async def count_each(engine: Engine, queues: Sequence[Queue]) -> list[Counts]:
+    """As `count` for each queue, but as a listing: with one survey for all, and idle queues are not filled."""
+    snapshots = iter(await _take_snapshots(engine, _list_readable(queues)))
+    is_idle = engine.coherence.filler.is_idle
+    counted = []
+    for queue in queues:
+        own = [(shard, next(snapshots)) for shard in queue.list_readable()]
+        is_known = all(one.is_counted or is_idle(shard, one.state.residency) for shard, one in own)
+        counted.append(add_counts([one.counts for _, one in own]) if is_known else await count(engine, queue))
+    return counted
+
+
 async def _count_stored(engine: Engine, queue: Queue, snapshot: Sight) -> Counts:
     too_many = f"The messages of {queue.name} are still being counted, or another data centre serves it. Try again."
     if snapshot.counts.ready > STORED_MAX:

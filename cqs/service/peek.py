@@ -36,6 +36,7 @@ TURN_BYTES = 500_000
 """Bytes of bodies scanned before other tasks get a turn."""
 BROWSES_MAX = 40
 SEARCH_PAGE = 1_000
+COLLECTED_MAX, PAGES_MAX = 1_000, 20
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
@@ -107,11 +108,12 @@ async def peek(
     scan_max: int = SCAN_DEFAULT,
     wanted: Filter = _EVERYTHING,
     is_browsing: bool = False,
+    bytes_max: int | None = None,
 ) -> PeekPage:
     """Messages in that state in order of their addresses, from above `after`. On Redis this walks the queue. Browsing
     costs only what the page costs: it looks at `scan_max` positions roughly in queue order (see `QueueCache.browse`),
-    and `after` is the one its previous page returned. Raises InvalidParameterValue, CacheUnavailable,
-    StoreUnavailable."""
+    and `after` is the one its previous page returned. `bytes_max` replaces PAGE_BYTES_MAX. Raises
+    InvalidParameterValue, CacheUnavailable, StoreUnavailable."""
     _check("MaxResults", count_max, COUNT_MAX)
     _check("ScanLimit", scan_max, SCAN_MAX)
     limit = count_max if wanted.is_empty and not is_browsing else scan_max
@@ -143,10 +145,33 @@ async def peek(
                 await asyncio.sleep(0)
             if wanted.matches(message):
                 found.append(peeked)
-            if len(found) >= count_max or size >= PAGE_BYTES_MAX:
+            if len(found) >= count_max or size >= (bytes_max or PAGE_BYTES_MAX):
                 is_end = scanned == len(page.entries)
                 return PeekPage(found, scanned, page.after if is_end else page.after_entry(scanned - 1))
     return PeekPage(found, scanned, page.after)
+
+
+async def collect(engine: Engine, queue: Queue, states: Sequence[State]) -> tuple[list[Peeked], bool]:
+    """All messages in these states, state by state, and whether a limit ended the list: COLLECTED_MAX messages,
+    PAGE_BYTES_MAX in all, or PAGES_MAX pages of one state. A message whose state changes meanwhile may be missed, but
+    is not listed twice. Raises as `peek`."""
+    found: dict[int, Peeked] = {}
+    bytes_left = PAGE_BYTES_MAX
+    for state in states:
+        after: int | None = None
+        for _ in range(PAGES_MAX):
+            page = await peek(engine, queue, state, after=after, count_max=COUNT_MAX, bytes_max=bytes_left + 1)
+            for one in page.found:
+                bytes_left -= one.message.weight
+                if bytes_left < 0 or len(found) == COLLECTED_MAX:
+                    return list(found.values()), True
+                found[one.message.address] = one
+            after = page.after
+            if after is None:
+                break
+        else:
+            return list(found.values()), True
+    return list(found.values()), False
 
 
 async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tuple[list[Peeked], bool]:

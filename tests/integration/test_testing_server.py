@@ -77,6 +77,16 @@ def test_sts_names_the_account_of_the_queues_but_is_not_offered_unasked(server):
     assert "AWS_ENDPOINT_URL_STS" not in server.environ
 
 
+def test_boto3_peeks_through_the_endpoint_of_localstack(server, sqs):
+    url = create(sqs)
+    sqs.send_message(QueueUrl=url, MessageBody="one")
+    session = boto3.Session("test", "any", region_name="us-east-1")
+    peeking = session.client("sqs", endpoint_url=f"{server.url}/_aws/sqs/messages")
+
+    assert bodies(peeking.receive_message(QueueUrl=url)["Messages"]) == ["one"]
+    assert bodies(receive(sqs, url)) == ["one"]
+
+
 def test_advance_passes_delay_visibility_timeout_and_retention(server, sqs):
     url = create(sqs, DelaySeconds=900, VisibilityTimeout=3_600, MessageRetentionPeriod=DAY_S)
     send(sqs, url)

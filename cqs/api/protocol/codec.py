@@ -11,6 +11,8 @@ from cqs.api.request import Head, Reply, Request
 from cqs.api.shapes.shape import Shape
 
 REQUEST_ID = b"x-amzn-RequestId"
+TRUNCATED = (b"X-CQS-Truncated", b"true")
+"""The header of a list that a limit has ended, where the caller can't ask for the next page."""
 Undelivered = Callable[[], Awaitable[None]] | None
 
 

@@ -17,13 +17,14 @@ from cqs.api.errors import InvalidAction, WireError
 from cqs.api.operations import LIST_MESSAGES, TARGET_PREFIX, Operation
 from cqs.api.protocol import query_json, xml
 from cqs.api.protocol.codec import TRUNCATED, Undelivered
+from cqs.api.protocol.form import parse_form
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.query import build_headers, read_parameters
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.messages import Message
+from cqs.api.shapes.messages import Message, ReceiveMessageRequest
 from cqs.api.shapes.peers import ListMessagesRequest, ListMessagesResult
 from cqs.api.shapes.shape import Shape
-from cqs.errors import QueueDoesNotExist, UnsupportedOperation
+from cqs.errors import UnsupportedOperation
 
 _PATH = b"/_aws/sqs/messages"
 _ACTION = "ReceiveMessage"
