@@ -10,7 +10,7 @@ from cqs.cache.interface import Received
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.topic import Published, Topic
+from cqs.topic import Copy, Published, Topic
 
 
 class EventListener(Protocol):
@@ -63,6 +63,9 @@ class EventListener(Protocol):
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         """Messages of one call, after every copy was reported as sent."""
 
+    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
+        """What became of one attempt to post a copy to its webhook."""
+
 
 class NullListener:
     """Ignores everything: for tools and tests that need no listener."""
@@ -112,6 +115,9 @@ class NullListener:
         pass
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
+        pass
+
+    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
         pass
 
 
@@ -186,3 +192,7 @@ class CompositeListener:
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         for listener in self._all:
             listener.published(topic, published)
+
+    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
+        for listener in self._all:
+            listener.posted(topic, publish_id, copy)

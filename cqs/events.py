@@ -51,7 +51,8 @@ class EventName(StrEnum):
     QUEUE_DELETED = "queue_deleted"
     QUEUE_DOUBTFUL = "queue_doubtful"
     PUBLISHED = "published"
-    """An acknowledged publish: one event for each matching subscription, or a single one if it has no copies."""
+    """An acknowledged publish: one event for each matching subscription, or a single one if it has no copies.
+    Later, one for each attempt to post a copy to a webhook."""
     DROPPED_EVENTS = "dropped_events"
     PRUNED = "pruned"
     ALIVE = "alive"
@@ -146,7 +147,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`."""
     endpoint: str = ""
     reason: str = ""
-    """The ARN of a subscribed queue that did not take the copy, and why."""
+    """The ARN of a subscribed queue that did not take the copy, and why. A webhook's URL is always given."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -27,6 +27,7 @@ from cqs.clock import Clock, SystemClock
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
+from cqs.identity import Mode
 from cqs.metrics.declarations import (
     CACHE_TROUBLE,
     CONNECTIONS,
@@ -46,9 +47,12 @@ from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
+from cqs.runtime.webhook_client import WebhookClient
 from cqs.service import autoscaler, move_runner, reconciliation, revisibility, shard_drain
 from cqs.service.engine import Engine
 from cqs.service.topics import kept
+from cqs.service.webhooks import assignment
+from cqs.service.webhooks.sender import Outlet
 from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
@@ -164,12 +168,16 @@ class _Server:
     tracing: Tracing | None
     worker: Worker | None
     readiness: Readiness
+    webhook_client: WebhookClient
     on_serving: Callable[[Engine, Banner], None]
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
-        refresh = [] if self.loaded.config.security.auth == "open" else [self.auth.credentials.run]
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run)]
+        config = self.loaded.config
+        mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
+        post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
+        refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post)]
         return [*build_loops(self.engine), *own]
 
 
@@ -185,6 +193,7 @@ async def serve(
     """Serves in the running event loop until `stop` is requested; returns the exit code. Queues go by `clock`, keys and
     signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
     config, rng = loaded.config, random.Random()
+    webhook_client = wiring.build_webhook_client(config)
     store = backends.build_store(config, clock)
     journal = wiring.build_journal(config, clock)
     tracing = wiring.build_tracing(config)
@@ -209,10 +218,13 @@ async def serve(
             await rpc.start()
             await drain.join(engine)
         await readiness.check()
-        server = _Server(loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness, on_serving)
+        server = _Server(
+            loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness, webhook_client, on_serving
+        )
         code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
     finally:
+        await webhook_client.close()
         if rpc is not None:
             rpc.close()
         if journal is not None:

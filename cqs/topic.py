@@ -1,7 +1,7 @@
 """A topic with its subscriptions, and what became of a message published to it. Immutable.
 
 Attributes are kept as the texts that were set, since clients read them back and compare; `cqs.service.topics.rules` has
-checked them. A topic holds no messages: a publish is a send to every matching queue.
+checked them. A topic holds no messages: a publish is a send to a queue for every matching subscription.
 """
 
 from __future__ import annotations
@@ -16,6 +16,11 @@ from cqs.queue import GENERATION_BITS, Queue, Settings
 
 KEPT_ACCOUNT = "kept"
 """Of the queues that hold refused copies (`cqs.service.topics.kept`)."""
+WEBHOOK_ACCOUNT = "webhooks"
+"""Of the queues that hold what waits to be posted (`cqs.service.webhooks.backlog`)."""
+INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT)
+SQS, WEBHOOK_PROTOCOLS, EMAIL_PROTOCOLS = "sqs", ("http", "https"), ("email", "email-json")
+MASK = "****"
 
 
 class TopicName(msgspec.Struct, frozen=True, order=True):
@@ -25,8 +30,8 @@ class TopicName(msgspec.Struct, frozen=True, order=True):
     name: str
 
 
-class Subscription(msgspec.Struct, frozen=True, kw_only=True):
-    """A queue's subscription to a topic. Never change `attributes`."""
+class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Of a queue, a webhook or an e-mail address to a topic. Never change `attributes`."""
 
     id: str
     """A UUID, the last part of its ARN."""
@@ -35,8 +40,34 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True):
     principal: str
     """The ARN of the user who did."""
     endpoint: str
-    """The queue's ARN. The queue need not exist."""
+    """The ARN of a queue, which need not exist; a URL, with MASK for its password; or an e-mail address."""
     attributes: dict[str, str] = {}
+    protocol: str = SQS
+    password: str = ""
+    """As it stood in the URL. Like `token`, it is never logged."""
+    token: str = ""
+    """Confirms a webhook."""
+    is_pending: bool = False
+    """It gets nothing until it is confirmed, which an e-mail address never is."""
+    is_authenticated: bool = True
+    """It needed no confirmation, or that was signed and asked for AuthenticateOnUnsubscribe."""
+
+    @property
+    def is_queue(self) -> bool:
+        return self.protocol == SQS
+
+    @property
+    def is_webhook(self) -> bool:
+        return self.protocol in WEBHOOK_PROTOCOLS
+
+    @property
+    def queue_arns(self) -> list[str]:
+        """Of the queues that it names."""
+        return [arn for arn in (self.endpoint if self.is_queue else "", self.dead_letter_arn) if arn]
+
+    def reveal_endpoint(self) -> str:
+        """With its password."""
+        return self.endpoint.replace(f":{MASK}@", f":{self.password}@", 1) if self.password else self.endpoint
 
     @property
     def is_raw(self) -> bool:
@@ -109,6 +140,13 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
     def find_subscription(self, subscription_id: str) -> Subscription | None:
         return next((one for one in self.subscriptions if one.id == subscription_id), None)
 
+    def with_subscription(self, subscription: Subscription) -> Topic:
+        """With this one added, or in place of the one with its id."""
+        others = [one for one in self.subscriptions if one.id != subscription.id]
+        return msgspec.structs.replace(
+            self, subscriptions=tuple(sorted([*others, subscription], key=lambda one: one.id))
+        )
+
     def build_arn(self, subscription: Subscription) -> str:
         return f"{self.arn}:{subscription.id}"
 
@@ -124,18 +162,24 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     group: str | None = None
     dedup_id: str | None = None
     trace_header: str | None = None
+    texts: dict[str, str] = {}
+    """Once it is checked: the texts for the protocols of webhooks, where they differ from `message`."""
 
 
 class Outcome(StrEnum):
+    """A webhook's copy is first QUEUED. Then it has one more outcome for each call: RETRIED, or a final one."""
+
     DELIVERED = "delivered"
     DEAD_LETTERED = "dead_lettered"
     KEPT = "kept"
     DROPPED = "dropped"
+    QUEUED = "queued"
+    RETRIED = "retried"
 
 
 class Copy(msgspec.Struct, frozen=True, gc=False):
-    """What became of a published message for one matching subscription. Unless it was dropped, `queue` has it as
-    `message_id`. `reason`: why the subscribed queue did not take it."""
+    """What became of a published message for one matching subscription. If a queue took it, `queue` has it as
+    `message_id`. `reason`: why the subscriber did not take it."""
 
     subscription: Subscription
     outcome: Outcome

@@ -19,7 +19,7 @@ from cqs.auth.policy.actions import is_in_role
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Caller, Circumstances, Role, User
 from cqs.queue import Queue
-from cqs.topic import KEPT_ACCOUNT
+from cqs.topic import INTERNAL_ACCOUNTS
 
 VIEW = "ListQueues"
 MANAGE = "ManageUsers"
@@ -52,7 +52,7 @@ class Viewer(msgspec.Struct, frozen=True, kw_only=True):
         return is_in_role(self.role, permission)
 
     def sees(self, account: str) -> bool:
-        return (self.is_everywhere and account != KEPT_ACCOUNT) or account == self.account
+        return (self.is_everywhere and account not in INTERNAL_ACCOUNTS) or account == self.account
 
     def check(self, permission: str) -> None:
         """Returns if the role allows it. Raises AccessDenied."""

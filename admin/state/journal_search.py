@@ -16,7 +16,7 @@ from cqs.errors import ServiceUnavailable
 from cqs.events import Line
 from cqs.journal.files import JournalFile, find_files
 from cqs.journal.reader import decode_events
-from cqs.topic import KEPT_ACCOUNT
+from cqs.topic import INTERNAL_ACCOUNTS
 
 EVENTS_MAX = 200
 WAITING_MAX = 4
@@ -97,7 +97,7 @@ def _matching(file: JournalFile, address: str, account: str, budget: _Budget) ->
 
 def _get_owner(line: Line) -> str:
     """The publish of a kept copy belongs to the account in its topic's ARN."""
-    return line.topic.split(":")[4] if line.account == KEPT_ACCOUNT and line.topic else line.account
+    return line.topic.split(":")[4] if line.account in INTERNAL_ACCOUNTS and line.topic else line.account
 
 
 def _named(line: Line) -> tuple[str, ...]:

@@ -37,8 +37,8 @@ from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
 from cqs.cluster.view import ViewVersion
-from cqs.errors import Overloaded, RequestThrottled, ServiceUnavailable, SqsError
-from cqs.identity import Caller
+from cqs.errors import MissingAuthenticationToken, Overloaded, RequestThrottled, ServiceUnavailable, SqsError
+from cqs.identity import Caller, Role
 from cqs.service.engine import Engine
 from cqs.service.receive import drop_contents
 from cqs.util.fair_semaphore import Permit
@@ -93,6 +93,8 @@ _QUERY_AS_JSON = QueryCodec(is_json=True)
 _SNS = SnsCodec()
 _STS = StsCodec()
 _STATISTICS = StatisticsCodec()
+_ANONYMOUS, _UNSIGNED_ACTION = Caller(account="", role=Role.READ_ONLY), "ConfirmSubscription"
+"""A webhook's receiver has no key. The token in its SubscribeURL takes the place of a signature."""
 _TARGET = TARGET_PREFIX.encode()
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 
@@ -160,10 +162,16 @@ class Dispatcher:
                 except KeysOutdated:
                     await self._catch_up()
                     caller = self._access.authenticate(request, head, codec.service)
+                except MissingAuthenticationToken:
+                    if request.method != b"GET" or codec.find_action(request, head) != _UNSIGNED_ACTION:
+                        raise
+                    caller = _ANONYMOUS
                 if self._rate_limiter is not None:
                     self._rate_limiter.check(caller)
                 operation, given = await codec.read(request, head)
                 action = operation.name
+                if caller is _ANONYMOUS and action != _UNSIGNED_ACTION:  # The request named two actions.
+                    raise MissingAuthenticationToken
                 if codec.service == "sqs":  # SNS checks the role together with the topic, and STS needs none.
                     self._access.authorize_call(caller, action)
                 if action not in URGENT:

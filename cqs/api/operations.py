@@ -106,6 +106,7 @@ SNS: tuple[Operation, ...] = tuple(
         topics.add_permission,
         topics.remove_permission,
         subscriptions.subscribe,
+        subscriptions.confirm_subscription,
         subscriptions.unsubscribe,
         subscriptions.list_subscriptions,
         subscriptions.list_subscriptions_by_topic,

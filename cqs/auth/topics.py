@@ -6,8 +6,9 @@
     enforced    … unless its policy denies it, and by other   queues whose policy allows SendMessage to the principal
                 accounts as far as its policy allows          sns.amazonaws.com, with aws:SourceArn set to the topic
 
-Except in open mode, a queue is subscribed only by its own account. Deliveries are checked one by one, so a changed mode
-or policy counts for existing subscriptions.
+Except in open mode, a queue is subscribed only by its own account. A webhook belongs to the account that subscribed it,
+and in signed mode only those of the topic's account are called. Deliveries are checked one by one, so a changed mode or
+queue policy counts for existing subscriptions.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from cqs.topic import Subscription, Topic
 
 SERVICE = "sns.amazonaws.com"
 MISSING, REFUSING = "does not exist", "refuses this topic"
+REFUSED_ACCOUNT = "belongs to another account than the topic, which auth = signed does not allow"
 GRANTABLE = (
     "GetTopicAttributes",
     "SetTopicAttributes",
@@ -69,11 +71,14 @@ def authorize_endpoint(mode: Mode, caller: Caller, action: str, queue_arn: str) 
 
 
 def authorize_copies(mode: Mode, caller: Caller, action: str, topic: Topic, subscription: Subscription) -> None:
-    """Returns if the caller may use the action on what the subscribed queue has refused. That takes the queue's
+    """Returns if the caller may use the action on what a subscriber has refused. That takes the subscriber's
     account, and that it could subscribe today: else it would read here what a changed mode withholds from its queue.
     Raises AccessDenied."""
     authorize_role(mode, caller, action, topic.arn)
-    authorize_endpoint(mode, caller, action, subscription.endpoint)
+    if subscription.is_queue:
+        authorize_endpoint(mode, caller, action, subscription.endpoint)
+    elif mode is not Mode.OPEN and caller.account != subscription.owner:
+        raise _deny(caller, action, topic.build_arn(subscription), "because it belongs to another account")
     authorize(mode, replace(caller, role=Role.OPERATOR), "Subscribe", topic.arn, topic)
 
 
@@ -82,6 +87,10 @@ def find_problem(mode: Mode, topic: Topic, queue: Queue | None, now_ms: int) -> 
     if queue is None:
         return MISSING
     return "" if may_deliver(mode, topic, queue, now_ms) else REFUSING
+
+
+def may_call(mode: Mode, topic: Topic, webhook: Subscription) -> bool:
+    return mode is not Mode.SIGNED or webhook.owner == topic.account
 
 
 def may_deliver(mode: Mode, topic: Topic, queue: Queue, now_ms: int) -> bool:

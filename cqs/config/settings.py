@@ -330,6 +330,29 @@ class Security:
 
 
 @dataclass(frozen=True, slots=True)
+class Notifications:
+    """Topics and webhooks"""
+
+    webhook_hosts: tuple[str, ...] = setting(
+        (),
+        values.hosts(),
+        "Hosts that webhooks may call: names, `*.domain`, `*`, addresses and networks. A name may lead to public "
+        "addresses and listed networks only. Empty: none, or `localhost` if auth is open and host is loopback.",
+    )
+    webhook_timeout_ms: int = setting(
+        15_000, values.duration(100, 300_000), "Time for a webhook's receiver to be reached and to answer."
+    )
+    webhook_ca: str = setting(
+        "", values.path("file", "the path of a file"), "CA file for HTTPS webhooks, beside the system's authorities."
+    )
+    signing_cert_base_url: str = setting(
+        "",
+        values.base_url(),
+        "What SigningCertURL begins with, for SDKs that demand a host of AWS. Empty: the server's own URL.",
+    )
+
+
+@dataclass(frozen=True, slots=True)
 class Logging:
     """Logging"""
 
@@ -418,6 +441,7 @@ class Config:
     clustering: Clustering = field(default_factory=Clustering)
     behaviour: Behaviour = field(default_factory=Behaviour)
     security: Security = field(default_factory=Security)
+    notifications: Notifications = field(default_factory=Notifications)
     bounds: Bounds = field(default_factory=Bounds)
     logging: Logging = field(default_factory=Logging)
     monitoring: Monitoring = field(default_factory=Monitoring)

@@ -13,6 +13,7 @@ from ipaddress import ip_network
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from cqs.util.allowed_hosts import AllowedHosts
 from cqs.util.net import Network
 
 _SIZE = re.compile(r"([0-9]{1,18})\s*((?:[kmg]i?)?)b?", re.IGNORECASE)
@@ -172,6 +173,19 @@ def networks() -> Kind:
         chosen = texts.read(given)
         assert isinstance(chosen, tuple)
         return tuple(ip_network(text) for text in chosen)
+
+    return replace(texts, read=read)
+
+
+def hosts() -> Kind:
+    """The entries of `AllowedHosts`, as a TOML list or separated by commas."""
+    texts = _list(re.compile(r"\S{1,255}"), 'hosts such as "hooks.example.org", "*.example.org" or "10.0.0.0/8"')
+
+    def read(given: object) -> tuple[str, ...]:
+        chosen = texts.read(given)
+        assert isinstance(chosen, tuple)
+        AllowedHosts(chosen)
+        return chosen
 
     return replace(texts, read=read)
 

@@ -22,7 +22,7 @@ from cqs.journal.recorder_process import RecorderProcess
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.topic import Outcome, Published, Topic
+from cqs.topic import Copy, Outcome, Published, Topic
 
 NOTHING_MS = 1_000
 """Empty receives of a queue are summed up for about this long."""
@@ -143,9 +143,16 @@ class Journal:
                 outcome = DUPLICATE if one.is_duplicate else UNMATCHED
                 self._add_published(nowhere, publish_id, (arn, publish_id, outcome, "", ""))
             for copy in one.copies:
-                endpoint = "" if copy.outcome is Outcome.DELIVERED else copy.subscription.endpoint
-                fields = arn, publish_id, copy.outcome.value, endpoint, copy.reason[:STATED_MAX]
-                self._add_published(copy.queue or nowhere, copy.message_id or publish_id, fields)
+                self._add_copy(arn, nowhere, publish_id, copy)
+
+    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
+        self._add_copy(topic.arn, replace(_NO_QUEUE, account=topic.account), publish_id, copy)
+
+    def _add_copy(self, arn: str, nowhere: Queue, publish_id: str, copy: Copy) -> None:
+        is_plain = copy.outcome is Outcome.DELIVERED and copy.subscription.is_queue
+        endpoint = "" if is_plain else copy.subscription.endpoint
+        fields = arn, publish_id, copy.outcome.value, endpoint, copy.reason[:STATED_MAX]
+        self._add_published(copy.queue or nowhere, copy.message_id or publish_id, fields)
 
     def _add_published(self, queue: Queue, message_id: str, fields: tuple[str, ...]) -> None:
         address = ids.parse(message_id) or 0

@@ -119,7 +119,8 @@ TOPIC_COUNTERS: dict[str, Metric] = {
 """By the field of `TopicStats` that feeds them."""
 TOPIC_COPIES = _of_topic(
     "copies",
-    "Copies for matching subscriptions: delivered; or, if refused, dead_lettered, kept or dropped.",
+    "Copies for matching subscriptions: delivered; or, if refused, dead_lettered, kept or dropped. A webhook's is "
+    "first queued, and retried after each failed call but the last.",
     "outcome",
 )
 

@@ -11,7 +11,7 @@ from cqs.metrics.queues import QueueStats, QueueTable
 from cqs.metrics.topics import TopicTable
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.topic import Published, Topic
+from cqs.topic import Copy, Published, Topic
 
 
 class MetricsListener:
@@ -87,6 +87,9 @@ class MetricsListener:
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         self._topics.count(topic.key, published)
+
+    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
+        self._topics.count_outcome(topic.key, copy.outcome)
 
     def _of(self, queue: Queue) -> QueueStats:
         return self._by_uid.get(queue.uid) or self._queues.meet(queue)

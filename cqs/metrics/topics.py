@@ -56,6 +56,9 @@ class TopicTable:
             for copy in one.copies:
                 stats.copies[copy.outcome] += 1
 
+    def count_outcome(self, name: TopicName, outcome: Outcome) -> None:
+        self._meet(name).copies[outcome] += 1
+
     def _meet(self, name: TopicName) -> TopicStats:
         if name not in self._by_name:
             if len(self._by_name) >= self._places:

@@ -47,11 +47,14 @@ from cqs.receipt import Receipts
 from cqs.runtime import backends
 from cqs.runtime.backends import CacheServers, resolve_data_dir, store_name
 from cqs.runtime.open_files import cap_connections
+from cqs.runtime.sockets import is_local
+from cqs.runtime.webhook_client import WebhookClient
 from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
 from cqs.store.interface import Store
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
+from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
 
 if TYPE_CHECKING:
     from cqs.tracing import Tracing
@@ -214,7 +217,23 @@ def _build_tuning(config: Config) -> Tuning:
         is_strict=behaviour.is_strict,
         is_coalescing_on=config.monitoring.traces == "off",
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
+        webhook_hosts=_build_webhook_hosts(config),
+        certificate_base_url=config.notifications.signing_cert_base_url,
     )
+
+
+def _build_webhook_hosts(config: Config) -> AllowedHosts:
+    """Whoever reaches an open server on loopback can call the rest of loopback anyway."""
+    listed = config.notifications.webhook_hosts
+    is_for_loopback = not listed and config.security.auth == Mode.OPEN and is_local(config.listening)
+    return AllowedHosts([LOCALHOST] if is_for_loopback else listed)
+
+
+def build_webhook_client(config: Config) -> WebhookClient:
+    """Raises ConfigError."""
+    wanted = config.notifications
+    ca_file = str(with_home(wanted.webhook_ca)) if wanted.webhook_ca else ""
+    return WebhookClient(_build_webhook_hosts(config), wanted.webhook_timeout_ms, ca_file)
 
 
 def _combine(listeners: list[EventListener]) -> EventListener:

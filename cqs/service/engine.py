@@ -25,6 +25,7 @@ from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter
 from cqs.sharding.policy import Periods
 from cqs.store.interface import Store
+from cqs.util.allowed_hosts import AllowedHosts
 from cqs.util.coalescer import ITEMS_MAX, Coalescer
 from cqs.util.tasks import Background
 
@@ -53,6 +54,9 @@ class Tuning:
     is_coalescing_on: bool = True
     """Concurrent sends, and deletes, of a shard are done as one. Off with tracing: a span belongs to one call."""
     scaling: Periods = field(default_factory=Periods)
+    webhook_hosts: AllowedHosts = field(default_factory=AllowedHosts)
+    certificate_base_url: str = ""
+    """What SigningCertURL begins with; "" = the server's URL."""
 
 
 @dataclass(frozen=True, slots=True)

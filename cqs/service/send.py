@@ -109,6 +109,12 @@ async def send_each(
     return [next(sent) if result is None else result for result in results]
 
 
+async def store_unchecked(engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str) -> list[Sent]:
+    """For a plain standard queue of the server's own, whose messages need not follow SQS's rules. Raises
+    QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+    return [one for one in await _route(engine, queue, inputs, sender_id, "") if isinstance(one, Sent)]
+
+
 def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
     """Checks a message of a batch to a FIFO queue. Raises InvalidParameterValue, which fails the whole call, if an id
     that the queue needs is missing."""

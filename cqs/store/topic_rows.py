@@ -5,6 +5,9 @@
     …         orders  4f1c…                   JSON of a subscription
 
 So a new subscription is two small writes, however many the topic has.
+
+A subscription that is no queue's is wrapped as `{"format": 2, "subscription": …}`. Version 0.2.0 would take it for a
+missing queue and drop its copies; this way it can't read the topic, and its publishes fail.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import groupby
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -22,7 +25,23 @@ from cqs.store.interface import Unreadable
 from cqs.topic import Subscription, Topic
 
 COLUMNS = "account, name, subscription, definition"
-_topics, _subscriptions = Definitions(Topic), Definitions(Subscription)
+
+
+class _Wrapped(msgspec.Struct):
+    format: Literal[2]
+    subscription: Subscription
+
+
+def _encode_subscription(one: Subscription) -> str:
+    return msgspec.json.encode(one if one.is_queue else _Wrapped(2, one)).decode()
+
+
+def _decode_subscription(text: str) -> Subscription:
+    return _decode_wrapped(text).subscription if text.startswith('{"format"') else _decode_plain(text)
+
+
+_decode_plain, _decode_wrapped = msgspec.json.Decoder(Subscription).decode, msgspec.json.Decoder(_Wrapped).decode
+_topics, _subscriptions = Definitions(Topic), Definitions(Subscription, _decode_subscription)
 
 
 def encode(topic: Topic) -> str:
@@ -32,7 +51,7 @@ def encode(topic: Topic) -> str:
 def compare(old: Topic | None, new: Topic) -> tuple[list[tuple[str, str]], list[str]]:
     """The subscriptions to write, as id and definition, and the ids of those to delete."""
     before = {one.id: one for one in old.subscriptions} if old else {}
-    written = [(one.id, msgspec.json.encode(one).decode()) for one in new.subscriptions if before.pop(one.id, 0) != one]
+    written = [(one.id, _encode_subscription(one)) for one in new.subscriptions if before.pop(one.id, 0) != one]
     return written, list(before)
 
 

@@ -8,7 +8,7 @@ from cqs.cache.interface import Received
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.topic import Published, Topic
+from cqs.topic import Copy, Published, Topic
 
 
 class RecordingListener:
@@ -22,6 +22,7 @@ class RecordingListener:
         self.hides: list[tuple[Receipt, int]] = []
         """The arguments of each `hidden`."""
         self.publishes: list[Published] = []
+        self.posts: list[tuple[str, Copy]] = []
         self.begins: list[int] = []
         """When each `deleted` began."""
 
@@ -82,6 +83,9 @@ class RecordingListener:
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         self.publishes += published
+
+    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
+        self.posts.append((publish_id, copy))
 
     def _hear(self, name: str, queue: Queue, addresses: Sequence[int]) -> None:
         self.heard.append((name, queue.name, tuple(addresses)))

@@ -72,6 +72,16 @@ class SubscribeResponse(SnsShape, frozen=True, kw_only=True):
     subscription_arn: str
 
 
+class ConfirmSubscriptionInput(SnsShape, frozen=True, kw_only=True):
+    topic_arn: str
+    token: str
+    authenticate_on_unsubscribe: str = ""
+
+
+class ConfirmSubscriptionResponse(SnsShape, frozen=True, kw_only=True):
+    subscription_arn: str
+
+
 class UnsubscribeInput(SnsShape, frozen=True, kw_only=True):
     subscription_arn: str
 

@@ -1,4 +1,4 @@
-"""The forms in which a published message reaches queues: raw, or in SNS's JSON envelope.
+"""The forms in which a published message reaches subscribers: raw, or in SNS's JSON envelope.
 
 Both are encoded and hashed once. Envelopes differ only in their last member, the subscription's UnsubscribeURL.
 """
@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cached_property
 
@@ -19,8 +19,6 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.topics import notification_rules
 from cqs.topic import Notification, Subscription, Topic
 
-_SIGNED = ("Message", "MessageId", "Subject", "Timestamp", "TopicArn", "Type")
-
 
 @dataclass(eq=False, kw_only=True)
 class Envelope:
@@ -29,14 +27,15 @@ class Envelope:
     topic: Topic
     notification: Notification
     message_id: str
-    sequence: int
-    published_ms: int
-    base_url: str
+    sequence: int = 0
+    published_ms: int = 0
+    base_url: str = ""
     signature: Mapping[str, str] = field(default_factory=dict)
     """The members that a standard topic adds; set them before `build_input`."""
 
-    def build_text_to_sign(self) -> str:
-        return "".join(f"{name}\n{self._members[name]}\n" for name in _SIGNED if name in self._members)
+    def choose_version(self, subscription: Subscription) -> Envelope:
+        """The one with the text for its protocol."""
+        return self._versions.get(subscription.protocol, self)
 
     def build_input(self, subscription: Subscription, dedup_id: str | None) -> MessageInput:
         """The message for this subscription's queue."""
@@ -55,6 +54,14 @@ class Envelope:
         return self._raw_size if subscription.is_raw else self._wrapped_size
 
     @cached_property
+    def _versions(self) -> dict[str, Envelope]:
+        given = self.notification
+        return {
+            protocol: replace(self, notification=msgspec.structs.replace(given, message=text, texts={}))
+            for protocol, text in given.texts.items()
+        }
+
+    @cached_property
     def _raw_size(self) -> int:
         return notification_rules.measure(self.notification)
 
@@ -67,8 +74,8 @@ class Envelope:
         return digests.raw_of_body(self.notification.message)
 
     @cached_property
-    def _members(self) -> dict[str, str]:
-        time = datetime.fromtimestamp(self.published_ms // 1_000, UTC)
+    def members(self) -> dict[str, str]:
+        """Those that come before the signature."""
         members = {
             "Type": "Notification",
             "MessageId": self.message_id,
@@ -76,21 +83,27 @@ class Envelope:
             "TopicArn": self.topic.arn,
             "Subject": self.notification.subject,
             "Message": self.notification.message,
-            "Timestamp": f"{time:%Y-%m-%dT%H:%M:%S}.{self.published_ms % 1_000:03d}Z",
+            "Timestamp": format_time(self.published_ms),
         }
         return {name: value for name, value in members.items() if value is not None}
 
     @cached_property
     def _start(self) -> tuple[str, Callable[[str], bytes]]:
-        """Laid out as by SNS. Characters that a queue would refuse are escaped."""
-        members: dict[str, object] = {**self._members, **self.signature}
+        members: dict[str, object] = {**self.members, **self.signature}
         if self.notification.attributes:
             members["MessageAttributes"] = _describe_attributes(self.notification)
-        lines = (f'  "{name}" : {msgspec.json.encode(value).decode()},\n' for name, value in members.items())
-        start = "{\n" + "".join(lines)
-        if not start.isascii():
-            start = limits.BAD_CHARACTER.sub(lambda found: f"\\u{ord(found[0]):04x}", start)
+        start = write_members(members)
         return start, digests.begin(start)
+
+
+def write_members(members: Mapping[str, object]) -> str:
+    """The start of an object, laid out as by SNS. Characters that a queue would refuse are escaped."""
+    start = "{\n" + "".join(f'  "{name}" : {msgspec.json.encode(value).decode()},\n' for name, value in members.items())
+    return start if start.isascii() else limits.BAD_CHARACTER.sub(lambda found: f"\\u{ord(found[0]):04x}", start)
+
+
+def format_time(at_ms: int) -> str:
+    return f"{datetime.fromtimestamp(at_ms // 1_000, UTC):%Y-%m-%dT%H:%M:%S}.{at_ms % 1_000:03d}Z"
 
 
 def measure(notification: Notification) -> int:

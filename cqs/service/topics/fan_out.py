@@ -4,6 +4,7 @@
     queue is gone, or refuses ──► dead-letter queue takes it ────► dead-lettered
                                   there is none, or it refuses ──► kept (`kept`); without room, dropped
     a failure that may pass ─────────────────────────────────────► the publish fails; other queues keep their copies
+    a webhook ───────────────────────────────────────────────────► queued (`cqs.service.webhooks`)
 
 These are ordinary sends, so a queue may be of any kind. They start together in portions, and so share a commit where
 they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
@@ -18,6 +19,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 
 import structlog
+from msgspec.structs import replace
 
 from cqs.auth.topics import may_deliver
 from cqs.errors import AccessDenied, QueueDoesNotExist, ServiceUnavailable, SqsError
@@ -25,11 +27,14 @@ from cqs.identity import Mode
 from cqs.queue import Queue, name_of_arn
 from cqs.service import send
 from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
 from cqs.service.topics import kept
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.registry import CompiledTopic
+from cqs.service.webhooks import backlog
+from cqs.service.webhooks.backlog import Form, Heading
 from cqs.store.group_commit import JOBS_MAX
-from cqs.topic import Copy, Outcome, Subscription
+from cqs.topic import Copy, Outcome, Subscription, Topic
 
 ATTEMPTS_MAX = 10
 """How often a refused message is sent again because its queue has changed meanwhile."""
@@ -66,9 +71,11 @@ class FanOut:
         return list(copies.values())
 
     async def _deliver(self, subscription: Subscription, envelopes: Sequence[Envelope]) -> list[Copy]:
+        if subscription.is_webhook:
+            return await self._enqueue(subscription, envelopes)
         results = await self._send(subscription.endpoint, subscription, envelopes)
         copies = [
-            await self._dead_letter(subscription, envelope, str(result)) if isinstance(result, SqsError) else result
+            await self.dead_letter(subscription, envelope, str(result)) if isinstance(result, SqsError) else result
             for envelope, result in zip(envelopes, results, strict=True)
         ]
         left = [number for number, copy in enumerate(copies) if copy.queue is None]
@@ -79,7 +86,17 @@ class FanOut:
                 copies[number] = copy
         return copies
 
-    async def _dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
+    async def _enqueue(self, webhook: Subscription, envelopes: Sequence[Envelope]) -> list[Copy]:
+        form = Form.RAW if webhook.is_raw else Form.ENVELOPE
+        inputs = [
+            Heading(form, one.message_id).attach(one.choose_version(webhook).build_input(webhook, None))
+            for one in envelopes
+        ]
+        queue, sent = await backlog.add(self.engine, self.compiled.topic, webhook, inputs)
+        return [Copy(webhook, Outcome.QUEUED, queue, one.message_id) for one in sent]
+
+    async def dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
+        """The copy is DROPPED if no dead-letter queue takes it. Raises as `run`."""
         if subscription.id not in self.compiled.logged:
             self.compiled.logged.add(subscription.id)
             _log.warning("notification_refused", topic=envelope.topic.name, queue=subscription.endpoint, reason=reason)
@@ -116,7 +133,9 @@ class FanOut:
             return [AccessDenied("The queue does not allow this topic to send to it.")] * len(envelopes)
         inputs = [one.build_input(subscription, _choose_dedup_id(queue, arn, subscription, one)) for one in envelopes]
         try:
-            results = await send.send_each(engine, queue, inputs, topic.account, self.producer)
+            results = await send.send_each(
+                engine, queue, fit_groups(topic, queue, inputs), topic.account, self.producer
+            )
         except QueueDoesNotExist as error:
             if engine.registry.get(queue.key) == queue:
                 raise ServiceUnavailable from error
@@ -130,12 +149,19 @@ class FanOut:
         ]
 
 
+def fit_groups(topic: Topic, queue: Queue, inputs: list[MessageInput]) -> list[MessageInput]:
+    """A FIFO topic's groups order messages. A plain standard queue would take them for tenants, so it gets none."""
+    if topic.is_fifo and not queue.settings.is_fifo and queue.pool is None:
+        return [replace(one, group=None) for one in inputs]
+    return inputs
+
+
 def _split(parts: Iterable[_Part]) -> Iterator[tuple[list[_Part], int]]:
     """Yields portions with their bytes. Only that of a single subscription may exceed PORTION_BYTES_MAX."""
     portion: list[_Part] = []
     total = 0
     for subscription, envelopes in parts:
-        size = sum(one.measure_copy(subscription) for one in envelopes)
+        size = sum(one.choose_version(subscription).measure_copy(subscription) for one in envelopes)
         if portion and (len(portion) == JOBS_MAX or total + size > PORTION_BYTES_MAX):
             yield portion, total
             portion, total = [], 0

@@ -1,4 +1,4 @@
-"""Keeps the copies that neither a subscribed queue nor its dead-letter queue took.
+"""Keeps the copies that neither a subscriber nor its dead-letter queue took.
 
 They are messages of an ordinary standard queue, one for each subscription, created at its first refusal. So retention,
 fill, journal and metrics need nothing new, and a node of an older version tends the queue like any other. Its account,
@@ -40,8 +40,10 @@ _log = structlog.get_logger("cqs.topics")
 
 
 def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
-    """The same for a later subscription of that queue. The topic's name is in it for those who read metrics."""
-    pair = ":".join([topic.account, topic.name, *subscription.endpoint.split(":")[-2:]])
+    """The same for a later subscription of that queue or URL. The topic's name is in it for those who read metrics."""
+    endpoint = subscription.endpoint
+    subscriber = endpoint.split(":")[-2:] if subscription.is_queue else [subscription.owner, endpoint]
+    pair = ":".join([topic.account, topic.name, *subscriber])
     return QueueName(KEPT_ACCOUNT, f"{topic.name[:40].replace('.', '-')}-{sha256(pair.encode()).hexdigest()[:32]}")
 
 

@@ -13,14 +13,14 @@ from cqs.errors import BatchRequestTooLong, InvalidParameter, InvalidParameterVa
 from cqs.filters import documents
 from cqs.message import Attribute
 from cqs.service import message_rules
-from cqs.topic import Notification, Topic
+from cqs.topic import SQS, WEBHOOK_PROTOCOLS, Notification, Topic
 
 _SUBJECT = re.compile(rf"[^\x00-\x1f\x7f-\x9f]{{1,{limits.SUBJECT_MAX}}}")
 _NOT_IN_NAME = re.compile(r"[^\w.-]")
 
 
 def check_all(topic: Topic, notifications: Sequence[Notification]) -> list[Notification]:
-    """Returns them as they are delivered: with the text meant for queues, and on a FIFO topic with a deduplication id.
+    """Returns them as they are delivered: with the text for each protocol, and on a FIFO topic with a deduplication id.
     Raises InvalidParameter; InvalidParameterValue for an attribute; BatchRequestTooLong."""
     size = sum(map(measure, notifications))
     if size > topic.message_size_max:
@@ -52,7 +52,7 @@ def _check(topic: Topic, given: Notification) -> Notification:
             "MessageDeduplicationId Reason: The request includes MessageDeduplicationId parameter that is not valid "
             "for this topic type"
         )
-    return given if given.structure is None else replace(given, message=_choose_text(given), structure=None)
+    return given if given.structure is None else _choose_texts(given)
 
 
 def _choose_dedup_id(topic: Topic, given: Notification) -> str:
@@ -66,7 +66,7 @@ def _choose_dedup_id(topic: Topic, given: Notification) -> str:
     return given.dedup_id or sha256(given.message.encode()).hexdigest()
 
 
-def _choose_text(given: Notification) -> str:
+def _choose_texts(given: Notification) -> Notification:
     if given.structure != "json":
         raise InvalidParameter("MessageStructure")
     try:
@@ -75,7 +75,11 @@ def _choose_text(given: Notification) -> str:
         raise InvalidParameter("Message Structure - JSON message body failed to parse") from error
     if not isinstance(texts, dict) or not isinstance(texts.get("default"), str):
         raise InvalidParameter("Message Structure - No default entry in JSON message body")
-    return str(texts["sqs"] if isinstance(texts.get("sqs"), str) else texts["default"])
+    chosen = {
+        name: texts[name if isinstance(texts.get(name), str) else "default"] for name in (SQS, *WEBHOOK_PROTOCOLS)
+    }
+    others = {name: text for name, text in chosen.items() if text != chosen[SQS]}
+    return replace(given, message=chosen[SQS], texts=others, structure=None)
 
 
 def _check_attribute(attribute: Attribute) -> None:

@@ -1,4 +1,4 @@
-"""Publish: acknowledged when every matching queue has the message durably.
+"""Publish: acknowledged when every matching queue, and the backlog of every matching webhook, has the message durably.
 
 A FIFO topic claims the deduplication id as a FIFO queue does, but confirms it only after the fan-out. So a repeat of a
 publish that broke off is no duplicate, and FIFO queues that have the message already ignore it:
@@ -17,6 +17,8 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cqs import ids, limits
 from cqs.errors import CqsError, InvalidParameter, after_a_write
 from cqs.identity import Mode
@@ -26,7 +28,7 @@ from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.registry import CompiledTopic
 from cqs.store.interface import Claim, Wanted
-from cqs.topic import Notification, Published, Subscription, Topic
+from cqs.topic import Notification, Published, Subscription
 
 
 class Origin(NamedTuple):
@@ -62,6 +64,8 @@ async def publish(
 
 
 def _measure_copies(notification: Notification, subscriptions: Sequence[Subscription]) -> int:
+    if notification.texts:
+        notification = replace(notification, message=max(notification.message, *notification.texts.values(), key=len))
     wrapped = sum(not one.is_raw for one in subscriptions)
     raw_size = notification_rules.measure(notification) * (len(subscriptions) - wrapped)
     return raw_size + (envelope.measure(notification) * wrapped if wrapped else 0)
@@ -121,9 +125,13 @@ async def _fan_out(
         )
         for one, claim in zip(notifications, claims, strict=True)
     ]
-    wrapped = [one for one, own in zip(envelopes, matches, strict=True) if not all(each.is_raw for each in own)]
+    pairs = zip(envelopes, matches, strict=True)
+    wrapped = dict.fromkeys(one.choose_version(each) for one, own in pairs for each in own if not each.is_raw)
     if wrapped and not topic.is_fifo:
-        await _sign(engine, topic, wrapped, origin.base_url)
+        base_url = engine.tuning.certificate_base_url or origin.base_url
+        signatures = await engine.signing_keys.sign(topic, [one.members for one in wrapped], base_url)
+        for one, signature in zip(wrapped, signatures, strict=True):
+            one.signature = signature
     fan_out = FanOut(engine=engine, compiled=compiled, mode=origin.mode, producer=origin.producer)
     return [
         Published(
@@ -135,10 +143,3 @@ async def _fan_out(
         )
         for one, claim, copies in zip(envelopes, claims, await fan_out.run(envelopes, matches), strict=True)
     ]
-
-
-async def _sign(engine: Engine, topic: Topic, envelopes: Sequence[Envelope], base_url: str) -> None:
-    key, version = await engine.signing_keys.find_or_create(), topic.attributes.get("SignatureVersion", "1")
-    signatures = await key.sign([one.build_text_to_sign() for one in envelopes], version)
-    for one, signature in zip(envelopes, signatures, strict=True):
-        one.signature = {"SignatureVersion": version, "Signature": signature, "SigningCertURL": base_url + key.path}

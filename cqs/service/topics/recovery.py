@@ -1,4 +1,4 @@
-"""Shows a subscription's kept copies, and sends them, or its dead letters, to its queue again.
+"""Shows a subscription's kept copies, and sends them, or its dead letters, to its queue or webhook again.
 
     peek a page ──► send, by the queue's rules and policy ──► delete what it took
 
@@ -15,22 +15,27 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cqs import limits
-from cqs.auth.topics import authorize_copies, find_problem
+from cqs.auth.topics import authorize_copies
 from cqs.cache.interface import State
 from cqs.coherence.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ServiceUnavailable, SqsError
 from cqs.identity import Caller, Mode
 from cqs.message import Message
-from cqs.queue import Queue, name_of_arn
+from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.service import counts, peek, queues, send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.peek import Peeked
 from cqs.service.topics import kept, topics
+from cqs.service.topics.fan_out import fit_groups
+from cqs.service.topics.problems import find_problem
+from cqs.service.webhooks import backlog
+from cqs.service.webhooks.backlog import Form, Heading
 from cqs.topic import Subscription, Topic
 
 _ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([0-9a-f-]{36})"\n}\Z')
 _END_MAX = 512
+_ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "([0-9a-f-]{36})"')
 
 
 class KeptPage(NamedTuple):
@@ -52,8 +57,8 @@ class Redriven(NamedTuple):
 @dataclass(frozen=True)
 class Recovery:
     """One caller's work on one subscription. `authorize` raises unless the caller has a permission on a queue: kept
-    copies are guarded like the messages of the queue that they were meant for. Methods raise AccessDenied, and what
-    store and cache raise."""
+    copies are guarded like the messages of the queue that they were meant for, and a webhook's are for its account.
+    Methods raise AccessDenied, and what store and cache raise."""
 
     engine: Engine
     mode: Mode
@@ -63,9 +68,8 @@ class Recovery:
     subscription: Subscription
 
     async def find_problem(self) -> str:
-        """Why the subscribed queue takes no copy now; "" = it does."""
-        target = await self._find_target("PeekKeptCopies", "GetQueueAttributes")
-        return find_problem(self.mode, self.topic, target, self.engine.clock.now_ms())
+        """Why the subscriber takes no copy now; "" = it does."""
+        return self._find_problem(await self._find_target("PeekKeptCopies", "GetQueueAttributes"))
 
     async def peek(self, after: int | None, count_max: int) -> KeptPage:
         """The oldest first; only the total if `count_max` is 0."""
@@ -75,7 +79,8 @@ class Recovery:
         if source is None or not count_max:
             return KeptPage(total, [], None)
         page = await peek.peek(self.engine, source, State.READY, after=after, count_max=count_max)
-        return KeptPage(total, [kept.split_reason(one.message) for one in page.found], page.after)
+        copies = [kept.split_reason(backlog.split_heading(one.message)[0]) for one in page.found]
+        return KeptPage(total, copies, page.after)
 
     async def purge(self) -> None:
         """Deletes all kept copies. Also raises as `queues.purge`."""
@@ -85,11 +90,13 @@ class Recovery:
 
     async def redrive(self, after: int | None, *, is_dead_letters: bool = False) -> Redriven:
         """Sends one page, the oldest first. Also raises InvalidParameterValue if the queue takes no copy at all, or the
-        subscription's dead letters can't be told from others."""
+        subscription's dead letters can't be told from others. A webhook's copies only join its backlog."""
         engine, target = self.engine, await self._find_target("RedriveSubscription", "SendMessage")
-        problem = find_problem(self.mode, self.topic, target, engine.clock.now_ms())
-        if target is None or problem:
-            raise InvalidParameterValue(f"The queue {self.subscription.endpoint} {problem}.")
+        subscription = self.subscription
+        if subscription.is_pending:
+            raise InvalidParameterValue(f"{subscription.endpoint} is not confirmed.")
+        if subscription.is_queue and (problem := self._find_problem(target)):
+            raise InvalidParameterValue(f"The queue {subscription.endpoint} {problem}.")
         source = await (self._find_dead_letters(target) if is_dead_letters else self._find_kept())
         if source is None:
             return Redriven(0, [], None)
@@ -102,15 +109,8 @@ class Recovery:
         engine.topics.kept_counts.pop(source.storage_id, None)
         return Redriven(len(own) - len(refusals), refusals, page.after)
 
-    async def _resend(self, source: Queue, target: Queue, found: Sequence[Peeked]) -> list[str]:
-        messages, is_fifo = [kept.split_reason(one.message)[0] for one in found], target.settings.is_fifo
-        inputs = [
-            MessageInput(
-                one.body, one.attributes, None, one.trace_header, one.group, one.message_id if is_fifo else None
-            )
-            for one in messages
-        ]
-        results = await send.send_each(self.engine, target, inputs, self.topic.account)
+    async def _resend(self, source: Queue, target: Queue | None, found: Sequence[Peeked]) -> list[str]:
+        results = await self._send(target, [kept.split_reason(one.message)[0] for one in found])
         sent = [one for one, result in zip(found, results, strict=True) if not isinstance(result, SqsError)]
         for shard, indexes in split_by_shard(source, [one.shard for one in sent]):
             await self.engine.coherence.write_path.delete(shard, [sent[index].message.address for index in indexes])
@@ -119,6 +119,25 @@ class Recovery:
                 raise result
         return [str(result) for result in results if isinstance(result, SqsError)]
 
+    async def _send(self, target: Queue | None, messages: Sequence[Message]) -> Sequence[send.Sent | SqsError]:
+        """`target` None = the webhook."""
+        if target is None:
+            return (await backlog.add(self.engine, self.topic, self.subscription, list(map(_to_posted, messages))))[1]
+        is_fifo = target.settings.is_fifo
+        inputs = [
+            MessageInput(
+                one.body, one.attributes, None, one.trace_header, one.group, one.message_id if is_fifo else None
+            )
+            for one in messages
+        ]
+        return await send.send_each(self.engine, target, fit_groups(self.topic, target, inputs), self.topic.account)
+
+    def _find_problem(self, target: Queue | None) -> str:
+        def get_queue(key: QueueName) -> Queue | None:
+            return target if self.subscription.is_queue else self.engine.registry.get(key)
+
+        return find_problem(self.mode, self.topic, self.subscription, get_queue, self.engine.clock.now_ms())
+
     def _is_own(self, letter: Message) -> bool:
         """An envelope names its subscription. Of a raw copy it is only known that a topic of this account sent it."""
         if letter.source_arn or letter.sender_id != self.topic.account:
@@ -126,14 +145,14 @@ class Recovery:
         named = _ENVELOPE_END.search(letter.body[-_END_MAX:])
         return named[1] == self.subscription.id if named else self.subscription.is_raw
 
-    async def _find_dead_letters(self, target: Queue) -> Queue:
+    async def _find_dead_letters(self, target: Queue | None) -> Queue:
         source = await self._read_queue(self.subscription.dead_letter_arn)
-        if source is None or source.uid == target.uid:
+        if source is None or (target is not None and source.uid == target.uid):
             raise InvalidParameterValue("The subscription has no dead-letter queue, or that does not exist.")
         for permission in ("ResendMessage", "DeleteMessage"):
             self.authorize(permission, source)
         if self.subscription.is_raw and any(
-            source.key in (name_of_arn(one.endpoint), name_of_arn(one.dead_letter_arn))
+            source.key in map(name_of_arn, one.queue_arns)
             for topic in await topics.list_all(self.engine)
             for one in topic.subscriptions
             if topic.account == self.topic.account and one.is_raw and one.id != self.subscription.id
@@ -146,7 +165,7 @@ class Recovery:
 
     async def _find_target(self, action: str, permission: str) -> Queue | None:
         authorize_copies(self.mode, self.caller, action, self.topic, self.subscription)
-        target = await self._read_queue(self.subscription.endpoint)
+        target = await self._read_queue(self.subscription.endpoint) if self.subscription.is_queue else None
         if target is not None:
             self.authorize(permission, target)
         return target
@@ -157,3 +176,12 @@ class Recovery:
     async def _read_queue(self, arn: str) -> Queue | None:
         key = name_of_arn(arn)
         return None if key is None else await self.engine.coherence.registry_sync.read_current(key)
+
+
+def _to_posted(copy: Message) -> MessageInput:
+    """A dead letter has no heading. An envelope tells the id of its publish; a raw copy goes on under its own."""
+    message, heading = backlog.split_heading(copy)
+    if heading is None:
+        named = _ENVELOPE_END.search(message.body[-_END_MAX:]) and _ENVELOPE_START.match(message.body)
+        heading = Heading(Form.ENVELOPE, named[1]) if named else Heading(Form.RAW, message.message_id)
+    return heading.attach(MessageInput(message.body, message.attributes, trace_header=message.trace_header))

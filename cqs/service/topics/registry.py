@@ -65,6 +65,8 @@ class CompiledTopic:
         """By position: the subscriptions without a filter, with one on attributes, with one on the body."""
         unfiltered, on_attributes, on_body = [], {}, {}
         for number, one in enumerate(self.topic.subscriptions):
+            if one.is_pending:
+                continue
             pattern = parser.parse(one.filter_policy, one.is_body_filtered) if one.filter_policy else None
             if pattern is None:
                 unfiltered.append(number)
@@ -98,6 +100,8 @@ class TopicRegistry:
         """Shared by all publishes; see `fan_out`."""
         self.kept_counts: LRUCache[int, KeptCount] = LRUCache(CACHED_MAX)
         """By the storage id of their queue; see `kept`."""
+        self.has_new_webhook = asyncio.Event()
+        """Set when this node has created the queue of one."""
 
     async def find(self, key: TopicName) -> CompiledTopic | None:
         """The topic with every change that was acknowledged before this call."""

@@ -15,6 +15,7 @@ from cqs.errors import InvalidParameter, TagLimitExceeded
 from cqs.filters import documents
 from cqs.filters import parser as filter_parser
 from cqs.service.queue_rules import FIFO_SUFFIX
+from cqs.service.webhooks import policy as delivery_policy
 from cqs.topic import Subscription, Topic, TopicName
 
 TEXT_MAX = 2_048
@@ -106,7 +107,8 @@ def change_subscription(topic: Topic, subscription: Subscription, changes: Mappi
         return change_subscription(topic, changed, {"FilterPolicy": ""})
     if changed.dead_letter_arn.endswith(FIFO_SUFFIX) and not topic.is_fifo:
         raise InvalidParameter("RedrivePolicy: a FIFO queue can not be the dead-letter queue of a standard topic")
-    if changed.endpoint.endswith(FIFO_SUFFIX) and not (changed.dead_letter_arn or FIFO_SUFFIX).endswith(FIFO_SUFFIX):
+    is_fifo = changed.is_queue and changed.endpoint.endswith(FIFO_SUFFIX)
+    if is_fifo and not (changed.dead_letter_arn or FIFO_SUFFIX).endswith(FIFO_SUFFIX):
         raise InvalidParameter("RedrivePolicy: must use a FIFO queue as DLQ for a FIFO Subscription to a FIFO Topic.")
     return changed
 
@@ -124,6 +126,8 @@ def is_same(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
     """Whether two sets of attributes mean the same, however their JSON is written."""
 
     def read(name: str, text: str) -> object:
+        if name == delivery_policy.ATTRIBUTE:
+            return delivery_policy.normalize(text)
         return documents.decode(text) if name.endswith("Policy") else text
 
     def normalize(attributes: Mapping[str, str]) -> dict[str, object]:
@@ -196,15 +200,13 @@ def _read_object(value: str) -> dict[str, object]:
     return members
 
 
-def _check_object(_: str, value: str) -> str:
-    _read_object(value)
-    return value
+def _check_document(check: Callable[[str], None]) -> _Check:
+    def check_object(_: str, value: str) -> str:
+        _read_object(value)
+        check(value)
+        return value
 
-
-def _check_policy(_: str, value: str) -> str:
-    _read_object(value)
-    policy_parser.check_grammar(value)
-    return value
+    return check_object
 
 
 def _check_redrive(_: str, value: str) -> str:
@@ -224,8 +226,8 @@ def _refuse(_: str, value: str) -> str:
 _FEEDBACK = ("HTTP", "Firehose", "Lambda", "Application", "SQS")
 _TOPIC: Mapping[str, _Check] = {
     "DisplayName": _check_text,
-    "Policy": _check_policy,
-    "DeliveryPolicy": _check_object,
+    "Policy": _check_document(policy_parser.check_grammar),
+    "DeliveryPolicy": _check_document(delivery_policy.check_topic_policy),
     "MaximumMessageSize": _bound(limits.MESSAGE_SIZE_SETTING_MIN, limits.MESSAGE_SIZE_MAX),
     "SignatureVersion": _choose("1", "2"),
     "TracingConfig": _choose("PassThrough", "Active"),
@@ -247,7 +249,7 @@ _SUBSCRIPTION: Mapping[str, _Check] = {
     "FilterPolicy": lambda _, value: value,
     "FilterPolicyScope": _choose("MessageBody", "MessageAttributes"),
     "RedrivePolicy": _check_redrive,
-    "DeliveryPolicy": _check_object,
+    "DeliveryPolicy": _check_document(delivery_policy.check_subscription_policy),
     "ReplayPolicy": _refuse,
 }
 _DEFAULTS = {

@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
 from cqs.store.interface import TopicCatalog
+from cqs.topic import Topic
 
 PATH = "/_aws/sns"
 """Below it the server has the certificate."""
 KEY_BITS = 2_048
+_SIGNED = ("Message", "MessageId", "Subject", "SubscribeURL", "Timestamp", "Token", "TopicArn", "Type")
 _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
 
 
@@ -58,6 +60,15 @@ class SigningKeys:
         if self._key is None and (pem := await self._store.keep_signing_key("")):
             self._key = await asyncio.to_thread(SigningKey, pem)
         return self._key
+
+    async def sign(self, topic: Topic, messages: Sequence[Mapping[str, str]], base_url: str) -> list[dict[str, str]]:
+        """For the members of each message, those that sign it. The certificate's URL begins with `base_url`."""
+        key, version = await self.find_or_create(), topic.attributes.get("SignatureVersion", "1")
+        texts = ["".join(f"{name}\n{one[name]}\n" for name in _SIGNED if name in one) for one in messages]
+        return [
+            {"SignatureVersion": version, "Signature": signature, "SigningCertURL": base_url + key.path}
+            for signature in await key.sign(texts, version)
+        ]
 
     async def find_or_create(self) -> SigningKey:
         async with self._lock:

@@ -1,9 +1,11 @@
-"""Subscribes queues to topics. Functions raise as those of `cqs.service.topics.topics`. Whether the caller may name a
-queue is decided before (`cqs.auth.topics`)."""
+"""Subscribes queues, webhooks and e-mail addresses to topics. Functions raise as those of `cqs.service.topics.topics`.
+Whether the caller may name a queue is decided before (`cqs.auth.topics`)."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from secrets import token_hex
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -13,33 +15,65 @@ from cqs.identity import Caller
 from cqs.queue import name_of_arn
 from cqs.service.engine import Engine
 from cqs.service.topics import rules, topics
-from cqs.topic import Subscription, Topic
+from cqs.service.webhooks import backlog, urls
+from cqs.store.coordination import WEBHOOKS
+from cqs.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, Subscription, Topic
+
+_NOT_SERVED = ("sms", "application", "lambda", "firehose")
+_EMAIL = re.compile(r"[^@\s\x00-\x1f\x7f-\x9f]{1,64}@[\w.-]{1,253}")
 
 
-def draft(engine: Engine, topic: Topic, caller: Caller, endpoint: str, attributes: Mapping[str, str]) -> Subscription:
-    """A checked subscription of the queue with this ARN, not stored yet."""
-    rules.check_endpoint(topic, endpoint)
+def draft(
+    engine: Engine, topic: Topic, caller: Caller, endpoint: str, attributes: Mapping[str, str], protocol: str = SQS
+) -> Subscription:
+    """A checked subscription, not stored yet; pending unless it is a queue's. Also raises AccessDenied for a host that
+    the server may not call."""
     subscription_id = str(UUID(int=engine.rng.getrandbits(128), version=4))
     blank = Subscription(id=subscription_id, owner=caller.account, principal=caller.arn, endpoint=endpoint)
+    if protocol == SQS:
+        rules.check_endpoint(topic, endpoint)
+    else:
+        blank = _draft_pending(engine, topic, replace(blank, protocol=protocol))
     with rules.blame_attributes():
         return rules.change_subscription(topic, blank, attributes)
 
 
+def _draft_pending(engine: Engine, topic: Topic, given: Subscription) -> Subscription:
+    protocol, pending = given.protocol, replace(given, is_pending=True, is_authenticated=False)
+    if protocol in _NOT_SERVED:
+        raise InvalidParameter(f"Protocol Reason: This server delivers to sqs, http and https only, not {protocol}")
+    if protocol not in (*WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS):
+        raise InvalidParameter(f"Amazon SNS does not support this protocol string: {protocol[:100]}")
+    if topic.is_fifo:
+        raise InvalidParameter(f"Invalid protocol type: {protocol}")
+    if protocol in EMAIL_PROTOCOLS:
+        if not _EMAIL.fullmatch(given.endpoint):
+            raise InvalidParameter("Email address")
+        return pending
+    url, password = urls.split_password(protocol, given.endpoint)
+    webhook = replace(pending, endpoint=url, password=password, token=token_hex(32))
+    urls.check_host(engine.tuning.webhook_hosts, webhook)
+    return webhook
+
+
 async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscription:
-    """Returns `new`, a `draft`; or the queue's existing subscription, if that has the attributes of `new`. Also raises
-    SubscriptionLimitExceeded."""
+    """Returns `new`, a `draft`; or its endpoint's existing subscription, if that has the attributes of `new`. A pending
+    webhook then needs `confirmation.request`. Also raises SubscriptionLimitExceeded; UnsupportedOperation while a
+    node is alive that knows only queues."""
+    if not new.is_queue:
+        await engine.cluster.require(WEBHOOKS, "Subscriptions other than those of queues need")
 
     def change(current: Topic) -> Topic:
-        existing = find_by_queue(current, new.endpoint)
+        existing = find_same(current, new)
         if existing is None:
             if len(current.subscriptions) >= rules.get_subscriptions_max(current):
                 raise SubscriptionLimitExceeded(rules.get_subscriptions_max(current))
-            return _with(current, new)
+            return current.with_subscription(new)
         if not rules.is_same({**existing.attributes, **new.attributes}, existing.attributes):
             raise InvalidParameter("Attributes Reason: Subscription already exists with different attributes")
         return current
 
-    return find_by_queue(await topics.edit(engine, topic, change), new.endpoint) or new
+    return find_same(await topics.edit(engine, topic, change), new) or new
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
@@ -49,27 +83,33 @@ async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, cha
         existing = current.find_subscription(subscription_id)
         if existing is None:
             raise NotFound("Subscription")
-        return _with(current, rules.change_subscription(current, existing, changes))
+        return current.with_subscription(rules.change_subscription(current, existing, changes))
 
     await topics.edit(engine, topic, change)
 
 
 async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> None:
-    """Idempotent."""
+    """Idempotent. What still waits for a webhook is discarded."""
 
     def change(current: Topic) -> Topic:
         return replace(current, subscriptions=tuple(one for one in current.subscriptions if one.id != subscription_id))
 
     await topics.edit(engine, topic, change)
+    backlog.discard(engine, topic, filter(None, [topic.find_subscription(subscription_id)]))
+
+
+def find_same(topic: Topic, wanted: Subscription) -> Subscription | None:
+    """The subscription of that endpoint. Each account has its own for a URL or an address."""
+    if wanted.is_queue:
+        return find_by_queue(topic, wanted.endpoint)
+    key = wanted.owner, wanted.protocol, wanted.endpoint, wanted.password
+    return next(
+        (one for one in topic.subscriptions if (one.owner, one.protocol, one.endpoint, one.password) == key), None
+    )
 
 
 def find_by_queue(topic: Topic, queue_arn: str) -> Subscription | None:
     """A queue has one subscription to a topic, whichever region its ARN names."""
     name = name_of_arn(queue_arn)
     ending = f":{name.account}:{name.name}" if name else "\0"
-    return next((one for one in topic.subscriptions if one.endpoint.endswith(ending)), None)
-
-
-def _with(topic: Topic, subscription: Subscription) -> Topic:
-    others = [one for one in topic.subscriptions if one.id != subscription.id]
-    return replace(topic, subscriptions=tuple(sorted([*others, subscription], key=lambda one: one.id)))
+    return next((one for one in topic.subscriptions if one.is_queue and one.endpoint.endswith(ending)), None)

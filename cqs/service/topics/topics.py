@@ -14,6 +14,7 @@ from cqs.errors import InvalidParameter, NotFound
 from cqs.queue import UID_BITS
 from cqs.service.engine import Engine
 from cqs.service.topics import rules
+from cqs.service.webhooks import backlog
 from cqs.topic import Topic, TopicName
 
 
@@ -96,5 +97,6 @@ async def untag(engine: Engine, topic: Topic, keys: Collection[str]) -> None:
 
 
 async def delete(engine: Engine, topic: Topic) -> None:
-    """With its subscriptions; their queues stay. Idempotent."""
+    """With its subscriptions; their queues stay, but what still waits for a webhook is discarded. Idempotent."""
     await engine.topics.edit(topic.key, lambda current: None if current and current.uid == topic.uid else current)
+    backlog.discard(engine, topic, topic.subscriptions)

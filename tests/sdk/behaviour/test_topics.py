@@ -61,7 +61,9 @@ def test_topic_attributes_are_set_and_removed(sns, new_topic):
     for name in changes:
         sns.set_topic_attributes(TopicArn=topic, AttributeName=name)
 
-    assert told == before | changes | {"DisplayName": "<a & \u00fc>", "EffectiveDeliveryPolicy": ANY}
+    policies = {"DeliveryPolicy": ANY, "EffectiveDeliveryPolicy": ANY}
+    assert told == before | changes | {"DisplayName": "<a & \u00fc>"} | policies
+    assert json.loads(told["DeliveryPolicy"]) == {"http": own | {"disableSubscriptionOverrides": False}}
     default, effective = (json.loads(one["EffectiveDeliveryPolicy"])["http"] for one in (before, told))
     assert default["defaultHealthyRetryPolicy"]["numRetries"] == 3
     assert effective == default | own

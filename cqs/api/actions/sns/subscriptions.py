@@ -11,23 +11,37 @@ from cqs.api.context import Context
 from cqs.api.shapes import topics as shapes
 from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
 from cqs.errors import InvalidParameter, NotFound
+from cqs.identity import Mode, Role
 from cqs.service.topics import rules, subscriptions, topics
+from cqs.service.webhooks import confirmation, policy
 from cqs.topic import Subscription, Topic
-
-PROTOCOL = "sqs"
-_NOT_SERVED = ("http", "https", "email", "email-json", "sms", "application", "lambda", "firehose")
 
 
 async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.SubscribeResponse:
     topic = (await find_topic(context, request.topic_arn)).topic
-    if request.protocol in _NOT_SERVED:
-        raise InvalidParameter(f"Protocol Reason: This server delivers to {PROTOCOL} only, not {request.protocol}")
-    if request.protocol != PROTOCOL:
-        raise InvalidParameter(f"Amazon SNS does not support this protocol string: {request.protocol[:100]}")
-    new = subscriptions.draft(context.engine, topic, context.caller, request.endpoint, request.attributes)
+    new = subscriptions.draft(
+        context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
+    )
     _authorize_queues(context, new)
     subscription = await subscriptions.subscribe(context.engine, topic, new)
-    return shapes.SubscribeResponse(subscription_arn=topic.build_arn(subscription))
+    await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
+    is_told = request.return_subscription_arn or not subscription.is_pending
+    return shapes.SubscribeResponse(
+        subscription_arn=topic.build_arn(subscription) if is_told else "pending confirmation"
+    )
+
+
+async def confirm_subscription(
+    context: Context, request: shapes.ConfirmSubscriptionInput
+) -> shapes.ConfirmSubscriptionResponse:
+    """The token is all the permission that it takes, so the caller may be anonymous. Only in open mode is it told that
+    a topic does not exist."""
+    topic = await topics.find(context.engine, rules.parse_arn(request.topic_arn))
+    if topic is None:
+        raise NotFound if context.access.mode is Mode.OPEN else InvalidParameter(confirmation.BAD_TOKEN)
+    is_authenticated = request.authenticate_on_unsubscribe == "true" and bool(context.caller.account)
+    subscription = await confirmation.confirm(context.engine, topic, request.token, is_authenticated=is_authenticated)
+    return shapes.ConfirmSubscriptionResponse(subscription_arn=topic.build_arn(subscription))
 
 
 async def unsubscribe(context: Context, request: shapes.UnsubscribeInput) -> None:
@@ -54,19 +68,22 @@ async def list_subscriptions_by_topic(
 async def get_subscription_attributes(
     context: Context, request: shapes.GetSubscriptionAttributesInput
 ) -> shapes.GetSubscriptionAttributesResponse:
-    topic, subscription = await _find(context, request.subscription_arn)
+    """A webhook's password is only for those who could have set it."""
+    (topic, subscription), caller = await _find(context, request.subscription_arn), context.caller
+    is_owner = caller.account == subscription.owner and caller.role is not Role.READ_ONLY
     attributes = {
         "RawMessageDelivery": "false",
         "FilterPolicyScope": "MessageAttributes",
         **subscription.attributes,
+        **policy.describe_subscription(topic, subscription),
         "SubscriptionArn": topic.build_arn(subscription),
         "TopicArn": topic.arn,
         "Owner": subscription.owner,
         "SubscriptionPrincipal": subscription.principal,
-        "Protocol": PROTOCOL,
-        "Endpoint": subscription.endpoint,
-        "PendingConfirmation": "false",
-        "ConfirmationWasAuthenticated": "true",
+        "Protocol": subscription.protocol,
+        "Endpoint": subscription.reveal_endpoint() if is_owner else subscription.endpoint,
+        "PendingConfirmation": str(subscription.is_pending).lower(),
+        "ConfirmationWasAuthenticated": str(subscription.is_authenticated).lower(),
     }
     if not subscription.filter_policy:
         del attributes["FilterPolicyScope"]
@@ -95,7 +112,7 @@ async def _find(context: Context, arn: str) -> tuple[Topic, Subscription]:
 
 
 def _authorize_queues(context: Context, subscription: Subscription) -> None:
-    for arn in filter(None, (subscription.endpoint, subscription.dead_letter_arn)):
+    for arn in subscription.queue_arns:
         authorize_endpoint(context.access.mode, context.caller, context.action, arn)
 
 
@@ -103,9 +120,9 @@ def _list(found: Iterable[tuple[Topic, Subscription]], token: str) -> shapes.Lis
     page, token = take_page({topic.build_arn(one): (topic, one) for topic, one in found}, token)
     listed = [
         shapes.Subscription(
-            subscription_arn=topic.build_arn(one),
+            subscription_arn="PendingConfirmation" if one.is_pending else topic.build_arn(one),
             owner=one.owner,
-            protocol=PROTOCOL,
+            protocol=one.protocol,
             endpoint=one.endpoint,
             topic_arn=topic.arn,
         )

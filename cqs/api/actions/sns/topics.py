@@ -4,31 +4,14 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-import msgspec
-
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
 from cqs.api.shapes import topics as shapes
 from cqs.auth.topics import authorize_role
 from cqs.errors import InvalidParameter, NotFound, ResourceNotFound
 from cqs.service.topics import permissions, topics
+from cqs.service.webhooks import policy
 from cqs.topic import Topic, TopicName
-
-_RETRIES = {
-    "minDelayTarget": 20,
-    "maxDelayTarget": 20,
-    "numRetries": 3,
-    "numMaxDelayRetries": 0,
-    "numNoDelayRetries": 0,
-    "numMinDelayRetries": 0,
-    "backoffFunction": "linear",
-}
-_HTTP = {
-    "defaultHealthyRetryPolicy": _RETRIES,
-    "disableSubscriptionOverrides": False,
-    "defaultRequestPolicy": {"headerContentType": "text/plain; charset=UTF-8"},
-}
-"""SNS's default delivery policy. It is about HTTP endpoints, and so has no effect here."""
 
 
 async def create_topic(context: Context, request: shapes.CreateTopicInput) -> shapes.CreateTopicResponse:
@@ -55,6 +38,7 @@ async def get_topic_attributes(
     context: Context, request: shapes.GetTopicAttributesInput
 ) -> shapes.GetTopicAttributesResponse:
     topic = (await find_topic(context, request.topic_arn)).topic
+    pending = sum(one.is_pending for one in topic.subscriptions)
     attributes = {
         "DisplayName": "",
         **({"ContentBasedDeduplication": "false"} if topic.is_fifo else {}),
@@ -62,9 +46,9 @@ async def get_topic_attributes(
         "TopicArn": topic.arn,
         "Owner": topic.account,
         "Policy": permissions.read_policy(topic),
-        "EffectiveDeliveryPolicy": _build_effective_policy(topic),
-        "SubscriptionsConfirmed": str(len(topic.subscriptions)),
-        "SubscriptionsPending": "0",
+        **policy.describe_topic(topic),
+        "SubscriptionsConfirmed": str(len(topic.subscriptions) - pending),
+        "SubscriptionsPending": str(pending),
         "SubscriptionsDeleted": "0",
     }
     return shapes.GetTopicAttributesResponse(attributes=attributes)
@@ -106,12 +90,6 @@ async def _find_resource(context: Context, arn: str) -> Topic:
         return (await find_topic(context, arn, "ResourceArn")).topic
     except NotFound as error:
         raise ResourceNotFound("Resource does not exist") from error
-
-
-def _build_effective_policy(topic: Topic) -> str:
-    http = msgspec.json.decode(topic.attributes.get("DeliveryPolicy", "{}")).get("http")
-    given = {name: value for name, value in http.items() if value is not None} if isinstance(http, dict) else {}
-    return msgspec.json.encode({"http": _HTTP | given}).decode()
 
 
 def _parse_tags(tags: list[shapes.Tag]) -> dict[str, str]:

@@ -1,0 +1,29 @@
+"""Why a subscription gets no copies now, for the console, the commands and the doctor. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from cqs.auth import topics as access
+from cqs.identity import Mode
+from cqs.queue import Queue, QueueName, name_of_arn
+from cqs.service.webhooks import backlog
+from cqs.topic import Subscription, Topic
+
+
+def find_problem(
+    mode: Mode, topic: Topic, subscription: Subscription, get_queue: Callable[[QueueName], Queue | None], now_ms: int
+) -> str:
+    """Words that follow its endpoint; "" if it gets them, or is an e-mail address, which is not meant to."""
+    if subscription.is_queue:
+        name = name_of_arn(subscription.endpoint)
+        return access.find_problem(mode, topic, get_queue(name) if name else None, now_ms)
+    if not subscription.is_webhook:
+        return ""
+    if not access.may_call(mode, topic, subscription):
+        return access.REFUSED_ACCOUNT
+    queue = get_queue(backlog.name_queue(topic, subscription))
+    failure = queue.tags.get(backlog.FAILURE_TAG, "") if queue else ""
+    if subscription.is_pending:
+        return f"is not confirmed: {failure}" if failure else "is not confirmed"
+    return f"fails: {failure}" if failure else ""

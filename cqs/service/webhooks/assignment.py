@@ -1,0 +1,76 @@
+"""Gives each webhook's backlog to one node, by rendezvous hashing over the live nodes of all data centres.
+
+So a receiver's rate and its number of calls hold for the whole cluster. Nothing else depends on it: while nodes
+disagree, two of them receive from one queue, or none does until the next heartbeats.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from cqs.cluster.cluster import Cluster
+from cqs.errors import CqsError
+from cqs.queue import Queue
+from cqs.service.webhooks.sender import Outlet, Sender
+from cqs.sharding.rendezvous import Ring
+from cqs.store.coordination import WEBHOOKS
+from cqs.topic import WEBHOOK_ACCOUNT
+from cqs.util.aio import with_timeout
+
+CHECK_S = 1.0
+
+
+async def run(outlet: Outlet) -> None:
+    """Runs for ever, with a sender for each queue that is this node's."""
+    engine, assignment = outlet.engine, _Assignment(outlet.engine.cluster)
+    senders: dict[int, Sender] = {}
+    async with asyncio.TaskGroup() as group:
+        while True:
+            engine.topics.has_new_webhook.clear()
+            own = await assignment.choose(engine.registry.of_account(WEBHOOK_ACCOUNT))
+            for uid in senders.keys() - own.keys():
+                senders.pop(uid).stop()
+            for uid, queue in own.items():
+                if uid not in senders:
+                    senders[uid] = Sender(outlet, queue)
+                    group.create_task(senders[uid].run())
+                senders[uid].report()
+            with suppress(TimeoutError):
+                await with_timeout(CHECK_S, engine.topics.has_new_webhook.wait())
+
+
+class _Assignment:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._nodes: set[str] = set()
+        self._is_own: dict[int, bool] = {}
+        """By uid, for those nodes."""
+
+    async def choose(self, queues: list[Queue]) -> dict[int, Queue]:
+        """This node's queues by uid; none while it can't tell."""
+        cluster = self._cluster
+        if cluster.is_standalone or not queues:
+            return {queue.uid: queue for queue in queues}
+        nodes, me = await self._list_nodes(), f"{cluster.datacenter}/{cluster.name}"
+        if me not in nodes or cluster.membership.is_cut_off:
+            return {}
+        ring, known = Ring(dict.fromkeys(nodes, 1)), self._is_own if nodes == self._nodes else {}
+        self._nodes = nodes
+        self._is_own = {
+            one.uid: known[one.uid] if one.uid in known else ring.owner(one.name.encode()) == me for one in queues
+        }
+        return {queue.uid: queue for queue in queues if self._is_own[queue.uid]}
+
+    async def _list_nodes(self) -> set[str]:
+        cluster = self._cluster
+        try:
+            everywhere = await cluster.read_remote_nodes() | {cluster.datacenter: cluster.membership.nodes}
+        except CqsError:
+            return self._nodes
+        return {
+            f"{datacenter}/{node.name}"
+            for datacenter, nodes in everywhere.items()
+            for node in nodes
+            if node.is_open and not node.is_draining and WEBHOOKS in node.features
+        }

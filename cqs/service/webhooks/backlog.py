@@ -1,0 +1,109 @@
+"""What waits to be posted to a webhook: the messages of an ordinary standard queue, one for each subscription.
+
+Its account, WEBHOOK_ACCOUNT, is no account id, so no caller has it. A message's body is that of the request, and an
+attribute has what the headers need. Its tags name the subscription, and tell all nodes why its calls fail.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from enum import StrEnum
+from functools import partial
+from typing import NamedTuple
+
+import structlog
+from msgspec.structs import replace
+
+from cqs.errors import CacheUnavailable, QueueDoesNotExist, ServiceUnavailable
+from cqs.message import Attribute, Message
+from cqs.queue import Queue, QueueName
+from cqs.service import counts, queues, send
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
+from cqs.topic import WEBHOOK_ACCOUNT, Subscription, Topic, TopicName
+
+RETENTION_MS = 14 * 86_400_000
+FAILURE_TAG = "failure"
+_HEADING = "AWS.cqs.webhook"
+"""No publisher may use a name with this prefix."""
+_log = structlog.get_logger("cqs.webhooks")
+
+
+class Form(StrEnum):
+    ENVELOPE = "envelope"
+    RAW = "raw"
+    CONFIRMATION = "confirmation"
+
+
+class Heading(NamedTuple):
+    """What a request's headers say of its body. `message_id` is the one that the publisher got."""
+
+    form: Form
+    message_id: str
+
+    def attach(self, given: MessageInput) -> MessageInput:
+        attribute = Attribute(_HEADING, "String", f"{self.form} {self.message_id}".encode())
+        return replace(given, attributes=(*given.attributes, attribute))
+
+
+def split_heading(message: Message) -> tuple[Message, Heading | None]:
+    """The message without its heading, and that; None if it has none."""
+    words = next((one.value.decode().split() for one in message.attributes if one.name == _HEADING), None)
+    if words is None:
+        return message, None
+    others = tuple(one for one in message.attributes if one.name != _HEADING)
+    return replace(message, attributes=others), Heading(Form(words[0]), words[1])
+
+
+def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
+    """The topic's name is in it for those who read metrics."""
+    return QueueName(WEBHOOK_ACCOUNT, f"{topic.name[:40]}-{subscription.id}")
+
+
+def read_owner(queue: Queue) -> tuple[TopicName, str]:
+    """The topic of such a queue, and the id of its subscription."""
+    return TopicName(queue.tags["account"], queue.tags["topic"]), queue.tags["subscription"]
+
+
+async def add(
+    engine: Engine, topic: Topic, subscription: Subscription, inputs: Sequence[MessageInput]
+) -> tuple[Queue, list[send.Sent]]:
+    """Stores messages with headings durably, in the queue that it returns. Raises ServiceUnavailable,
+    StoreUnavailable, OutcomeUnknown."""
+    try:
+        queue = await _find_or_create(engine, topic, subscription)
+        sent = await send.store_unchecked(engine, queue, [replace(one, group=None) for one in inputs], topic.account)
+    except QueueDoesNotExist as error:
+        raise ServiceUnavailable from error
+    return queue, sent
+
+
+async def _find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
+    key = name_queue(topic, subscription)
+    if queue := engine.registry.get(key):
+        return queue
+    tags = {"account": topic.account, "topic": topic.name, "subscription": subscription.id}
+    async with engine.topics.locks[key]:
+        queue = await queues.create(engine, key, {"retention_ms": RETENTION_MS}, tags)
+    engine.topics.has_new_webhook.set()
+    return queue
+
+
+def discard(engine: Engine, topic: Topic, ended: Iterable[Subscription]) -> None:
+    """Deletes the queues of subscriptions that have ended, in the background. What that misses is never posted; it
+    expires, and then its sender deletes the queue."""
+    for key in (name_queue(topic, one) for one in ended if one.is_webhook):
+        engine.background.start_in_turn(f"discard {key.name}", partial(_delete, engine, key))
+
+
+async def _delete(engine: Engine, key: QueueName) -> None:
+    queue = await engine.coherence.registry_sync.read_current(key)
+    if queue is None:
+        return
+    with suppress(CacheUnavailable):
+        held = await counts.count(engine, queue)
+        if count := held.ready + held.in_flight:
+            _log.warning("webhook_backlog_discarded", topic=queue.tags["topic"], queue=key.name, count=count)
+    with suppress(QueueDoesNotExist):
+        await queues.delete(engine, queue)

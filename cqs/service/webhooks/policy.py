@@ -1,0 +1,215 @@
+"""SNS's DeliveryPolicy: how often, how fast and as what a webhook's copies are posted. Pure.
+
+A topic has defaults for its subscriptions. Policies are stored as they were given. Version 0.2.0 stored any JSON
+object, so one that can't be read counts as none.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from functools import lru_cache
+from typing import Annotated, TypeVar
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import asdict, replace
+
+from cqs.topic import Subscription, Topic
+
+ATTRIBUTE = "DeliveryPolicy"
+_Count = Annotated[int, Meta(ge=0, le=100)]
+_Seconds = Annotated[int, Meta(ge=1, le=3_600)]
+_BACKOFFS = ("linear", "arithmetic", "geometric", "exponential")
+_CONTENT_TYPE = re.compile(r"[\w.+-]{1,64}/[\w.+-]{1,64}(;[ -~]{0,100})?", re.ASCII)
+T = TypeVar("T", bound=msgspec.Struct)
+
+
+class Retries(msgspec.Struct, frozen=True, rename="camel"):
+    """None = not given."""
+
+    min_delay_target: _Seconds | None = None
+    max_delay_target: _Seconds | None = None
+    num_retries: _Count | None = None
+    num_max_delay_retries: _Count | None = None
+    num_no_delay_retries: _Count | None = None
+    num_min_delay_retries: _Count | None = None
+    backoff_function: str | None = None
+
+
+class Throttle(msgspec.Struct, frozen=True, rename="camel"):
+    max_receives_per_second: Annotated[int, Meta(ge=1, le=1 << 31)] | None = None
+
+
+class Request(msgspec.Struct, frozen=True, rename="camel"):
+    header_content_type: str | None = None
+
+
+class Policy(msgspec.Struct, frozen=True, rename="camel"):
+    """A subscription's. The sickly policy and `guaranteed` have no effect, as on SNS."""
+
+    healthy_retry_policy: Retries | None = None
+    sickly_retry_policy: Retries | None = None
+    throttle_policy: Throttle | None = None
+    request_policy: Request | None = None
+    guaranteed: bool = False
+
+    @property
+    def rate(self) -> int:
+        """Most calls a second; 0 = no limit."""
+        return (self.throttle_policy or Throttle()).max_receives_per_second or 0
+
+    @property
+    def content_type(self) -> str:
+        return (self.request_policy or Request()).header_content_type or "text/plain; charset=UTF-8"
+
+    def find_delay_s(self, retry: int) -> float | None:
+        """The time before this retry, counted from 1; None if the policy has fewer."""
+        delays = _list_delays(self.healthy_retry_policy or Retries())
+        return delays[retry - 1] if retry <= len(delays) else None
+
+
+class _Defaults(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    default_healthy_retry_policy: Retries | None = None
+    default_throttle_policy: Throttle | None = None
+    disable_subscription_overrides: bool | None = None
+    default_request_policy: Request | None = None
+
+    def to_policy(self) -> Policy:
+        return Policy(
+            self.default_healthy_retry_policy, None, self.default_throttle_policy, self.default_request_policy
+        )
+
+
+class _TopicPolicy(msgspec.Struct, frozen=True):
+    http: _Defaults | None = None
+
+
+def check_topic_policy(text: str) -> None:
+    """Raises ValueError with the reason."""
+    _parse_defaults(text)
+
+
+def check_subscription_policy(text: str) -> None:
+    """Raises ValueError with the reason."""
+    _parse_policy(text)
+
+
+def find_effective(topic: Topic, subscription: Subscription | None = None) -> Policy:
+    """Each part is the subscription's, else the topic's, else SNS's default."""
+    own = subscription.attributes.get(ATTRIBUTE, "") if subscription else ""
+    return _combine(topic.attributes.get(ATTRIBUTE, ""), own)
+
+
+def describe_topic(topic: Topic) -> dict[str, str]:
+    """Its attributes DeliveryPolicy, if it has one, and EffectiveDeliveryPolicy, as SNS returns them."""
+    text, effective = topic.attributes.get(ATTRIBUTE, ""), find_effective(topic)
+    given = _read_defaults(text)
+    is_forced = bool(given and given.disable_subscription_overrides)
+    http = _Defaults(effective.healthy_retry_policy, effective.throttle_policy, is_forced, effective.request_policy)
+    attributes = {f"Effective{ATTRIBUTE}": _encode(_TopicPolicy(http))}
+    if given is not None:
+        attributes[ATTRIBUTE] = _encode(_TopicPolicy(replace(given, disable_subscription_overrides=is_forced)))
+    return attributes
+
+
+def describe_subscription(topic: Topic, subscription: Subscription) -> dict[str, str]:
+    """As `describe_topic`. Only a webhook has an effective policy."""
+    given = _read_policy(subscription.attributes.get(ATTRIBUTE, ""))
+    attributes = {} if given is None else {ATTRIBUTE: _encode(given)}
+    if subscription.is_webhook:
+        attributes[f"Effective{ATTRIBUTE}"] = _encode(find_effective(topic, subscription))
+    return attributes
+
+
+def normalize(text: str) -> object:
+    """A value that is equal for policies that SNS returns alike."""
+    defaults = _read_defaults(text)
+    if defaults is not None:
+        return defaults.to_policy(), bool(defaults.disable_subscription_overrides)
+    return _read_policy(text) or text
+
+
+@lru_cache(256)
+def _combine(topic_text: str, own_text: str) -> Policy:
+    defaults = _read_defaults(topic_text) or _Defaults()
+    own = None if defaults.disable_subscription_overrides else _read_policy(own_text)
+    policy = _overlay(defaults.to_policy(), own or Policy())
+    retries = _fill(policy.healthy_retry_policy or Retries())
+    return replace(policy, healthy_retry_policy=retries, request_policy=Request(policy.content_type))
+
+
+def _fill(given: Retries) -> Retries:
+    """SNS's default is three retries, 20 s apart."""
+    low = given.min_delay_target or min(20, given.max_delay_target or 20)
+    return _overlay(Retries(low, max(low, 20), 3, 0, 0, 0, "linear"), given)
+
+
+@lru_cache(256)
+def _list_delays(given: Retries) -> tuple[float, ...]:
+    """Four phases: no delay, the least, a back-off from the least to the most, and the most. Raises ValueError."""
+    retries = _fill(given)
+    low, high, count, at_high, at_once, at_low, function = msgspec.structs.astuple(retries)
+    steps, function = count - at_once - at_low - at_high, function.lower()
+    if low > high:
+        raise ValueError("minDelayTarget must be less than or equal to maxDelayTarget")
+    if steps < 0:
+        raise ValueError(f"numRetries must be greater than or equal to {count - steps}")
+    if function not in _BACKOFFS:
+        raise ValueError(f"backoffFunction must be one of {', '.join(_BACKOFFS)}")
+    backoff = [_interpolate(function, low, high, step, max(1, steps - 1)) for step in range(steps)]
+    return (*[0] * at_once, *[low] * at_low, *backoff, *[high] * at_high)
+
+
+def _interpolate(function: str, low: int, high: int, step: int, last: int) -> float:
+    share = step / last
+    if function == "exponential":
+        return float(low * (high / low) ** share)
+    shares = {"linear": share, "arithmetic": share * (step + 1) / (last + 1), "geometric": share**2}
+    return low + (high - low) * shares[function]
+
+
+def _read_defaults(text: str) -> _Defaults | None:
+    with suppress(ValueError):
+        return _parse_defaults(text)
+    return None
+
+
+def _read_policy(text: str) -> Policy | None:
+    with suppress(ValueError):
+        return _parse_policy(text)
+    return None
+
+
+def _parse_defaults(text: str) -> _Defaults | None:
+    defaults = _decode(text, _TopicPolicy).http
+    if defaults is not None:
+        _check(defaults.to_policy())
+    return defaults
+
+
+def _parse_policy(text: str) -> Policy:
+    policy = _decode(text, Policy)
+    _check(policy)
+    return policy
+
+
+def _check(policy: Policy) -> None:
+    policy.find_delay_s(1)
+    if not _CONTENT_TYPE.fullmatch(policy.content_type):
+        raise ValueError("headerContentType must be a media type such as application/json")
+
+
+def _decode(text: str, kind: type[T]) -> T:
+    try:
+        return msgspec.json.decode(text, type=kind)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(str(error).replace("`$.", "`")) from error
+
+
+def _overlay(base: T, given: T) -> T:
+    return replace(base, **{name: value for name, value in asdict(given).items() if value is not None})
+
+
+def _encode(policy: msgspec.Struct) -> str:
+    return msgspec.json.encode(policy).decode()

@@ -1,0 +1,271 @@
+"""Posts the backlog of one webhook. It is a consumer like any other: a message is deleted only after its receiver, its
+dead-letter queue or the kept copies have it, so a crash repeats a call and loses none. Its receives count its attempts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import structlog
+from msgspec.structs import replace
+
+from cqs import limits
+from cqs.auth.topics import REFUSED_ACCOUNT, may_call
+from cqs.errors import QueueDoesNotExist, ReceiptHandleExpired
+from cqs.identity import Mode
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.service import counts, delete, queues, receive, tags, visibility
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
+from cqs.service.receive import Delivery, ReceiveRequest
+from cqs.service.topics import kept
+from cqs.service.topics.envelope import Envelope
+from cqs.service.topics.fan_out import FanOut
+from cqs.service.topics.registry import CompiledTopic
+from cqs.service.webhooks import backlog, policy, urls
+from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
+from cqs.topic import WEBHOOK_ACCOUNT, Copy, Notification, Outcome, Subscription
+from cqs.util.fair_semaphore import FairSemaphore, Permit
+from cqs.util.tasks import report_failure
+
+CALLS_MAX = 32
+CALL_BYTES_MIN = 256 << 10
+"""A call counts as at least this much, which bounds a node's connections."""
+WORKING_BYTES, FAILING_BYTES = 128 << 20, 64 << 20
+LEASE_MARGIN_MS = 15_000
+AGE_MS_MAX = backlog.RETENTION_MS - 86_400_000
+"""An older copy is given up without a call, so that the head of a backlog is set aside before it expires."""
+WAIT_S, PAUSE_S, REPORT_S, CLEAN_UP_S = 20, 1, 10, 600
+USER_AGENT = "Amazon Simple Notification Service Agent"
+_log = structlog.get_logger("cqs.webhooks")
+
+
+class NoAnswer(Exception):
+    """A call got no status. Its text says why, and has nothing of the URL but its host."""
+
+
+Post = Callable[[str, Mapping[str, str], bytes], Awaitable[int]]
+"""Takes a URL, headers and a body, and returns the response's status. Raises NoAnswer."""
+
+
+@dataclass(eq=False)
+class Outlet:
+    """What the senders of a node share. `post` ends within `timeout_ms`. Receivers whose last call failed have a budget
+    of their own, so they can't use up that of the others, however many of them hang."""
+
+    engine: Engine
+    mode: Mode
+    post: Post
+    timeout_ms: int
+
+    def __post_init__(self) -> None:
+        self.working = FairSemaphore(WORKING_BYTES, burst_s=3_600)
+        self.failing = FairSemaphore(FAILING_BYTES, burst_s=3_600)
+
+
+class _Target(NamedTuple):
+    compiled: CompiledTopic
+    subscription: Subscription
+
+
+class _Failure(NamedTuple):
+    reason: str
+    may_pass: bool
+
+
+class Sender:
+    """Belongs to one event loop."""
+
+    def __init__(self, outlet: Outlet, queue: Queue) -> None:
+        self._outlet, self._engine, self._queue = outlet, outlet.engine, queue
+        self._calls: set[asyncio.Task[None]] = set()
+        self._count_max = 1
+        self._failure = queue.tags.get(FAILURE_TAG, "")
+        self._reported_s = -math.inf
+        self._cleaned_s = self._engine.clock.monotonic_s()
+        self._is_stopped = False
+        self._end_wait: Callable[[], None] | None = None
+
+    async def run(self) -> None:
+        """Returns after `stop`, when the calls under way have ended. Raises nothing but cancellation."""
+        async with asyncio.TaskGroup() as group:
+            while not self._is_stopped:
+                try:
+                    pause_s = await self._start_calls(group)
+                except Exception as error:
+                    report_failure(error, self._queue.name)
+                    pause_s = PAUSE_S
+                await self._engine.clock.sleep(pause_s)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        if self._end_wait is not None:
+            self._end_wait()
+
+    def report(self) -> None:
+        """Logs that calls fail or work again, and tells the other nodes; at most once in REPORT_S. Call it often."""
+        engine, failure = self._engine, self._failure
+        queue, now_s = engine.registry.get_newest(self._queue), engine.clock.monotonic_s()
+        if failure == queue.tags.get(FAILURE_TAG, "") or now_s - self._reported_s < REPORT_S:
+            return
+        self._reported_s, topic = now_s, queue.tags["topic"]
+        if failure:
+            _log.warning("webhook_failing", topic=topic, subscription=queue.tags["subscription"], reason=failure)
+        else:
+            _log.info("webhook_recovered", topic=topic, subscription=queue.tags["subscription"])
+
+        async def store() -> None:
+            with suppress(QueueDoesNotExist):
+                await (
+                    tags.tag(engine, queue, {FAILURE_TAG: failure})
+                    if failure
+                    else tags.untag(engine, queue, [FAILURE_TAG])
+                )
+
+        engine.background.start_in_turn(f"report {queue.name}", store)
+
+    async def _start_calls(self, group: asyncio.TaskGroup) -> float:
+        """Waits for messages and starts their calls. Returns how long to pause before the next ones."""
+        if len(self._calls) >= CALLS_MAX:
+            await asyncio.wait(self._calls, return_when=asyncio.FIRST_COMPLETED)
+        engine, budget = self._engine, self._outlet.failing if self._failure else self._outlet.working
+        queue, began_s = engine.registry.get_newest(self._queue), engine.clock.monotonic_s()
+        permit = Permit(budget, queue.uid)
+        try:
+            deliveries = await self._receive(queue, permit)
+            if not deliveries:
+                await self._clean_up(queue)
+                return max(0, began_s + PAUSE_S - engine.clock.monotonic_s())  # A node that stops lets nobody wait.
+            target = await self._find_or_release(queue, deliveries)
+            if target is None:
+                return WAIT_S
+            for delivery in deliveries:
+                own = Permit(budget, queue.uid)
+                own.resize(max(CALL_BYTES_MIN, 2 * delivery.message.weight))
+                call = group.create_task(self._deliver(queue, target, delivery, own))
+                self._calls.add(call)
+                call.add_done_callback(self._calls.discard)
+        finally:
+            permit.resize(0)
+        rate = policy.find_effective(target.compiled.topic, target.subscription).rate
+        self._count_max = min(max(1, rate // 10), limits.BATCH_ENTRIES_MAX) if rate else limits.BATCH_ENTRIES_MAX
+        return len(deliveries) / rate if rate else 0
+
+    async def _receive(self, queue: Queue, permit: Permit) -> list[Delivery]:
+        def keep_end(end: Callable[[], None] | None) -> None:
+            self._end_wait = end
+
+        request = ReceiveRequest(
+            count_max=min(self._count_max, CALLS_MAX - len(self._calls)),
+            visibility_ms=self._outlet.timeout_ms + LEASE_MARGIN_MS,
+            wait_ms=WAIT_S * 1_000,
+            receiver_id=WEBHOOK_ACCOUNT,
+            account=queue.name,
+            permit=permit,
+        )
+        return await receive.receive(self._engine, queue, request, lambda: not self._is_stopped, keep_end)
+
+    async def _find_or_release(self, queue: Queue, deliveries: Sequence[Delivery]) -> _Target | None:
+        """Reads the subscription after the receive, so that an Unsubscribe that was answered before it counts."""
+        target = None
+        try:
+            target = await self._find_target()
+        finally:
+            if target is None:
+                await receive.release(self._engine, queue, deliveries)
+        return target
+
+    async def _find_target(self) -> _Target | None:
+        key, subscription_id = backlog.read_owner(self._queue)
+        compiled = await self._engine.topics.find(key)
+        subscription = compiled.topic.find_subscription(subscription_id) if compiled else None
+        return _Target(compiled, subscription) if compiled and subscription else None
+
+    async def _clean_up(self, queue: Queue) -> None:
+        """Deletes the queue of an ended subscription only if it is empty: another data centre may have replicated the
+        queue to here before the subscription."""
+        engine = self._engine
+        if engine.clock.monotonic_s() - self._cleaned_s >= CLEAN_UP_S:
+            self._cleaned_s = engine.clock.monotonic_s()
+            if await self._find_target() is None:
+                held = await counts.count(engine, queue)
+                if not held.ready + held.in_flight:
+                    await queues.delete(engine, queue)
+
+    async def _deliver(self, queue: Queue, target: _Target, delivery: Delivery, permit: Permit) -> None:
+        """Never raises: after an error the message returns when its lease ends."""
+        try:
+            await self._attempt(queue, target, delivery)
+        except Exception as error:
+            report_failure(error, queue.name)
+        finally:
+            permit.resize(0)
+
+    async def _attempt(self, queue: Queue, target: _Target, delivery: Delivery) -> None:
+        engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
+        message, heading = backlog.split_heading(delivery.message)
+        assert heading is not None
+        is_copy, delay_s = heading.form is not Form.CONFIRMATION, None
+        failure = await self._call(target, message, heading) if is_copy or subscription.is_pending else None
+        self._failure = failure.reason[: limits.TAG_VALUE_MAX] if failure else ""
+        if failure and failure.may_pass:
+            delay_s = policy.find_effective(topic, subscription).find_delay_s(delivery.received.receive_count)
+        if is_copy:
+            if failure is None:
+                copy = Copy(subscription, Outcome.DELIVERED)
+            elif delay_s is not None:
+                copy = Copy(subscription, Outcome.RETRIED, reason=failure.reason)
+            else:
+                copy = await self._give_up(target, message, heading, failure.reason)
+            engine.listener.posted(topic, heading.message_id, copy)
+        if delay_s is None:
+            await delete.delete(engine, queue, delivery.handle)
+        else:
+            with suppress(ReceiptHandleExpired):
+                await visibility.change(engine, queue, delivery.handle, round(delay_s * 1_000))
+
+    async def _call(self, target: _Target, message: Message, heading: Heading) -> _Failure | None:
+        topic, subscription = target.compiled.topic, target.subscription
+        if not may_call(self._outlet.mode, topic, subscription):
+            return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
+        if self._engine.clock.now_ms() - message.sent_ms > AGE_MS_MAX:
+            return _Failure(f"Its turn did not come within {AGE_MS_MAX // 86_400_000} days.", may_pass=False)
+        url, headers = urls.split_login(subscription)
+        is_confirmation = heading.form is Form.CONFIRMATION
+        headers |= {
+            "x-amz-sns-message-type": "SubscriptionConfirmation" if is_confirmation else "Notification",
+            "x-amz-sns-message-id": heading.message_id,
+            "x-amz-sns-topic-arn": topic.arn,
+            **({} if is_confirmation else {"x-amz-sns-subscription-arn": topic.build_arn(subscription)}),
+            **({"x-amz-sns-rawdelivery": "true"} if heading.form is Form.RAW else {}),
+            **({"X-Amzn-Trace-Id": message.trace_header} if message.trace_header else {}),
+            "Content-Type": policy.find_effective(topic, subscription).content_type,
+            "User-Agent": USER_AGENT,
+        }
+        try:
+            status = await self._outlet.post(url, headers, message.body.encode())
+        except NoAnswer as error:
+            return _Failure(str(error), may_pass=True)
+        if 200 <= status < 300:
+            return None
+        hint = " Redirects are not followed." if 300 <= status < 400 else ""
+        return _Failure(f"The receiver answered with status {status}.{hint}", may_pass=status >= 500 or status == 429)
+
+    async def _give_up(self, target: _Target, message: Message, heading: Heading, reason: str) -> Copy:
+        """The dead letter is the request's body, which a raw subscription passes on unchanged."""
+        engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
+        content = Notification(message=message.body, attributes=message.attributes, trace_header=message.trace_header)
+        letter = Envelope(topic=topic, notification=content, message_id=heading.message_id)
+        raw = replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"})
+        fan_out = FanOut(engine=engine, compiled=target.compiled, mode=self._outlet.mode, producer="")
+        copy = await fan_out.dead_letter(raw, letter, reason)
+        if copy.queue is None:
+            given = heading.attach(MessageInput(message.body, message.attributes, trace_header=message.trace_header))
+            (copy,) = await kept.keep(engine, topic, subscription, [(given, reason)])
+        return copy
