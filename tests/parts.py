@@ -6,7 +6,7 @@ import re
 
 PARTS = {
     "drills-nodes": r"drills/test_drills\.py.*2 nodes",
-    "drills-datacenters": r"drills/test_(datacenters|partition|topics)\.py",
+    "drills-datacenters": r"drills/test_(datacenters|partition|topics|webhooks)\.py",
     "drills-rings": r"drills/test_(rings|overload|maintenance)\.py",
     "drills": r"drills/|soak/|crash/",
     "simulation": r"simulation/",

@@ -137,6 +137,8 @@ def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
         f"subscription: {counted(publishes.delivered, 'copy', 'copies')} delivered, {publishes.dead_lettered} "
         f"dead-lettered, {publishes.dropped} dropped"
     ) + (f", {publishes.kept} kept" if publishes.kept else "")
+    if publishes.webhooks:
+        counts += f"; {publishes.queued} queued for webhooks, {counted(publishes.retried, 'failed call')} repeated"
     drops = (
         f"{counted(row['copies'], 'copy', 'copies')} dropped for {row['endpoint']} "
         f"(first: publish {row['publish_id']} to {row['topic']}): {row['reason']}"

@@ -107,7 +107,24 @@ _TOPICS = {
     "kept": "kept",
     "dropped": "dropped",
 }
-_DROPS = {"topic": "topic", "endpoint": "queue", "copies": "copies", "reason": "reason", "publish_id": "first publish"}
+_WEBHOOKS = {
+    "topic": "topic",
+    "endpoint": "URL",
+    "queued": "copies",
+    "delivered": "delivered",
+    "retried": "retries",
+    "dead_lettered": "dead-lettered",
+    "kept": "kept",
+    "dropped": "dropped",
+    "reason": "last failure",
+}
+_DROPS = {
+    "topic": "topic",
+    "endpoint": "subscriber",
+    "copies": "copies",
+    "reason": "reason",
+    "publish_id": "first publish",
+}
 _NOT_SENT = {"detail": "publish", "queue": "queue", "address": "message"}
 
 
@@ -117,6 +134,7 @@ def render_topics(found: Audit) -> str:
         return ""
     parts = (
         ("Publishes and their copies", _TOPICS, found.publishes.topics, "topics"),
+        ("Webhooks", _WEBHOOKS, found.publishes.webhooks, "webhooks"),
         ("Copies that were acknowledged and not sent", _NOT_SENT, found.publishes.not_sent, "findings"),
         ("Dropped copies", _DROPS, found.publishes.drops, "dropped_copies"),
     )

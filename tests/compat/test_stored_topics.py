@@ -10,6 +10,7 @@ from tests.compat.kept_sample import check_kept, write_kept
 from tests.compat.server import Rejected, Server, copy_sample, create_keyspace, export, wait_until
 from tests.compat.topic_sample import (
     TOPICS,
+    check_new_topic,
     check_topics,
     create_topic,
     publish,
@@ -17,7 +18,9 @@ from tests.compat.topic_sample import (
     subscribe,
     write_topics,
 )
+from tests.compat.webhook_sample import HOST, PORT, RETRY_S, check_webhooks
 from tests.needs import needs
+from tests.receiver import Receiver
 from tests.redis_server import RedisProcess
 
 BEFORE_TOPICS = "cc1f58de"
@@ -94,3 +97,35 @@ def test_copies_are_kept_without_redis_and_beside_a_node_that_knows_nothing_of_t
             (copy,) = wait_until(lambda: new.call("PeekKeptCopies", SubscriptionArn=arn)["Copies"])
             assert json.loads(copy["Body"])["Message"] == large
             check_kept(new, old, expected)
+
+
+@pytest.mark.slow
+def test_stored_webhooks_get_the_copies_that_waited(tmp_path):
+    expected = copy_sample(TOPICS / "webhooks-1", tmp_path)
+    now_ms = expected["stopped_ms"] + (RETRY_S + 1) * 1_000
+
+    with Receiver(host=HOST, port=PORT) as receiver, Server(tmp_path, {}, now_ms=now_ms) as server:
+        check_webhooks(server, receiver, expected)
+
+
+@pytest.mark.extended
+@needs("java", "mvn", "redis-server")
+def test_a_node_that_knows_no_webhooks_prevents_them_and_never_drops_their_copies(tmp_path, cassandra_ring):
+    source = export("b89615e", tmp_path)
+    with RedisProcess() as redis, Receiver() as receiver:
+        settings = create_keyspace(cassandra_ring, source, tmp_path) | {"redis": redis.url}
+        old, new = Server(tmp_path / "old", settings, source), Server(tmp_path / "new", settings)
+        new.run("schema", "apply")
+        with new:
+            with old:
+                wanted = {"TopicArn": create_topic(old, "hooks"), "Protocol": "http", "Endpoint": f"{receiver.url}/"}
+                with pytest.raises(Rejected, match="newer version of CQS"):
+                    new.call_sns("Subscribe", **wanted)
+            wait_until(lambda: new.call_sns("Subscribe", **wanted))
+            wait_until(lambda: receiver.confirmed)
+            with old:
+                with pytest.raises(Rejected):
+                    publish(old, wanted["TopicArn"], "refused")
+                check_new_topic(old, new, "plain")
+                publish(new, wanted["TopicArn"], "posted")
+                assert [one.text for one in receiver.wait_for("/")] == ["posted"]

@@ -23,7 +23,7 @@ CHECK_S = 1.0
 
 async def run(outlet: Outlet) -> None:
     """Runs for ever, with a sender for each queue that is this node's."""
-    engine, assignment = outlet.engine, _Assignment(outlet.engine.cluster)
+    engine, assignment = outlet.engine, Assignment(outlet.engine.cluster)
     senders: dict[int, Sender] = {}
     async with asyncio.TaskGroup() as group:
         while True:
@@ -40,7 +40,7 @@ async def run(outlet: Outlet) -> None:
                 await with_timeout(CHECK_S, engine.topics.has_new_webhook.wait())
 
 
-class _Assignment:
+class Assignment:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._nodes: set[str] = set()

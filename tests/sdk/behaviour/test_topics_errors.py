@@ -74,7 +74,7 @@ def list_bad_subscriptions(topic, endpoint, subscription, fifo_subscription):
     different = "Attributes Reason: Subscription already exists with different attributes"
     for given, text in [
         ({"Protocol": "pigeon"}, "Amazon SNS does not support this protocol string: pigeon"),
-        ({"Protocol": "email"}, "Protocol Reason: This server delivers to sqs only"),
+        ({"Protocol": "lambda"}, "Protocol Reason: This server delivers to sqs, http and https only"),
         ({"Endpoint": f"/{ACCOUNT}/any"}, "SQS endpoint ARN"),
         ({"Endpoint": QUEUE + ".fifo"}, "Invalid parameter: Endpoint Reason: FIFO SQS Queues can not be subscribed"),
         ({"Endpoint": endpoint, "Attributes": {"RawMessageDelivery": "true"}}, different),

@@ -20,11 +20,13 @@ from spark_jobs.checks.verdict import State, decide_verdict
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 from spark_jobs.report import write_report
+from tests.engine import until
 from tests.spark import streams
 from tests.spark.golden import store_rows
 from tests.unit.journal.publishing import Publishing, arn_of
 from tests.unit.service.dead_letters import bury
-from tests.unit.service.topics.publishing import recover
+from tests.unit.service.topics.publishing import create_topic, recover
+from tests.unit.service.webhooks.posting import Calls, add_webhook, find_backlog, settle
 
 POOL = {"cqs:pool": "true"}
 KEYED = {"attributes": (Attribute("cqs.key", "String", b"k"),)}
@@ -184,3 +186,41 @@ def test_a_kept_copy_is_lost_only_if_the_store_lacks_it(spark, tmp_path, count, 
     found = audit(spark, [str(run.folder)], str(tmp_path / "audit"), Rules(has_all_nodes=True, is_drained=True), stored)
 
     assert (found.verdict.state, found.verdict.lost, found.publishes.kept) == (state, 1 - count, 2)
+
+
+async def post(run):
+    """One receiver takes a copy at its second call, and one takes none."""
+    await run.start()
+    await run.create("dead")
+    bench, answers = run.bench, iter([503, 200])
+    topic, calls = await create_topic(bench), Calls(bench, lambda url: next(answers) if "good" in url else 404)
+    retries = {"numRetries": 1, "numNoDelayRetries": 1}
+    webhooks = [
+        await add_webhook(bench, topic, name, dead_letters="dead", healthyRetryPolicy=retries)
+        for name in ("good", "bad")
+    ]
+    await run.publish("news")
+    run.queues |= {one.endpoint: find_backlog(bench, topic, one) for one in webhooks}
+    async with calls.sending(*[run.queues[one.endpoint] for one in webhooks]):
+        await until(lambda: len(calls) == 3)
+        await settle()
+    await run.drain()
+
+
+@pytest.mark.extended
+def test_deliveries_and_failures_of_webhooks_are_proven_and_listed(spark, tmp_path):
+    run, output = Publishing(tmp_path / "journal"), str(tmp_path / "audit")
+    asyncio.run(post(run))
+    run.journal.finish()
+
+    found = audit(spark, [str(run.folder)], output, Rules(has_all_nodes=True, is_drained=True), store_rows(spark, []))
+    page = Path(write_report(found, output, title="topics", command="")).read_text()
+
+    assert (found.verdict.state, found.verdict.lost, found.publishes.acknowledged) == (State.PROVEN, 0, 1)
+    names = "endpoint", "queued", "retried", "delivered", "dead_lettered", "reason"
+    assert [[row[name] for name in names] for row in found.publishes.webhooks] == [
+        ["http://bad.test/", 1, 0, 0, 1, "The receiver answered with status 404."],
+        ["http://good.test/", 1, 1, 1, 0, "The receiver answered with status 503."],
+    ]
+    assert found.verdict.reasons[-1].endswith("2 queued for webhooks, 1 failed call repeated")
+    assert "http://bad.test/" in page.partition("<h3>Webhooks</h3>")[2]

@@ -6,9 +6,11 @@ import json
 
 from cqs.identity import Caller, Mode
 from cqs.service import delete
+from cqs.service.engine import Tuning
 from cqs.service.topics import subscriptions, topics
 from cqs.service.topics.publish import Origin, publish
 from cqs.topic import Notification, TopicName
+from cqs.util.allowed_hosts import AllowedHosts
 from tests.engine import ACCOUNT, make_bench
 from tests.unit.journal.bench import JournalBench
 
@@ -21,7 +23,9 @@ class Publishing(JournalBench):
     """Topics and queues are named by their names; `queues` has those that were created."""
 
     async def start(self):
-        self.bench = await make_bench(clock=self.clock, listener=self.journal)
+        self.bench = await make_bench(
+            clock=self.clock, listener=self.journal, tuning=Tuning(webhook_hosts=AllowedHosts(["*.test"]))
+        )
         self.engine, self.queues = self.bench.engine, {}
         return self
 

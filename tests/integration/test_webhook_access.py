@@ -1,0 +1,72 @@
+"""Webhooks of real servers that check signatures, and the settings of webhooks."""
+
+from __future__ import annotations
+
+import json
+from urllib.parse import urlsplit
+
+import boto3
+import pytest
+from botocore.exceptions import ClientError
+
+from tests.integration.process import refused, serving, until
+from tests.integration.signed import KEYS, said, signed_server
+from tests.receiver import Receiver
+
+pytestmark = pytest.mark.slow
+
+
+def connect(server, user="alice"):
+    keys = dict(zip(("aws_access_key_id", "aws_secret_access_key"), KEYS[user], strict=True))
+    return boto3.client("sns", endpoint_url=server.endpoint, region_name="us-east-1", **keys)
+
+
+@pytest.mark.parametrize("auth", ["signed", "enforced"])
+def test_the_token_confirms_without_a_signature_and_allows_nothing_else(tmp_path, auth):
+    flags = "--webhook-hosts", "127.0.0.1", "--signing-cert-base-url", "https://sns.us-east-1.amazonaws.com"
+    with signed_server(tmp_path, auth, *flags) as server, Receiver(is_confirming=False) as receiver:
+        sns = connect(server)
+        topic = sns.create_topic(Name="news")["TopicArn"]
+        wanted = {"TopicArn": topic, "Protocol": "http", "Endpoint": receiver.url.replace("//", "//tea:sesame@") + "/"}
+        own = {"SubscriptionArn": sns.subscribe(**wanted, ReturnSubscriptionArn=True)["SubscriptionArn"]}
+        until(lambda: receiver.confirmations)
+        link = "/?" + urlsplit(json.loads(receiver.confirmations[0].body)["SubscribeURL"]).query
+
+        wrong, absent = server.get(link + "0"), server.get(link.replace(":news", ":absent"))
+        assert wrong[0] == absent[0] == 400 and all("parameter: Token" in text for _, text in (wrong, absent))
+        for other in (link + "&Action=DeleteTopic", link.replace("ConfirmSubscription", "DeleteTopic")):
+            assert server.get(other)[0] in (400, 403)
+        assert server.get(link + "&AuthenticateOnUnsubscribe=true")[0] == 200
+        sns.publish(TopicArn=topic, Message="tea")
+
+        members = json.loads(receiver.wait_for("/")[0].body)
+        assert members["SigningCertURL"].startswith("https://sns.us-east-1.amazonaws.com/") and members[
+            "SigningCertURL"
+        ].endswith(".pem")
+        assert server.get(urlsplit(members["SigningCertURL"]).path)[0] == 200
+        assert server.get("/?" + urlsplit(members["UnsubscribeURL"]).query)[0] == 403
+        told = connect(server, "probe").get_subscription_attributes(**own)["Attributes"]
+        assert (told["Endpoint"], told["ConfirmationWasAuthenticated"]) == (
+            wanted["Endpoint"].replace("sesame", "****"),
+            "false",
+        )
+        for user in ("probe", "bob"):
+            assert said(connect(server, user).subscribe, **wanted) == (403, "AuthorizationError")
+        assert said(connect(server, "bob").get_subscription_attributes, **own) == (403, "AuthorizationError")
+        code, log = server.stop()
+    assert (code, "Traceback" in log, "sesame" in log) == (0, False, False)
+
+
+@pytest.mark.parametrize("flags", [None, ("--webhook-hosts", "hooks.test")])
+def test_loopback_is_called_by_default_only_in_open_mode(tmp_path, flags):
+    started = signed_server(tmp_path, "signed") if flags is None else serving("--in-memory", *flags)
+    with started as server, Receiver() as receiver:
+        sns = connect(server)
+        with pytest.raises(ClientError, match=r"AuthorizationError.*may not call 127\.0\.0\.1.*webhook_hosts"):
+            sns.subscribe(TopicArn=sns.create_topic(Name="news")["TopicArn"], Protocol="http", Endpoint=receiver.url)
+
+
+def test_a_bad_list_of_hosts_is_named_at_the_start():
+    code, errors = refused("--in-memory", "--port", "0", "--webhook-hosts", "http://hooks.test")
+
+    assert code == 2 and "webhook_hosts" in errors.replace("-", "_") and "hooks.example.org" in errors

@@ -1,0 +1,197 @@
+"""What becomes of a webhook's copies, under a manual clock."""
+
+from itertools import pairwise
+
+import pytest
+
+from cqs.errors import StoreUnavailable, UnsupportedOperation
+from cqs.identity import Mode
+from cqs.service import revisibility
+from cqs.service.topics import subscriptions, topics
+from cqs.service.webhooks import sender
+from cqs.service.webhooks.assignment import Assignment
+from cqs.sharding.shard import shard_of
+from cqs.store.coordination import MemoryCoordination, Node
+from cqs.topic import Outcome
+from tests.cluster import Town
+from tests.engine import make_bench, until
+from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
+from tests.unit.service.webhooks.posting import TUNING, Calls, add_webhook, find_backlog, settle
+
+
+@pytest.fixture
+async def bench():
+    return await make_bench(tuning=TUNING)
+
+
+async def prepare(bench, *messages, **options):
+    topic = await create_topic(bench)
+    webhook = await add_webhook(bench, topic, **options)
+    await publish(bench, topic, *messages)
+    return topic, webhook, find_backlog(bench, topic, webhook)
+
+
+async def pass_seconds(bench, queue, count):
+    for _ in range(count):
+        await settle()
+        bench.clock.advance_ms(1_000)
+        await revisibility.reveal(bench.engine, shard_of(queue))
+    await settle()
+
+
+def list_outcomes(bench):
+    return [copy.outcome for _, copy in bench.listener.posts]
+
+
+async def test_retries_follow_the_policy_and_end_in_the_dead_letter_queue(bench):
+    dead, calls = await bench.create("dead"), Calls(bench, 500)
+    retries = {"minDelayTarget": 2, "maxDelayTarget": 8, "numRetries": 5, "backoffFunction": "exponential"}
+    retries |= {"numNoDelayRetries": 1, "numMaxDelayRetries": 1}
+    _, _, queue = await prepare(bench, "tea", dead_letters="dead", healthyRetryPolicy=retries)
+
+    async with calls.sending(queue):
+        await pass_seconds(bench, queue, 40)
+
+    assert [after - before for (*_, before), (*_, after) in pairwise(calls)] == [0, 2_000, 4_000, 8_000, 8_000]
+    assert list_outcomes(bench) == [Outcome.RETRIED] * 5 + [Outcome.DEAD_LETTERED]
+    assert (await take_bodies(bench, dead), await bench.stored(queue)) == (["tea"], [])
+
+
+async def test_the_rate_is_kept(bench):
+    calls = Calls(bench)
+    _, _, queue = await prepare(bench, *"abcdefghij", throttlePolicy={"maxReceivesPerSecond": 4})
+
+    async with calls.sending(queue):
+        await until(lambda: len(calls) == 10)
+
+    assert calls[-1][2] - calls[0][2] >= 2_000
+
+
+async def test_a_copy_outlives_a_node_that_dies_in_its_last_call(bench):
+    calls = Calls(bench, None)
+    topic, webhook, queue = await prepare(bench, "tea", healthyRetryPolicy={"numRetries": 0})
+    async with calls.sending(queue):
+        await until(lambda: calls)
+
+    bench = await bench.restart()
+    calls, queue = Calls(bench), find_backlog(bench, topic, webhook)
+    async with calls.sending(queue):
+        await pass_seconds(bench, queue, 31)
+
+    assert ([body for _, body, _ in calls], await bench.stored(queue)) == (["tea"], [])
+
+
+async def test_a_copy_stays_until_its_dead_letter_is_stored(bench):
+    dead, calls = await bench.create("dead"), Calls(bench, 404)
+    _, _, queue = await prepare(bench, "tea", dead_letters="dead")
+    bench.store.fail("append", StoreUnavailable("disk full"))
+
+    async with calls.sending(queue):
+        await settle()
+        assert (len(calls), len(await bench.stored(queue))) == (1, 1)
+        await pass_seconds(bench, queue, 31)
+
+    assert (await take_bodies(bench, dead), await bench.stored(queue)) == (["tea"], [])
+
+
+async def test_a_copy_is_set_aside_before_it_expires(bench):
+    calls = Calls(bench)
+    topic, webhook, queue = await prepare(bench, "tea")
+    bench.clock.advance_ms(sender.AGE_MS_MAX + 1)
+
+    async with calls.sending(queue):
+        await until(lambda: bench.listener.posts)
+
+    ((copy, reason),) = (await recover(bench, topic, webhook).peek(None, 10)).copies
+    assert (calls, copy.body, reason) == ([], "tea", "Its turn did not come within 13 days.")
+
+
+async def test_signed_mode_calls_no_webhook_of_another_account(bench):
+    calls = Calls(bench)
+    calls.outlet.mode = Mode.SIGNED
+    _, _, queue = await prepare(bench, "tea", owner="111122223333")
+
+    async with calls.sending(queue):
+        await until(lambda: bench.listener.posts)
+
+    assert (calls, list_outcomes(bench)) == ([], [Outcome.KEPT])
+
+
+async def test_receivers_that_are_known_to_hang_leave_the_others_their_memory(bench):
+    topic, hung = await create_topic(bench), set()
+
+    def answer(url):
+        is_first = url not in hung
+        hung.add(url)
+        return 200 if "works" in url else 500 if is_first else None
+
+    calls, large = Calls(bench, answer), "x" * 200_000
+    dead = [await add_webhook(bench, topic, f"dead{number}") for number in range(20)]
+    await publish(bench, topic, "first")
+    async with calls.sending(*[find_backlog(bench, topic, one) for one in dead]):
+        await until(lambda: len(bench.listener.posts) == 20)
+        for _ in range(40):
+            await publish(bench, topic, large)
+        await until(lambda: calls.outlet.failing.waiting_count)
+        working = await add_webhook(bench, topic, "works")
+        for _ in range(40):
+            await publish(bench, topic, large)
+        async with calls.sending(find_backlog(bench, topic, working)):
+            await until(lambda: list_outcomes(bench).count(Outcome.DELIVERED) == 40)
+        assert calls.outlet.failing.free >= 0 and calls.outlet.working.free > sender.WORKING_BYTES // 2
+
+
+@pytest.mark.parametrize("is_topic_deleted", [False, True])
+async def test_a_backlog_ends_with_its_subscription(bench, is_topic_deleted):
+    topic, webhook, _ = await prepare(bench, "tea")
+    topic = await topics.find(bench.engine, topic.key)
+
+    await (
+        topics.delete(bench.engine, topic)
+        if is_topic_deleted
+        else subscriptions.unsubscribe(bench.engine, topic, webhook.id)
+    )
+    await until(lambda: not bench.engine.background.is_busy)
+
+    assert find_backlog(bench, topic, webhook) is None
+
+
+async def test_a_backlog_whose_subscription_is_not_found_is_neither_posted_nor_deleted(bench):
+    calls = Calls(bench)
+    topic, _, queue = await prepare(bench, "tea")
+    await bench.engine.topics.edit(topic.key, lambda _: None)
+
+    async with calls.sending(queue):
+        began_s = bench.clock.monotonic_s()
+        await until(lambda: bench.clock.monotonic_s() > began_s + 2 * sender.CLEAN_UP_S)
+
+    assert (calls, len(await bench.stored(queue))) == ([], 1)
+
+
+async def test_each_backlog_has_one_node_in_all_data_centres_and_another_when_that_dies(bench):
+    town = Town()
+    nodes = {name: await town.node(name, name[:3]) for name in ("dc1-a", "dc1-b", "dc2-a")}
+    assignments = {name: Assignment(node.engine.cluster) for name, node in nodes.items()}
+    queues = [await bench.create(f"backlog{number}") for number in range(30)]
+
+    async def check():
+        await town.beat()
+        await town.beat()
+        shares = [await one.choose(queues) for one in assignments.values()]
+        assert all(shares) and sorted(uid for share in shares for uid in share) == sorted(one.uid for one in queues)
+
+    await check()
+    await town.kill("dc1-b")
+    del assignments["dc1-b"]
+    await check()
+
+
+async def test_no_webhook_is_made_while_an_older_node_is_alive():
+    town = Town()
+    node = await town.node("a")
+    object.__setattr__(node.engine, "tuning", TUNING)
+    now_ms = town.clock.now_ms()
+    await MemoryCoordination(town.shared, "dc1").beat(Node(name="old", started_ms=now_ms, beat_ms=now_ms), 5_000)
+
+    with pytest.raises(UnsupportedOperation, match="newer version of CQS on these nodes: old"):
+        await add_webhook(node, await create_topic(node))
