@@ -242,7 +242,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.topic }} cannot deliver to a subscription"
-          description: "A subscribed queue is gone or refuses them, and no dead-letter queue took them."
+          description: "A subscribed queue is gone or refuses them, or a webhook fails, and no dead-letter queue took them."
           runbook: deploy/prometheus/README.md#cqstopicdropscopies
       - alert: CqsJournalIncomplete
         expr: >-

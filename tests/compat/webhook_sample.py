@@ -43,8 +43,8 @@ def check_webhooks(server: Server, receiver: Receiver, expected: dict) -> None:
         ("grün", expected["message_id"])
     }
     assert (raw.body, raw.headers["Authorization"]) == ("grün", f"Basic {b64encode(b'tea:sesame').decode()}")
-    counts = server.call_sns("GetTopicAttributes", TopicArn=expected["topic"])
-    assert (counts["SubscriptionsConfirmed"], counts["SubscriptionsPending"]) == ("2", "2")
+    listed = server.request("GET", f"/?Action=ListSubscriptionsByTopic&TopicArn={expected['topic']}").text
+    assert (listed.count("<member>"), listed.count("PendingConfirmation"), "alerts@" in listed) == (4, 2, True)
 
     server.call_sns("ConfirmSubscription", TopicArn=expected["topic"], Token=expected["token"])
     publish(server, expected["topic"], "later")
