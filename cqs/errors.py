@@ -193,11 +193,12 @@ class BatchEntryIdsNotDistinct(SqsError):
 
 
 class InvalidBatchEntryId(SqsError):
-    def __init__(self) -> None:
+    def __init__(self, entry_id: str = "") -> None:
         super().__init__(
             "A batch entry id can only contain alphanumeric characters, hyphens and underscores. "
             "It can be at most 80 letters long."
         )
+        self.entry_id = entry_id
 
 
 class BatchRequestTooLong(SqsError):
@@ -214,11 +215,19 @@ class ResourceNotFound(SqsError):
 
 
 class InvalidParameter(SqsError):
-    """SNS's error for nearly all bad input."""
+    """SNS's error for nearly all bad input. `rule` explains a `reason` that names only the parameter: it is in the text
+    for people, and not in the one that clients of SNS get and compare."""
 
-    def __init__(self, reason: str) -> None:
-        super().__init__(f"Invalid parameter: {reason}")
+    def __init__(self, reason: str, rule: str = "") -> None:
+        super().__init__(f"Invalid parameter: {reason}: {rule}" if rule else f"Invalid parameter: {reason}")
         self.reason = reason
+        self.rule = rule
+
+
+class InvalidTopicName(InvalidParameter):
+    def __init__(self) -> None:
+        rule = "a name has 1 to 256 letters, digits, - and _, and ends in .fifo if, and only if, the topic is FIFO"
+        super().__init__("Topic Name", rule)
 
 
 class NotFound(SqsError):

@@ -15,7 +15,7 @@ from cqs.api.producers import name_producer
 from cqs.api.request import Client, Head, Request
 from cqs.api.urls import BaseUrls
 from cqs.errors import AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists
-from cqs.identity import Caller
+from cqs.identity import Caller, Mode
 from cqs.queue import Queue, QueueName
 from cqs.service import queues
 from cqs.service.engine import Engine
@@ -56,11 +56,13 @@ class Context(msgspec.Struct, gc=False):
 
     def resolve_name(self, url: str) -> QueueName:
         """Which queue a QueueUrl names: that of the URL, whatever its host, or the caller's own if it names no
-        account. Raises QueueDoesNotExist."""
+        account, or in open mode one that is not twelve digits. Raises QueueDoesNotExist."""
         name = urls.parse_queue_url(url)
         if name is not None:
             return name
         own = urls.parse_own_name(url)
+        if own is None and self.access.mode is Mode.OPEN:
+            own = urls.parse_peer_name(url)
         if own is None:
             raise QueueDoesNotExist
         return QueueName(self.caller.account, own)

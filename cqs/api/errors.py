@@ -167,6 +167,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.IncompleteSignature: _common("IncompleteSignature", "IncompleteSignature"),
     errors.MissingAuthenticationToken: _common("MissingAuthenticationToken", "MissingAuthenticationToken", 403),
     errors.InvalidParameter: _modelled("InvalidParameter"),
+    errors.InvalidTopicName: _modelled("InvalidParameter"),
     errors.NotFound: _modelled("NotFound", status=404),
     errors.SubscriptionLimitExceeded: _modelled("SubscriptionLimitExceeded", status=403),
     errors.TagLimitExceeded: _modelled("TagLimitExceeded"),
@@ -201,18 +202,27 @@ SNS_TABLE = TABLE | {
     errors.BatchRequestTooLong: _modelled("BatchRequestTooLong"),
 }
 """SNS has codes of its own for these."""
+_ID_LENGTH_MAX, _ID_QUOTED_MAX = 80, 1_000
 _SNS_TEXTS: dict[type[SqsError], str] = {
     errors.EmptyBatchRequest: "The batch request doesn't contain any entries.",
     errors.TooManyEntriesInBatchRequest: "The batch request contains more entries than permissible.",
     errors.BatchEntryIdsNotDistinct: "Two or more batch entries in the request have the same Id.",
-    errors.InvalidBatchEntryId: "The Id of a batch entry in a batch request doesn't abide by the specification.",
     errors.BatchRequestTooLong: "The length of all the messages put together is more than the limit.",
 }
 
 
 def to_sns_error(error: SqsError) -> tuple[WireError, str]:
     """The entry and the text."""
-    return to_wire_error(error, SNS_TABLE), _SNS_TEXTS.get(type(error)) or str(error)
+    return to_wire_error(error, SNS_TABLE), _write_sns_text(error)
+
+
+def _write_sns_text(error: SqsError) -> str:
+    if isinstance(error, errors.InvalidParameter):
+        return f"Invalid parameter: {error.reason}"
+    if isinstance(error, errors.InvalidBatchEntryId):
+        fault = "is too long" if len(error.entry_id) > _ID_LENGTH_MAX else "contains an impermissible character"
+        return f"The Id of a batch entry in the batch request {fault}: {error.entry_id[:_ID_QUOTED_MAX]}"
+    return _SNS_TEXTS.get(type(error)) or str(error)
 
 
 def to_wire_error(error: SqsError, table: dict[type[SqsError], WireError] = TABLE) -> WireError:

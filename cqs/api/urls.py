@@ -3,6 +3,7 @@
 http://anything:1/a/123456789012/orders    accepted: the last two segments of the path count; host, port, query and the
                                            path of a public URL, which a proxy may strip from requests, are ignored
 orders   …/orders   …/queue/orders         accepted: the caller's own queue of that name
+…/dev/orders                               accepted in open mode, likewise: an account that is not twelve digits
 <scheme>://<host>[:<port>]/<account>/<name>      generated: a configured public URL, else X-Forwarded-*, else Host
 """
 
@@ -19,6 +20,9 @@ from cqs.queue import Queue, QueueName
 NAMES_CACHED_MAX = 4_096
 URL_LENGTH_MAX = 2_048
 """A longer URL names no queue and is not cached: a request may contain megabytes."""
+PEER_ACCOUNT = r"[A-Za-z0-9_.-]{1,64}"
+"""Other local servers take any word for an account."""
+_PEER_PATH = re.compile(rf"/(?![0-9]{{12}}/){PEER_ACCOUNT}/([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
 _QUEUE_PATH = re.compile(r"(?:/[^?#]*)?/([0-9]{12})/([^/?#]{1,240})/?(?:[?#].*)?", re.DOTALL)
 _OWN_PATH = re.compile(r"(?:/queue)?/(?![0-9]{12}(?:[/?#]|\Z))([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
 _URL = re.compile(r"(?:[A-Za-z][A-Za-z0-9+.-]*:)?//[^/?#]*(?=/)")
@@ -48,9 +52,15 @@ def parse_own_name(url: str) -> str | None:
     return name if limits.QUEUE_NAME.fullmatch(name) else None
 
 
+def parse_peer_name(url: str) -> str | None:
+    """The queue name in a URL or path whose account is not twelve digits; else None."""
+    match = _PEER_PATH.fullmatch(url, _url_end(url)) if len(url) <= URL_LENGTH_MAX else None
+    return match[1] if match is not None and limits.QUEUE_NAME.fullmatch(match[1]) else None
+
+
 def names_queue(path: str) -> bool:
     """Whether a request to this path may omit its QueueUrl."""
-    return path != "/" and (parse_queue_url(path) is not None or parse_own_name(path) is not None)
+    return path != "/" and any(parse(path) for parse in (parse_queue_url, parse_own_name, parse_peer_name))
 
 
 def parse_path(target: bytes) -> str:

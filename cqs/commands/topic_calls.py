@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from cqs.client import CallFailed, Client
 from cqs.commands.export_format import SubscriptionEntry, TopicLine
+from cqs.errors import InvalidTopicName
 from cqs.topic import infer_attributes
 
 _NOT_IMPLEMENTED = 501
@@ -75,7 +76,13 @@ def create_topic(client: Client, name: str, attributes: Mapping[str, str], tags:
     """Returns its ARN. A name that ends in .fifo makes a FIFO topic."""
     given = {**infer_attributes(name), **attributes}
     listed = [{"Key": key, "Value": value} for key, value in tags.items()]
-    return str(client.call_sns("CreateTopic", Name=name, Attributes=given, Tags=listed)["TopicArn"])
+    try:
+        return str(client.call_sns("CreateTopic", Name=name, Attributes=given, Tags=listed)["TopicArn"])
+    except CallFailed as error:
+        bad_name = InvalidTopicName()
+        if str(error).endswith(bad_name.reason):
+            raise error.hinted(bad_name.rule) from error
+        raise
 
 
 def _keep_settable(attributes: Mapping[str, str]) -> dict[str, str]:

@@ -73,7 +73,7 @@ CASES = [
             "//",
             "http://h/",
             BASE + "/",
-            "http://h/1/orders",
+            "http://h/a b/orders",
             BASE + "/a/b",
             BASE + "/orders.",
             "http://h/000000000000",
@@ -85,6 +85,7 @@ CASES = [
         Meaning(f"url {url}", "ReceiveMessage", {"QueueUrl": url})
         for url in (
             "orders",
+            "http://h/1/orders",
             "orders.fifo",
             "http://other.example:1/000000000000/orders",
             "https://u:p@h/000000000000/orders?x=1#y",

@@ -22,6 +22,7 @@ ON = Tuning(is_auto_create_on=True)
 NEW = {"QueueUrl": BASE + "/new"}
 USES = [
     Meaning("url", "GetQueueUrl", {"QueueName": "new"}),
+    Meaning("word as account", "GetQueueUrl", {"QueueName": "new", "QueueOwnerAWSAccountId": "me"}),
     Meaning("send", "SendMessage", NEW | {"MessageBody": "x"}),
     Meaning("batch", "SendMessageBatch", NEW | {"Entries": [{"Id": "a", "MessageBody": "x"}]}),
     Meaning("receive", "ReceiveMessage", {"QueueUrl": "http://h/queue/new"}),
@@ -33,7 +34,7 @@ OTHERS = [
     Meaning("purge", "PurgeQueue", NEW),
     Meaning("delete message", "DeleteMessage", NEW | {"ReceiptHandle": "x"}),
     Meaning("bad name", "GetQueueUrl", {"QueueName": "a b"}),
-    Meaning("bad account", "GetQueueUrl", {"QueueName": "new", "QueueOwnerAWSAccountId": "me"}),
+    Meaning("bad account", "GetQueueUrl", {"QueueName": "new", "QueueOwnerAWSAccountId": "m e"}),
 ]
 
 protocols = pytest.mark.parametrize("encode", [Meaning.as_json, Meaning.as_form])

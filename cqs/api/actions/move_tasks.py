@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cqs import limits
 from cqs.api.context import Context
+from cqs.api.peer_names import translate_arn
 from cqs.api.shapes.move_tasks import (
     CancelMessageMoveTaskRequest,
     CancelMessageMoveTaskResult,
@@ -21,7 +22,8 @@ from cqs.store.interface import MoveStatus, MoveTask
 
 async def start_message_move_task(context: Context, request: StartMessageMoveTaskRequest) -> StartMessageMoveTaskResult:
     """Also requires the permissions for what the task does (see `move_tasks.needed`)."""
-    source, target_arn = await _authorize(context, request.source_arn), request.destination_arn or ""
+    source_arn = translate_arn(context, request.source_arn)
+    source, target_arn = await _authorize(context, source_arn), translate_arn(context, request.destination_arn or "")
     if source is not None:
         await context.engine.coherence.registry_sync.load_by_arn(target_arn)
         for permission, queue in move_tasks.list_permissions(context.engine, source, target_arn):
@@ -29,7 +31,7 @@ async def start_message_move_task(context: Context, request: StartMessageMoveTas
     rate = _within(
         "MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, limits.MOVE_RATE_MAX, absent=0
     )
-    handle = await move_tasks.start(context.engine, request.source_arn, target_arn, rate)
+    handle = await move_tasks.start(context.engine, source_arn, target_arn, rate)
     return StartMessageMoveTaskResult(task_handle=handle)
 
 
@@ -42,9 +44,10 @@ async def cancel_message_move_task(
 
 
 async def list_message_move_tasks(context: Context, request: ListMessageMoveTasksRequest) -> ListMessageMoveTasksResult:
-    await _authorize(context, request.source_arn)
+    source_arn = translate_arn(context, request.source_arn)
+    await _authorize(context, source_arn)
     count_max = _within("MaxResults", request.max_results, limits.MOVE_TASKS_LISTED_MAX, absent=1)
-    tasks = await move_tasks.listed(context.engine, request.source_arn, count_max)
+    tasks = await move_tasks.listed(context.engine, source_arn, count_max)
     return ListMessageMoveTasksResult(results=[_entry(task) for task in tasks])
 
 

@@ -82,7 +82,7 @@ def check_ids(entries: Sequence[Entry]) -> list[str]:
     """Returns the IDs if they are valid and distinct."""
     ids = [entry.id for entry in entries]
     if not all(map(limits.BATCH_ENTRY_ID.fullmatch, ids)):
-        raise InvalidBatchEntryId
+        raise InvalidBatchEntryId(next(one for one in ids if not limits.BATCH_ENTRY_ID.fullmatch(one)))
     if len(set(ids)) < len(ids):
         raise BatchEntryIdsNotDistinct(next(one for place, one in enumerate(ids) if one in ids[:place]))
     return ids

@@ -3,7 +3,7 @@ DeleteQueue."""
 
 from __future__ import annotations
 
-from cqs.api import attributes
+from cqs.api import attributes, peer_names
 from cqs.api.actions import parameters
 from cqs.api.context import Context
 from cqs.api.shapes.queues import (
@@ -31,13 +31,13 @@ from cqs.service import queues
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
     key = QueueName(context.caller.account, request.queue_name)
-    changes = _parse_changes(request.attributes or {})
+    changes = _parse_changes(context, request.attributes or {})
     queue = await queues.create(context.engine, key, changes, request.tags or {}, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))
 
 
 async def get_queue_url(context: Context, request: GetQueueUrlRequest) -> GetQueueUrlResult:
-    account = request.queue_owner_aws_account_id or context.caller.account
+    account = peer_names.translate_account(context, request.queue_owner_aws_account_id or context.caller.account)
     queue = await context.queue_named(QueueName(account, request.queue_name))
     return GetQueueUrlResult(queue_url=context.queue_url(queue))
 
@@ -77,7 +77,7 @@ async def set_queue_attributes(context: Context, request: SetQueueAttributesRequ
     queue = await context.queue(request.queue_url)
     if not request.attributes:
         raise MissingParameter.named("Attribute.Name")
-    await queues.change_settings(context.engine, queue, _parse_changes(request.attributes))
+    await queues.change_settings(context.engine, queue, _parse_changes(context, request.attributes))
 
 
 async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
@@ -88,6 +88,7 @@ async def delete_queue(context: Context, request: DeleteQueueRequest) -> None:
     await queues.delete(context.engine, await context.queue(request.queue_url))
 
 
-def _parse_changes(given: dict[str, AttributeValue]) -> dict[str, object]:
+def _parse_changes(context: Context, given: dict[str, AttributeValue]) -> dict[str, object]:
     """A null is as if the attribute were left out."""
-    return attributes.parse_changes({name: str(value) for name, value in given.items() if value is not None})
+    texts = {name: str(value) for name, value in given.items() if value is not None}
+    return attributes.parse_changes(peer_names.translate_attributes(context, texts))

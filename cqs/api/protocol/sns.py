@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import re
+from functools import partial
 
+from msgspec.structs import replace
+
+from cqs.api.context import Context
 from cqs.api.errors import InvalidAction, NoSuchVersion, ValidationError, WireError
 from cqs.api.operations import BY_NAME, SNS_BY_NAME, Operation
+from cqs.api.peer_names import translate_sns_input
 from cqs.api.protocol import form, xml
 from cqs.api.protocol.codec import Undelivered
 from cqs.api.protocol.query import build_headers, read_parameters
@@ -15,6 +20,7 @@ from cqs.errors import InvalidParameter, MissingParameter
 
 VERSION = "2010-03-31"
 _WORD = re.compile(rb"[A-Za-z0-9-]{0,80}")
+_MAP_VALUE = re.compile(r"(.+)\.entry\.[0-9]+\.Value(?=\.)")
 
 
 def is_for_sns(request: Request) -> bool:
@@ -35,6 +41,22 @@ def find_word(request: Request, name: bytes) -> str:
     return ""
 
 
+async def _translate_and_act(operation: Operation, context: Context, given: Shape) -> Shape | None:
+    return await operation.act(context, translate_sns_input(context, given))
+
+
+def _name_member(parameter: str, parameters: form.Form) -> str:
+    """As SNS's validation does: `Tags.member.2.Key` is `tags.2.member.key`, and a map's value goes by its key."""
+    if value := _MAP_VALUE.match(parameter):
+        key = parameters.get(f"{value[0].removesuffix('Value')}Name", "")[:256]
+        return f"{_name_member(value[1], {})}.{key}.member{_name_member(parameter[value.end() :], {})}"
+    path = re.sub(r"\.member\.([0-9]+)", r".\1.member", parameter)
+    return ".".join(part[:1].lower() + part[1:] for part in path.split("."))
+
+
+_OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name, one in SNS_BY_NAME.items()}
+
+
 class SnsCodec:
     service = "sns"
 
@@ -46,13 +68,13 @@ class SnsCodec:
         if parameters.get("Version", VERSION) != VERSION:
             raise NoSuchVersion(parameters["Version"])
         try:
-            return SNS_BY_NAME[action], form.expand(SNS_BY_NAME[action].input, parameters)
+            return _OPERATIONS[action], form.expand(SNS_BY_NAME[action].input, parameters)
         except MissingParameter as error:
             name = error.parameter
             if name in ("TopicArn", "SubscriptionArn"):
                 raise InvalidParameter(f"{name} Reason: no value for required parameter") from error
             raise ValidationError(
-                f"1 validation error detected: Value null at '{name[:1].lower()}{name[1:]}' failed to satisfy "
+                f"1 validation error detected: Value null at '{_name_member(name, parameters)}' failed to satisfy "
                 "constraint: Member must not be null"
             ) from error
 

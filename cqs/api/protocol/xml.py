@@ -42,9 +42,10 @@ def encode(action: str, output: Shape | None, request_id: str, namespace: str = 
 
 
 def encode_error(entry: WireError, text: str, request_id: str, namespace: str = NAMESPACE) -> bytes:
+    detail = "<Detail/>" if namespace == NAMESPACE else ""
     return (
         f'{_HEAD}<ErrorResponse xmlns="{namespace}"><Error><Type>{entry.fault}</Type><Code>{entry.query_code}</Code>'
-        f"<Message>{_escaped(text)}</Message><Detail/></Error><RequestId>{request_id}</RequestId>"
+        f"<Message>{_escaped(text)}</Message>{detail}</Error><RequestId>{request_id}</RequestId>"
         "</ErrorResponse>"
     ).encode()
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cqs import limits
 from cqs.auth.policy import parser as policy_parser
-from cqs.errors import InvalidParameter, TagLimitExceeded
+from cqs.errors import InvalidParameter, InvalidTopicName, TagLimitExceeded
 from cqs.filters import documents
 from cqs.filters import parser as filter_parser
 from cqs.service.queue_rules import FIFO_SUFFIX
@@ -20,11 +20,12 @@ from cqs.topic import Subscription, Topic, TopicName
 
 TEXT_MAX = 2_048
 """Characters of an attribute that is kept and has no effect."""
+FIFO_RULE = "FifoTopic can only be set when a topic is created"
 _Check = Callable[[str, str], str]
 """Takes an attribute's name and value. Returns the value to keep, "" for none; raises ValueError with the reason."""
 
 _TOPIC_ARN = re.compile(rf"arn:[a-z-]{{1,20}}:sns:[A-Za-z0-9_-]{{1,64}}:([0-9]{{12}}):({limits.TOPIC_NAME.pattern})")
-_BAD_NAME = "AttributeName Reason: "
+_BAD_NAME = "AttributeName"
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -49,13 +50,8 @@ def parse_subscription_arn(arn: str) -> tuple[str, str]:
 
 
 def check_name(name: str, *, is_fifo: bool) -> None:
-    if is_fifo and not (name.endswith(FIFO_SUFFIX) and limits.TOPIC_NAME.fullmatch(name)):
-        raise InvalidParameter(
-            "Fifo Topic names must end with .fifo and must be made up of only uppercase and lowercase ASCII letters, "
-            "numbers, underscores, and hyphens, and must be between 1 and 256 characters long."
-        )
-    if not is_fifo and (name.endswith(FIFO_SUFFIX) or not limits.TOPIC_NAME.fullmatch(name)):
-        raise InvalidParameter("Topic Name")
+    if name.endswith(FIFO_SUFFIX) != is_fifo or not limits.TOPIC_NAME.fullmatch(name):
+        raise InvalidTopicName
 
 
 def check_tags(tags: Mapping[str, str]) -> None:
@@ -90,7 +86,7 @@ def change_topic(topic: Topic, changes: Mapping[str, str]) -> Topic:
     checks = _FIFO_TOPIC if topic.is_fifo else _TOPIC
     changed = replace(topic, attributes=_merge(topic.attributes, changes, checks))
     if changed.is_fifo != topic.is_fifo:
-        raise InvalidParameter(f"{_BAD_NAME}FifoTopic can only be set when a topic is created")
+        raise InvalidParameter(_BAD_NAME, FIFO_RULE)
     if len(changed.subscriptions) > get_subscriptions_max(changed):
         raise InvalidParameter(
             f"MaximumMessageSize Reason: Above {limits.TOPIC_MESSAGE_SIZE_DEFAULT} bytes, a topic can have at most "
@@ -119,7 +115,8 @@ def blame_attributes() -> Iterator[None]:
     try:
         yield
     except InvalidParameter as error:
-        raise InvalidParameter(f"Attributes Reason: {error.reason.removeprefix(_BAD_NAME)}") from error
+        reason = error.rule if error.reason == _BAD_NAME else error.reason
+        raise InvalidParameter(f"Attributes Reason: {reason}") from error
 
 
 def is_same(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
@@ -140,7 +137,7 @@ def _merge(old: Mapping[str, str], changes: Mapping[str, str], checks: Mapping[s
     merged = dict(old)
     for name, value in changes.items():
         if name not in checks:
-            raise InvalidParameter(f"{_BAD_NAME}Unknown attribute {name[:100]}")
+            raise InvalidParameter(_BAD_NAME, f"Unknown attribute {name[:100]}")
         try:
             if limits.BAD_CHARACTER.search(value):
                 raise ValueError("Invalid characters")
@@ -171,6 +168,12 @@ def _check_off(name: str, value: str) -> str:
     if _check_boolean(name, value) == "true":
         raise ValueError("It can only be set for FIFO topics")
     return ""
+
+
+def _check_tracing(_: str, value: str) -> str:
+    if value not in ("PassThrough", "Active"):
+        raise InvalidParameter(f"Invalid tracing config value: {value[:100]}")
+    return value
 
 
 def _choose(*allowed: str) -> _Check:
@@ -230,7 +233,7 @@ _TOPIC: Mapping[str, _Check] = {
     "DeliveryPolicy": _check_document(delivery_policy.check_topic_policy),
     "MaximumMessageSize": _bound(limits.MESSAGE_SIZE_SETTING_MIN, limits.MESSAGE_SIZE_MAX),
     "SignatureVersion": _choose("1", "2"),
-    "TracingConfig": _choose("PassThrough", "Active"),
+    "TracingConfig": _check_tracing,
     "KmsMasterKeyId": _check_text,
     "FifoTopic": _check_fifo,
     "ContentBasedDeduplication": _check_off,

@@ -21,8 +21,8 @@ from cqs.topic import Topic, TopicName
 async def create(
     engine: Engine, key: TopicName, attributes: Mapping[str, str], tags: Mapping[str, str], client_region: str = ""
 ) -> Topic:
-    """Returns the new topic, or the existing one of that name if it has the given attributes, and the tags if any are
-    given. `client_region` as for a queue."""
+    """Returns the new topic, or the existing one of that name if it has the given attributes and tags, among others.
+    `client_region` as for a queue."""
     is_fifo = attributes.get("FifoTopic", "").lower() == "true"
     rules.check_name(key.name, is_fifo=is_fifo)
     rules.check_tags(tags)
@@ -43,7 +43,7 @@ async def create(
             return wanted
         if not rules.is_same(wanted.attributes, existing.attributes):
             raise InvalidParameter("Attributes Reason: Topic already exists with different attributes")
-        if tags and tags != existing.tags:
+        if not tags.items() <= existing.tags.items():
             raise InvalidParameter("Tags Reason: Topic already exists with different tags")
         return existing
 

@@ -27,7 +27,7 @@ def list_bad_topics(topic, fifo):
     name, reason = topic.rpartition(":")[2], "Attributes Reason: "
     for given, text in [
         *(({"Name": bad}, "Topic Name") for bad in ("", "a b", "a.b", "x" * 257, "plain.fifo")),
-        ({"Attributes": {"FifoTopic": "true"}}, "Fifo Topic names must end with .fifo"),
+        ({"Attributes": {"FifoTopic": "true"}}, "Topic Name"),
         ({"Attributes": {"Colour": "red"}}, reason + "Unknown attribute Colour"),
         ({"Attributes": {"DisplayName": "x" * 101}}, reason + "DisplayName"),
         ({"Name": name, "Attributes": {"DisplayName": "x"}}, reason + "Topic already exists with different attributes"),
@@ -130,7 +130,7 @@ def list_bad_messages(topic, fifo):
     for given, text in [
         ({}, "TopicArn or TargetArn Reason: no value for required parameter"),
         ({"TopicArn": ""}, "TopicArn Reason: An ARN must have at least 6 elements, not 1"),
-        ({"TopicArn": topic, "TargetArn": topic}, "TopicArn or TargetArn"),
+        ({"TopicArn": topic, "TargetArn": topic}, "TopicArn Reason: Both TopicArn and TargetArn specified."),
         ({"PhoneNumber": "+15550100"}, "PhoneNumber"),
         ({"TopicArn": fifo}, "The MessageGroupId parameter is required for FIFO topics"),
         ({"TopicArn": fifo, "MessageGroupId": "g"}, "The topic should either have ContentBasedDeduplication enabled"),

@@ -84,7 +84,8 @@ async def test_mistakes_have_the_usual_exit_codes_and_change_nothing(shell):
         (2, "needs --filter", "subscribe", "t", "orders", "--filter-on", "body"),
         (2, "--filter is empty", "subscribe", "t", "orders", "--filter", "-"),
         (1, "FilterPolicy", "subscribe", "t", "orders", "--filter", "{"),
-        (1, "Topic Name", "create", "a b"),
+        (1, "Topic Name: a name has 1 to 256", "create", "a b"),
+        (1, "ends in .fifo", "create", "plain", "-a", "FifoTopic=true"),
         (1, "TopicArn", "unsubscribe", "arn:x", "orders"),
         (1, "", "publish", "t", "\udcff"),
     ]:

@@ -112,6 +112,7 @@ async def test_nodes_that_start_together_make_each_subscription_once(engine, mon
         (TOPIC + "subscriptions = []", "topic 't': no such key subscriptions .* did you mean subscription"),
         (TOPIC + 'subscription = ["a"]', r"topic 't', subscription: .* expected \[\[topic.subscription\]\]"),
         (TOPIC + "subscription = [{ raw = true }]", "topic 't', subscription number 1: queue None"),
+        (TOPIC + 'attributes = { FifoTopic = "true" }', "topic 't': .*Topic Name: .* ends in .fifo"),
         (TOPIC + "attributes = { Colour = 1 }", "topic 't': .*Unknown attribute Colour"),
         (TOPIC + 'subscription = [{ queue = "x" }]', "topic 't', subscription 'x': .* no queue 'x'; declare it"),
         (TOPIC + 'subscription = [{ queue = "c.fifo" }]', "topic 't', subscription 'c.fifo': .*FIFO"),

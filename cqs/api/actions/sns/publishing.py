@@ -23,7 +23,7 @@ async def publish(context: Context, request: shapes.PublishInput) -> shapes.Publ
     if request.phone_number:
         raise InvalidParameter("PhoneNumber Reason: This server delivers to sqs only")
     if request.topic_arn and request.target_arn:
-        raise InvalidParameter("TopicArn or TargetArn Reason: only one of them may be given")
+        raise InvalidParameter("TopicArn Reason: Both TopicArn and TargetArn specified. Use only one or the other.")
     arn = request.target_arn or request.topic_arn
     if arn is None:
         raise InvalidParameter("TopicArn or TargetArn Reason: no value for required parameter")

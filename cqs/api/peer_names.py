@@ -1,0 +1,66 @@
+"""Accounts and ARNs as other local servers write them, translated to ours before a request is acted on.
+
+    arn:aws:sns::queue:events      goaws, whose file names no region and no account
+    arn:aws:sqs:local:dev:orders   a file whose account is any word
+
+An account that is not twelve digits is the caller's, and an empty region is the server's. Only in open mode: elsewhere
+every function returns what it is given, as it does with whatever is malformed in another way.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+import msgspec
+
+from cqs import limits
+from cqs.api.context import Context
+from cqs.api.shapes.shape import Shape
+from cqs.api.urls import PEER_ACCOUNT
+from cqs.identity import ACCOUNT_ID, Mode
+
+_ARN = re.compile(rf"(arn:aws:(?:sqs|sns)):([\w-]{{0,64}}):((?:{PEER_ACCOUNT})?):([\w.:-]{{1,300}})", re.ASCII)
+_QUOTED_ARN = re.compile(r'(?<=")arn:aws:sqs:[^"]{1,300}(?=")')
+_POLICIES = ("RedrivePolicy", "RedriveAllowPolicy")
+_ARN_MEMBERS = ("topic_arn", "target_arn", "resource_arn", "subscription_arn", "endpoint")
+
+
+def translate_account(context: Context, account: str) -> str:
+    is_peers = context.access.mode is Mode.OPEN and not ACCOUNT_ID.fullmatch(account)
+    return context.caller.account if is_peers and re.fullmatch(PEER_ACCOUNT, account) else account
+
+
+def translate_arn(context: Context, arn: str) -> str:
+    """Of a queue, a topic or a subscription."""
+    found = _ARN.fullmatch(arn) if context.access.mode is Mode.OPEN else None
+    if found is None:
+        return arn
+    service, region, account, resource = found.groups()
+    account = account if ACCOUNT_ID.fullmatch(account) else context.caller.account
+    return f"{service}:{region or context.engine.tuning.region}:{account}:{resource}"
+
+
+def translate_attributes(context: Context, attributes: Mapping[str, str]) -> dict[str, str]:
+    """Of a queue or a subscription. Only the ARNs in redrive policies change; the rest of their text stays."""
+    return {
+        name: _QUOTED_ARN.sub(lambda arn: translate_arn(context, arn[0]), text)
+        if name in _POLICIES and len(text) <= limits.TOPIC_POLICY_SIZE_MAX
+        else text
+        for name, text in attributes.items()
+    }
+
+
+def translate_sns_input(context: Context, given: Shape) -> Shape:
+    """The input of any action of SNS."""
+    if context.access.mode is not Mode.OPEN:
+        return given
+    members = msgspec.structs.asdict(given)
+    changes: dict[str, object] = {
+        name: translate_arn(context, members[name]) for name in _ARN_MEMBERS if members.get(name)
+    }
+    if "attributes" in members:
+        changes["attributes"] = translate_attributes(context, members["attributes"])
+    if name := members.get("attribute_name"):
+        changes["attribute_value"] = translate_attributes(context, {name: members["attribute_value"]})[name]
+    return msgspec.structs.replace(given, **changes)
