@@ -230,6 +230,14 @@ class InvalidTopicName(InvalidParameter):
         super().__init__("Topic Name", rule)
 
 
+class InvalidSnsAttributeName(InvalidParameter):
+    """The topic or subscription has no such attribute, or it can't be set now."""
+
+    def __init__(self, name: str, rule: str) -> None:
+        super().__init__("AttributeName", rule)
+        self.name = name
+
+
 class NotFound(SqsError):
     def __init__(self, what: str = "Topic") -> None:
         super().__init__(f"{what} does not exist")

@@ -167,6 +167,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.IncompleteSignature: _common("IncompleteSignature", "IncompleteSignature"),
     errors.MissingAuthenticationToken: _common("MissingAuthenticationToken", "MissingAuthenticationToken", 403),
     errors.InvalidParameter: _modelled("InvalidParameter"),
+    errors.InvalidSnsAttributeName: _modelled("InvalidParameter"),
     errors.InvalidTopicName: _modelled("InvalidParameter"),
     errors.NotFound: _modelled("NotFound", status=404),
     errors.SubscriptionLimitExceeded: _modelled("SubscriptionLimitExceeded", status=403),

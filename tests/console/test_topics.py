@@ -66,6 +66,11 @@ async def test_a_topic_is_created_subscribed_to_and_deleted(desk):
     assert f"DeleteTopic {topic.arn}" in (await desk.get("/changes")).words
 
 
+async def test_a_refused_name_or_attribute_is_shown_with_its_rule(desk):
+    assert "ends in .fifo if, and only if" in (await desk.post("/topics", name="events.fifo")).words
+    assert "only be set for FIFO topics" in (await desk.post("/topics", name="events", is_content_dedup="1")).words
+
+
 async def test_a_bad_filter_is_refused_and_kept_in_the_form(desk):
     topic = await make_topic(desk.bench.engine, "events", {"orders": {}})
 

@@ -44,7 +44,7 @@ def _check(topic: Topic, given: Notification) -> Notification:
         _check_attribute(attribute)
     for name, value in (("MessageGroupId", given.group), ("MessageDeduplicationId", given.dedup_id)):
         if value is not None and not limits.GROUP_OR_DEDUP_ID.fullmatch(value):
-            raise InvalidParameter(f"{name} Reason: {name} {message_rules.ID_RULE}")
+            raise InvalidParameter(f"The {name} parameter {message_rules.ID_RULE.removesuffix('.')}")
     if topic.is_fifo:
         given = replace(given, dedup_id=_choose_dedup_id(topic, given))
     elif given.dedup_id is not None:

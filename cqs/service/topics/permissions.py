@@ -39,7 +39,7 @@ async def add(engine: Engine, topic: Topic, label: str, accounts: Sequence[str],
     if not limits.PERMISSION_LABEL.fullmatch(label):
         raise InvalidParameter("Label")
     if not accounts or not all(map(ACCOUNT_ID.fullmatch, accounts)):
-        raise InvalidParameter("Policy Error: PrincipalNotFound")
+        raise InvalidParameter("A provided account ID is not valid")
     if not actions or not {*GRANTABLE, "Receive"}.issuperset(actions):
         raise InvalidParameter("Policy statement action out of service scope!")
     statement = {

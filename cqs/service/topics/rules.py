@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from cqs import limits
 from cqs.auth.policy import parser as policy_parser
-from cqs.errors import InvalidParameter, InvalidTopicName, TagLimitExceeded
+from cqs.errors import InvalidParameter, InvalidSnsAttributeName, InvalidTopicName, TagLimitExceeded
 from cqs.filters import documents
 from cqs.filters import parser as filter_parser
 from cqs.service.queue_rules import FIFO_SUFFIX
@@ -22,21 +22,26 @@ TEXT_MAX = 2_048
 """Characters of an attribute that is kept and has no effect."""
 FIFO_RULE = "FifoTopic can only be set when a topic is created"
 _Check = Callable[[str, str], str]
-"""Takes an attribute's name and value. Returns the value to keep, "" for none; raises ValueError with the reason."""
+"""Takes an attribute's name and value. Returns the value to keep, "" for none; raises ValueError with the reason,
+or InvalidParameter with SNS's whole text."""
 
-_TOPIC_ARN = re.compile(rf"arn:[a-z-]{{1,20}}:sns:[A-Za-z0-9_-]{{1,64}}:([0-9]{{12}}):({limits.TOPIC_NAME.pattern})")
-_BAD_NAME = "AttributeName"
+_SNS_ARN = re.compile(r"arn:[a-z-]{1,20}:sns:[A-Za-z0-9_-]{1,64}:([0-9]{12}):(.*)", re.DOTALL)
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 def parse_arn(arn: str, parameter: str = "TopicArn") -> TopicName:
     """The region is ignored: a server has one topic of a name in each account."""
-    found = _TOPIC_ARN.fullmatch(arn)
+    found = _SNS_ARN.fullmatch(arn)
     if found is None:
         count = arn.count(":") + 1
         reason = f" Reason: An ARN must have at least 6 elements, not {count}" if count < 6 else ""
         raise InvalidParameter(parameter + reason)
-    return TopicName(found[1], found[2])
+    account, name = found.groups()
+    if limits.TOPIC_NAME.fullmatch(name):
+        return TopicName(account, name)
+    if parameter == "TargetArn" and name.startswith("endpoint/"):
+        raise InvalidParameter("TargetArn Reason: No endpoint found for the target arn specified")
+    raise InvalidTopicName if parameter == "TopicArn" else InvalidParameter(parameter)
 
 
 def parse_subscription_arn(arn: str) -> tuple[str, str]:
@@ -86,7 +91,7 @@ def change_topic(topic: Topic, changes: Mapping[str, str]) -> Topic:
     checks = _FIFO_TOPIC if topic.is_fifo else _TOPIC
     changed = replace(topic, attributes=_merge(topic.attributes, changes, checks))
     if changed.is_fifo != topic.is_fifo:
-        raise InvalidParameter(_BAD_NAME, FIFO_RULE)
+        raise InvalidSnsAttributeName("FifoTopic", FIFO_RULE)
     if len(changed.subscriptions) > get_subscriptions_max(changed):
         raise InvalidParameter(
             f"MaximumMessageSize Reason: Above {limits.TOPIC_MESSAGE_SIZE_DEFAULT} bytes, a topic can have at most "
@@ -115,8 +120,8 @@ def blame_attributes() -> Iterator[None]:
     try:
         yield
     except InvalidParameter as error:
-        reason = error.rule if error.reason == _BAD_NAME else error.reason
-        raise InvalidParameter(f"Attributes Reason: {reason}") from error
+        reason = f"Unknown attribute {error.name}" if isinstance(error, InvalidSnsAttributeName) else error.reason
+        raise InvalidParameter(f"Attributes Reason: {reason}", "" if error.rule == reason else error.rule) from error
 
 
 def is_same(one: Mapping[str, str], other: Mapping[str, str]) -> bool:
@@ -137,7 +142,7 @@ def _merge(old: Mapping[str, str], changes: Mapping[str, str], checks: Mapping[s
     merged = dict(old)
     for name, value in changes.items():
         if name not in checks:
-            raise InvalidParameter(_BAD_NAME, f"Unknown attribute {name[:100]}")
+            raise InvalidSnsAttributeName(name[:100], f"Unknown attribute {name[:100]}")
         try:
             if limits.BAD_CHARACTER.search(value):
                 raise ValueError("Invalid characters")
@@ -166,29 +171,27 @@ def _check_fifo(name: str, value: str) -> str:
 
 def _check_off(name: str, value: str) -> str:
     if _check_boolean(name, value) == "true":
-        raise ValueError("It can only be set for FIFO topics")
+        raise InvalidSnsAttributeName(name, f"{name} can only be set for FIFO topics")
     return ""
 
 
-def _check_tracing(_: str, value: str) -> str:
-    if value not in ("PassThrough", "Active"):
-        raise InvalidParameter(f"Invalid tracing config value: {value[:100]}")
-    return value
+def _choose(*allowed: str, reason: str) -> _Check:
+    """`reason` has a place for the wrong value."""
 
-
-def _choose(*allowed: str) -> _Check:
     def check(_: str, value: str) -> str:
         if value not in allowed:
-            raise ValueError(f"Invalid value [{value[:100]}]. Please use either {' or '.join(allowed)}")
+            raise InvalidParameter(reason.format(value[:100]))
         return value
 
     return check
 
 
-def _bound(low: int, high: int) -> _Check:
+def _bound(low: int, high: int, *, reason: str) -> _Check:
+    """`reason` has places for the wrong value and the two bounds."""
+
     def check(_: str, value: str) -> str:
         if not re.fullmatch(r"[0-9]{1,9}", value) or not low <= int(value) <= high:
-            raise ValueError(f"Invalid value [{value[:100]}]. Must be a whole number from {low} to {high}")
+            raise ValueError(reason.format(value[:100], low, high))
         return str(int(value))
 
     return check
@@ -216,7 +219,8 @@ def _check_redrive(_: str, value: str) -> str:
     members = _read_object(value)
     arn = members.get("deadLetterTargetArn")
     if members and not (isinstance(arn, str) and limits.QUEUE_ARN.fullmatch(arn)):
-        raise ValueError("deadLetterTargetArn is an invalid arn")
+        is_other_service = isinstance(arn, str) and re.match(r"arn:[^:]*:(?!sqs:)([^:]*:){3}", arn)
+        raise ValueError(f"deadLetterTargetArn {'must be a SQS queue' if is_other_service else 'is an invalid arn'}")
     return value if members else ""
 
 
@@ -227,30 +231,37 @@ def _refuse(_: str, value: str) -> str:
 
 
 _FEEDBACK = ("HTTP", "Firehose", "Lambda", "Application", "SQS")
+_check_rate = _bound(0, 100, reason="{} value provided is not an integer between {}-{}")
 _TOPIC: Mapping[str, _Check] = {
     "DisplayName": _check_text,
     "Policy": _check_document(policy_parser.check_grammar),
     "DeliveryPolicy": _check_document(delivery_policy.check_topic_policy),
-    "MaximumMessageSize": _bound(limits.MESSAGE_SIZE_SETTING_MIN, limits.MESSAGE_SIZE_MAX),
-    "SignatureVersion": _choose("1", "2"),
-    "TracingConfig": _check_tracing,
+    "MaximumMessageSize": _bound(
+        limits.MESSAGE_SIZE_SETTING_MIN, limits.MESSAGE_SIZE_MAX, reason="{} is not an integer between {} and {} bytes"
+    ),
+    "SignatureVersion": _choose("1", "2", reason="SignatureVersion: Invalid value '[{}]'. Must be 1 or 2."),
+    "TracingConfig": _choose("PassThrough", "Active", reason="Invalid tracing config value: {}"),
     "KmsMasterKeyId": _check_text,
     "FifoTopic": _check_fifo,
     "ContentBasedDeduplication": _check_off,
     "DataProtectionPolicy": _refuse,
     **{f"{kind}{result}FeedbackRoleArn": _check_text for kind in _FEEDBACK for result in ("Success", "Failure")},
-    **{f"{kind}SuccessFeedbackSampleRate": _bound(0, 100) for kind in _FEEDBACK},
+    **{f"{kind}SuccessFeedbackSampleRate": _check_rate for kind in _FEEDBACK},
 }
 _FIFO_TOPIC: Mapping[str, _Check] = {
     **_TOPIC,
     "ContentBasedDeduplication": _check_boolean,
-    "FifoThroughputScope": _choose("Topic", "MessageGroup"),
+    "FifoThroughputScope": _choose("Topic", "MessageGroup", reason="Invalid FifoThroughputScope: {}"),
     "ArchivePolicy": _refuse,
 }
 _SUBSCRIPTION: Mapping[str, _Check] = {
     "RawMessageDelivery": _check_boolean,
     "FilterPolicy": lambda _, value: value,
-    "FilterPolicyScope": _choose("MessageBody", "MessageAttributes"),
+    "FilterPolicyScope": _choose(
+        "MessageBody",
+        "MessageAttributes",
+        reason="FilterPolicyScope: Invalid value [{}]. Please use either MessageBody or MessageAttributes",
+    ),
     "RedrivePolicy": _check_redrive,
     "DeliveryPolicy": _check_document(delivery_policy.check_subscription_policy),
     "ReplayPolicy": _refuse,

@@ -37,7 +37,7 @@ def list_bad_topics(topic, fifo):
     for target, attribute, value, text in [
         (topic, "Owner", "1", "AttributeName"),
         (fifo, "FifoTopic", "false", "AttributeName"),
-        (topic, "ContentBasedDeduplication", "true", "ContentBasedDeduplication"),
+        (topic, "ContentBasedDeduplication", "true", "AttributeName"),
         (topic, "SignatureVersion", "3", "SignatureVersion"),
         *((topic, "MaximumMessageSize", bad, "MaximumMessageSize") for bad in ("1023", "1048577", "x")),
         *((topic, "Policy", bad, "Policy Error: ") for bad in ("{", "[]", '{"Statement": [{"Effect": "Maybe"}]}')),
@@ -63,7 +63,7 @@ def list_bad_topics(topic, fifo):
     permission = {"TopicArn": topic, "Label": "l", "AWSAccountId": [ACCOUNT], "ActionName": ["Publish"]}
     for given, text in [
         ({"Label": "__default_statement_ID"}, "Statement already exists"),
-        ({"AWSAccountId": ["nobody"]}, "Policy Error: PrincipalNotFound"),
+        ({"AWSAccountId": ["nobody"]}, "A provided account ID is not valid"),
         ({"ActionName": ["Dance"]}, "Policy statement action out of service scope!"),
     ]:
         yield "add_permission", permission | given, invalid(text)
@@ -112,7 +112,7 @@ def list_bad_messages(topic, fifo):
         ({"MessageStructure": "json"}, invalid("Message Structure - JSON message body failed to parse")),
         ({"MessageStructure": "json", "Message": '{"default": {}}'}, invalid("Message Structure - No default entry")),
         ({"MessageDeduplicationId": "d"}, invalid("MessageDeduplicationId Reason: The request includes")),
-        ({"MessageGroupId": "a b"}, invalid("MessageGroupId Reason: ")),
+        ({"MessageGroupId": "a b"}, invalid("The MessageGroupId parameter can only include")),
         attribute("The message attribute 'a' must contain non-empty message attribute value", StringValue=""),
         attribute("The message attribute 'a' with type 'String' must use field 'String'.", BinaryValue=b"1"),
         attribute("The message attribute 'a' with type 'Binary' must use field 'Binary'.", kind="Binary"),

@@ -21,7 +21,7 @@ from cqs.topic import Notification, Published
 
 async def publish(context: Context, request: shapes.PublishInput) -> shapes.PublishResponse:
     if request.phone_number:
-        raise InvalidParameter("PhoneNumber Reason: This server delivers to sqs only")
+        raise InvalidParameter("PhoneNumber Reason: This server sends no SMS")
     if request.topic_arn and request.target_arn:
         raise InvalidParameter("TopicArn Reason: Both TopicArn and TargetArn specified. Use only one or the other.")
     arn = request.target_arn or request.topic_arn

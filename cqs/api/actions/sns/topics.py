@@ -8,7 +8,7 @@ from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
 from cqs.api.shapes import topics as shapes
 from cqs.auth.topics import authorize_role
-from cqs.errors import InvalidParameter, NotFound, ResourceNotFound
+from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
 from cqs.service.topics import permissions, rules, topics
 from cqs.service.webhooks import policy
 from cqs.topic import Topic, TopicName
@@ -57,7 +57,7 @@ async def get_topic_attributes(
 async def set_topic_attributes(context: Context, request: shapes.SetTopicAttributesInput) -> None:
     topic = (await find_topic(context, request.topic_arn)).topic
     if request.attribute_name == "FifoTopic":
-        raise InvalidParameter("AttributeName", rules.FIFO_RULE)
+        raise InvalidSnsAttributeName("FifoTopic", rules.FIFO_RULE)
     await topics.set_attributes(context.engine, topic, {request.attribute_name: request.attribute_value})
 
 

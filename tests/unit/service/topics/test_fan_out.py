@@ -22,7 +22,7 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from cqs.topic import Notification, Outcome
 from tests.engine import make_bench
-from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
+from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe, take_bodies
 
 KINDS = {
     "standard": {},
@@ -53,6 +53,27 @@ async def test_every_kind_of_queue_has_its_copies_after_a_restart(bench, name):
     bench = await bench.restart()
     await publish(bench, topic, "three")
     assert [sorted(await take_bodies(bench, queue)) for queue in listeners] == [["one", "three", "two"]] * 4
+
+
+@pytest.mark.parametrize(("name", "grouped"), [("news", {*KINDS}), ("news.fifo", {"pool"})])
+@pytest.mark.parametrize("route", ["delivered", "dead letter", "redriven"])
+async def test_a_fifo_topic_gives_no_group_to_a_standard_queue_unless_it_is_a_pool(bench, name, grouped, route):
+    topic, groups = await create_topic(bench, name), {}
+    for kind, tags in KINDS.items():
+        options = {"dead_letters": kind} if route == "dead letter" else {}
+        subscription = await subscribe(bench, topic, f"gone-{kind}" if options else kind, **options)
+        message = Notification(message="x", group="g", dedup_id=kind if topic.is_fifo else None)
+        if route == "redriven":
+            await publish(bench, topic, message)
+            queue = await bench.create(kind, tags)
+            await recover(bench, topic, subscription).redrive(None)
+        else:
+            queue = await bench.create(kind, tags)
+            await publish(bench, topic, message)
+        (stored,) = await bench.stored(queue)
+        groups[kind] = stored.group or None
+
+    assert groups == {kind: "g" if kind in grouped else None for kind in KINDS}
 
 
 async def test_each_message_of_a_batch_is_filtered(bench, topic, monkeypatch):
