@@ -14,6 +14,7 @@ from typing import Any
 import hocon
 
 from cqs.config.foreign import FIFO, Section, describe_ignored, to_dead_letter, to_table
+from cqs.identity import ACCOUNT_ID
 from cqs.util.text import normalize_line_ends, read_text
 
 _NON_FILE_INCLUDE = re.compile(
@@ -36,7 +37,9 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
     ignored: list[str] = []
     root = Section(_parse(text, path, environ, ignored))
     rest, aws = root.section("rest-sqs"), root.section("aws")
-    settings = {"port": rest.text("bind-port"), "region": aws.text("region"), "account": aws.text("accountId")}
+    settings = {"port": rest.text("bind-port"), "region": aws.text("region")}
+    if ACCOUNT_ID.fullmatch(str(aws.peek("accountId"))):  # ElasticMQ takes any word
+        settings["account"] = aws.text("accountId")
     settings["auto_create"] = _convert(root.section("auto-create-queues"), "enabled", "switch")
     if rest.peek("enabled") == "true":
         rest.text("enabled")

@@ -154,12 +154,16 @@ as do `cqs config` and `cqs doctor`. Where to listen is never taken over: that s
 
 | file | known by | settings | queues and topics |
 |---|---|---|---|
-| ElasticMQ | its sections | `rest-sqs.bind-port`, `aws.region`, `aws.accountId`, `auto-create-queues.enabled` | \
-`queues`, with times, size, FIFO, deduplication, dead-letter queue and tags |
+| ElasticMQ | its sections | `rest-sqs.bind-port`, `aws.region`, a twelve-digit `aws.accountId`, \
+`auto-create-queues.enabled` | `queues`, with times, size, FIFO, deduplication, dead-letter queue and tags |
 | goaws | `.yaml`, `.yml` | `Port` or `SqsPort` (else 4100), `Region`, a twelve-digit `AccountId` | `Queues` with \
 `QueueAttributeDefaults` and `RedrivePolicy`; `Topics` with the `Subscriptions` of queues, `Raw` and `FilterPolicy` |
 
 Subscribed and dead-letter queues that are only referred to are created, too. HOCON may include files and substitute
 variables; URLs are never fetched. Of goaws's environments, `Local` or the only one is read. Unlike those servers, CQS
 keeps messages across restarts, unless `in_memory` is set.
+
+Programs may keep the names that such a file implies, such as `arn:aws:sns::queue:events` or
+`http://localhost:4100/dev/orders`. In `open` mode, an account that is not twelve digits means the caller's, and an
+empty region means the server's. Answers always have ordinary ARNs and URLs.
 """

@@ -8,7 +8,9 @@ from urllib.parse import urlencode
 import pytest
 from msgspec.structs import replace
 
+from cqs.config import load
 from cqs.identity import Mode
+from cqs.runtime import declared_queues, declared_topics
 from tests.protocol.test_sns_answers import QUEUE, TOPIC, call_sns
 from tests.protocol.world import STANDARD, form_request, make_world
 from tests.unit.api.signed_world import make_signed_world, members
@@ -24,6 +26,19 @@ async def world():
     await world.json("CreateQueue", QueueName="dead")
     await call_sns(world, "CreateTopic", Name="events")
     return world
+
+
+async def test_topic_of_a_goaws_file_without_an_account_has_the_names_that_goaws_gives_it(tmp_path):
+    topic = {"Name": "events", "Subscriptions": [{"QueueName": "parcels", "Raw": True}]}
+    (tmp_path / "goaws.yaml").write_text(json.dumps({"Local": {"Topics": [topic]}}))
+    loaded, world = load({}, {}, str(tmp_path / "goaws.yaml")), await make_world()
+    await declared_queues.declare(world.bench.engine, loaded.queues)
+    await declared_topics.declare(world.bench.engine, loaded.topics)
+
+    await call_sns(world, "Publish", TopicArn="arn:aws:sns::queue:events", Message="news")
+
+    received = await world.json("ReceiveMessage", QueueUrl="http://localhost:4100/queue/parcels")
+    assert [one["Body"] for one in members(received)["Messages"]] == ["news"]
 
 
 @places

@@ -266,6 +266,12 @@ def test_files_are_included_and_urls_are_not_fetched(read, tmp_path, form):
     assert ignored(loaded) == f"{include} (only files are included), include {tmp_path / 'absent.conf'} (no such file)"
 
 
+def test_elasticmq_has_any_word_as_account(read):
+    loaded = read("e.conf", "aws { accountId = dev }")
+
+    assert (loaded.origins["account"], ignored(loaded)) == ("default", "aws.accountId")
+
+
 def test_goaws_has_its_own_port_and_any_word_as_account(read):
     loaded = read("g.yaml", "Test:\n  AccountId: queue")
 
