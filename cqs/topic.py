@@ -6,6 +6,7 @@ checked them. A topic holds no messages: a publish is a send to a queue for ever
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum
 
 import msgspec
@@ -21,6 +22,8 @@ WEBHOOK_ACCOUNT = "webhooks"
 INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT)
 SQS, WEBHOOK_PROTOCOLS, EMAIL_PROTOCOLS = "sqs", ("http", "https"), ("email", "email-json")
 MASK = "****"
+_PASSWORD = re.compile(r"\A([^/]*//[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0-9a-fA-F:.]*\]).+)@", re.DOTALL)
+"""The second alternative is for a password with an unescaped /, ? or #, which is neither a port nor part of IPv6."""
 
 
 class TopicName(msgspec.Struct, frozen=True, order=True):
@@ -197,6 +200,17 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """0 on a standard topic."""
     is_duplicate: bool = False
     copies: tuple[Copy, ...] = ()
+
+
+def mask_password(url: str) -> str:
+    """The URL as a subscription's `endpoint` has it. It need not be valid; any other text is returned unchanged."""
+    return _PASSWORD.sub(rf"\g<1>{MASK}@", url)
+
+
+def is_masked(url: str) -> bool:
+    """Whether it has MASK in place of a password."""
+    found = _PASSWORD.match(url)
+    return found is not None and found[0] == f"{found[1]}{MASK}@"
 
 
 def infer_attributes(name: str) -> dict[str, str]:

@@ -11,17 +11,17 @@ from typing import BinaryIO
 
 import click
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.commands.copying import peek_all
 from cqs.commands.export_format import (
-    VERSION,
-    VERSION_WITH_TOPICS,
     End,
     Header,
     MessageLine,
     QueueLine,
     TopicLine,
+    choose_version,
     encode_line,
 )
 from cqs.commands.import_queues import warn
@@ -30,6 +30,7 @@ from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
 from cqs.commands.topic_calls import describe_topic, is_without_topics, list_subscriptions, list_topics
 from cqs.errors import CqsError
+from cqs.topic import WEBHOOK_PROTOCOLS, is_masked
 from cqs.util import files, system
 from cqs.util.plural import counted
 
@@ -42,12 +43,13 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
     """Write all queues and topics, or the named queues, and their messages as JSON lines, for `cqs import`.
 
     Nothing is received or changed. Delayed messages and those in flight are included. For an exact copy, stop senders
-    and receivers first. FILE is replaced only by a complete export.
+    and receivers first. FILE is replaced only by a complete export. The passwords of webhooks are written only to a
+    regular FILE, which only you can read.
     """
     client = session.client
     urls = [client.queue_url(queue) for queue in queues] or client.list_queues()
     described = _describe_all(client, urls)
-    topics = [] if queues else _describe_topics(client)
+    topics = [] if queues else _describe_topics(client, has_passwords=_is_regular(path))
     for topic in () if no_messages else topics:
         _warn_of_kept_copies(client, topic)
     count = 0
@@ -58,7 +60,7 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
             count += 1
             show(f"exporting: {counted(count, 'message')}")
 
-        file.write(encode_line(Header(VERSION_WITH_TOPICS if topics else VERSION)))
+        file.write(encode_line(Header(choose_version(topics))))
         file.writelines(map(encode_line, described.values()))
         file.writelines(map(encode_line, topics))
         for url, queue in () if no_messages else described.items():
@@ -76,7 +78,7 @@ def command(session: Session, queues: Sequence[str], path: str, no_messages: boo
         click.echo(f"exported {end.describe()}", err=True)
 
 
-def _describe_topics(client: Client) -> list[TopicLine]:
+def _describe_topics(client: Client, *, has_passwords: bool) -> list[TopicLine]:
     try:
         arns = list_topics(client)
     except CallFailed as error:
@@ -84,11 +86,24 @@ def _describe_topics(client: Client) -> list[TopicLine]:
             raise
         warn(f"no topics are exported: {error}")
         return []
-    return [describe_topic(client, arn) for arn in arns.values()]
+    return [_leave_out_pending(describe_topic(client, arn, has_passwords=has_passwords)) for arn in arns.values()]
+
+
+def _leave_out_pending(topic: TopicLine) -> TopicLine:
+    """Keeps e-mail addresses, which are never confirmed. Warns of each webhook that an import will not subscribe."""
+    subscriptions = []
+    for one in topic.subscriptions:
+        if one.pending_confirmation and one.protocol in WEBHOOK_PROTOCOLS:
+            warn(f"topic {topic.name}: {one.endpoint} is not confirmed, and not exported")
+            continue
+        if is_masked(one.endpoint):
+            warn(f"topic {topic.name}: {one.endpoint} lacks its password, which only its owner's --file gets")
+        subscriptions.append(replace(one, pending_confirmation=UNSET))
+    return replace(topic, subscriptions=subscriptions)
 
 
 def _warn_of_kept_copies(client: Client, topic: TopicLine) -> None:
-    for queue, subscription in list_subscriptions(client, topic.arn).items():
+    for queue, _, subscription in (one for one in list_subscriptions(client, topic.arn) if one.arn):
         with suppress(CallFailed):  # An older server, or another account's queue.
             if kept := client.call("PeekKeptCopies", SubscriptionArn=subscription, MaxResults=0).get("Kept"):
                 warn(
@@ -119,13 +134,18 @@ def _describe(client: Client, url: str) -> QueueLine:
     return QueueLine(arn.rpartition(":")[2], arn, settable, tags, tenants or UNSET)
 
 
+def _is_regular(name: str) -> bool:
+    """Whether the export will be a regular file."""
+    return name != "-" and (os.path.isfile(name) or not os.path.exists(name))
+
+
 @contextmanager
 def _writing(name: str) -> Iterator[BinaryIO]:
     """A regular file is written as NAME.partial, which only its owner can read, and renamed when it is on disk."""
     if name == "-":
         yield sys.stdout.buffer
         sys.stdout.buffer.flush()
-    elif os.path.exists(name) and not os.path.isfile(name):
+    elif not _is_regular(name):
         with open(name, "wb") as file:
             yield file
     else:

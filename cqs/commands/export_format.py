@@ -1,11 +1,14 @@
 """The file that `cqs export` writes and `cqs import` reads. A stored format: members may be added, never renamed.
 
-    {"Type":"Export","Version":1}                                      2 if it has topics, which older readers refuse
+    {"Type":"Export","Version":1}                                      2 with topics, 3 with a Protocol in these
     {"Type":"Queue","Name":…,"Arn":…,"Attributes":{…},"Tags":{…}}      every queue, before the first message; a pool
                                                                        also has "Tenants":{NAME:{"Weight":…},…}
-    {"Type":"Topic",…as a queue…,"Subscriptions":[{"Endpoint":…,"Attributes":{…}}]}   also before the first message
+    {"Type":"Topic",…as a queue…,"Subscriptions":[{"Endpoint":…,"Attributes":{…}}]}   also before the first message;
+                                                                       "Protocol" too, unless it is sqs
     {"Type":"Message","Queue":…,"Message":{…}}                         as PeekMessages shows it
     {"Type":"End","Queues":2,"Messages":5,"Topics":1}                  missing if the export was interrupted
+
+Older readers refuse a newer version.
 
 It is written in ASCII, which no shell's redirection damages and no terminal obeys.
 """
@@ -13,7 +16,7 @@ It is written in ASCII, which no shell's redirection damages and no terminal obe
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -21,10 +24,11 @@ from msgspec import UNSET, UnsetType
 from cqs.api.shapes.extensions import PeekedMessage
 from cqs.commands.pools import OwnLimits
 from cqs.errors import CqsError
+from cqs.topic import SQS
 from cqs.util.json_syntax import find_mistake_in_line
 from cqs.util.plural import counted
 
-VERSION, VERSION_WITH_TOPICS = 1, 2
+VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS = 1, 2, 3
 
 
 class BadLine(CqsError):
@@ -53,10 +57,16 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
 
 
 class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
-    """`endpoint` is a queue's ARN."""
+    """`endpoint` is a queue's ARN, unless it has a `protocol`. SNS does not tell the attributes of a pending one."""
 
     endpoint: str
     attributes: dict[str, str] = {}
+    protocol: str | UnsetType = UNSET
+    pending_confirmation: bool | UnsetType = UNSET
+
+    @property
+    def is_queue(self) -> bool:
+        return self.protocol in (UNSET, SQS)
 
 
 class TopicLine(_Line, frozen=True, tag="Topic"):
@@ -91,6 +101,13 @@ Line = Header | QueueLine | TopicLine | MessageLine | End
 _decode = msgspec.json.Decoder(Line).decode
 
 
+def choose_version(topics: Sequence[TopicLine]) -> int:
+    """The oldest that can hold them."""
+    if any(not one.is_queue for topic in topics for one in topic.subscriptions):
+        return VERSION_WITH_PROTOCOLS
+    return VERSION_WITH_TOPICS if topics else VERSION
+
+
 def encode_line(line: Line) -> bytes:
     return json.dumps(msgspec.to_builtins(line), separators=(",", ":")).encode() + b"\n"
 
@@ -122,8 +139,8 @@ def decode_lines(texts: Iterable[str]) -> Iterator[tuple[int, Line]]:
 def _find_fault(previous: Line | None, line: Line) -> str:
     match previous, line:
         case None, Header(version=version):
-            if version not in (VERSION, VERSION_WITH_TOPICS):
-                return f"the format has version {version}, and this cqs reads {VERSION} and {VERSION_WITH_TOPICS}"
+            if not VERSION <= version <= VERSION_WITH_PROTOCOLS:
+                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_PROTOCOLS}"
         case None, _:
             return "not the start of an export"
         case (End(), _) | (_, Header()):

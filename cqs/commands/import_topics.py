@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
-from cqs.commands.export_format import QueueLine, TopicLine
+from cqs.commands.export_format import QueueLine, SubscriptionEntry, TopicLine
 from cqs.commands.import_queues import Target, blaming, rewrite_arns, warn
 from cqs.commands.topic_calls import create_topic, describe_topic, is_without_topics, list_subscriptions, list_topics
 from cqs.identity import ACCOUNT_ID
+from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.util.plural import counted
 
 _VALUE = re.compile(r'"[^"]*"|[0-9]+')
@@ -95,7 +96,7 @@ def warn_of_refusals(client: Client, topics: Mapping[str, TopicTarget], queues: 
     for topic in topics.values():
         with blaming(topic.number):
             subscriptions = list_subscriptions(client, topic.arn)
-        for endpoint, arn in subscriptions.items():
+        for endpoint, _, arn in (one for one in subscriptions if one.arn):
             with suppress(CallFailed):
                 if problem := client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)["Problem"]:
                     warn(f"topic {topic.line.name} can't deliver: {endpoint} {problem}")
@@ -107,21 +108,39 @@ def _subscribe_missing(client: Client, topic: TopicTarget, found: TopicLine, que
     def translate(text: str) -> str:
         return rewrite_arns(text, "sqs", topic.line.arn, topic.arn, queues)
 
-    existing = {_drop_region(one.endpoint): one.attributes for one in found.subscriptions}
+    existing = {_identify(one): one for one in found.subscriptions}
     different = []
     for one in topic.line.subscriptions:
-        endpoint = translate(one.endpoint)
-        wanted = {name: translate(text) if name == "RedrivePolicy" else text for name, text in one.attributes.items()}
-        if _drop_region(endpoint) not in existing:
-            try:
-                client.call_sns("Subscribe", TopicArn=topic.arn, Protocol="sqs", Endpoint=endpoint, Attributes=wanted)
-            except CallFailed as error:
-                if error.code != "AuthorizationError":
-                    raise
-                warn(f"topic {found.name} gets no subscription of {endpoint}: {error}")
-        elif existing[_drop_region(endpoint)] != wanted:
-            different.append(f"subscription of {endpoint.rpartition(':')[2]}")
+        attributes = {
+            name: translate(text) if name == "RedrivePolicy" else text for name, text in one.attributes.items()
+        }
+        wanted = replace(one, endpoint=translate(one.endpoint) if one.is_queue else one.endpoint, attributes=attributes)
+        same = existing.get(_identify(wanted))
+        if same is None:
+            _subscribe(client, topic, wanted)
+        elif not same.pending_confirmation and same.attributes != attributes:
+            different.append(f"subscription of {same.endpoint.rpartition(':')[2] if one.is_queue else same.endpoint}")
     return different
+
+
+def _subscribe(client: Client, topic: TopicTarget, wanted: SubscriptionEntry) -> None:
+    """Warns if the caller may not subscribe a queue, and of any lasting refusal of another subscriber."""
+    shown, protocol = mask_password(wanted.endpoint), wanted.protocol or SQS
+    lacking = f"topic {topic.line.name} gets no subscription of {shown}"
+    if is_masked(wanted.endpoint):
+        warn(f"{lacking}: the export lacks its password")
+        return
+    try:
+        client.call_sns(
+            "Subscribe", TopicArn=topic.arn, Protocol=protocol, Endpoint=wanted.endpoint, Attributes=wanted.attributes
+        )
+    except CallFailed as error:
+        if not (error.code == "AuthorizationError" if wanted.is_queue else error.status and not error.is_transient):
+            raise
+        warn(f"{lacking}: {error}")
+        return
+    if protocol in WEBHOOK_PROTOCOLS:
+        warn(f"topic {topic.line.name}: {shown} is asked to confirm, and gets nothing until it does")
 
 
 def _translate_policy(topic: TopicTarget, topics: Mapping[str, TopicTarget]) -> str:
@@ -138,5 +157,8 @@ def _rewrite_policy(policy: str, topic: TopicTarget, topics: Mapping[str, TopicT
     return _SOURCE_ACCOUNTS.sub(lambda condition: _VALUE.sub(rewrite, condition[0]), policy)
 
 
-def _drop_region(arn: str) -> str:
-    return arn.split(":", 4)[-1]
+def _identify(subscription: SubscriptionEntry) -> tuple[str, str]:
+    """A queue is the same in any region, and a webhook with any password."""
+    if subscription.is_queue:
+        return SQS, subscription.endpoint.split(":", 4)[-1]
+    return str(subscription.protocol), mask_password(subscription.endpoint)

@@ -1,4 +1,4 @@
-"""`cqs topic`: creates topics, subscribes queues to them, and publishes."""
+"""`cqs topic`: creates topics, subscribes queues and webhooks to them, and publishes."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ from cqs.commands.create import find_or_create
 from cqs.commands.export_format import SubscriptionEntry
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.server_command import Session, confirmed, server_command, table
-from cqs.commands.topic_calls import create_topic, describe_topic, find_subscription, find_topic, list_topics
+from cqs.commands.topic_calls import create_topic, describe_topic, find_topic, list_topics
 from cqs.commands.topic_kept import kept, purge, redrive
+from cqs.commands.topic_subscribers import find_subscription, infer_protocol
 from cqs.config.topics import FILTER_SCOPES
+from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked
 
 
 @server_command
@@ -50,7 +52,14 @@ def show(session: Session, topic: str) -> None:
     tags = [(f"tag {name}", value) for name, value in found.tags.items()]
     click.echo(table(["name", "value"], [("TopicArn", found.arn), *sorted(found.attributes.items()), *tags]))
     rows = [_to_row(one, found.arn.split(":")[4]) for one in found.subscriptions]
-    click.echo("\n" + table(["queue", "raw", "dead letters", "filter on", "filter"], rows))
+    titles = ["queue", "raw", "dead letters", "filter on", "filter"]
+    if not all(one.is_queue for one in found.subscriptions):
+        titles = ["protocol", "state", "subscriber", *titles[1:]]
+        rows = [
+            [one.protocol or SQS, "pending" if one.pending_confirmation else "confirmed", *row]
+            for one, row in zip(found.subscriptions, rows, strict=True)
+        ]
+    click.echo("\n" + table(titles, rows))
 
 
 @server_command
@@ -64,30 +73,46 @@ def delete(session: Session, topic: str, is_sure: bool) -> None:
 
 @server_command
 @click.argument("topic")
-@click.argument("queue")
+@click.argument("subscriber")
 @click.option("--filter", "policy", metavar="JSON", help="A filter policy; also file://PATH, or - for standard input.")
 @click.option(
     "--filter-on", type=click.Choice(list(FILTER_SCOPES)), help="What it is matched against. [default: attributes]"
 )
 @click.option("--raw", "is_raw", is_flag=True, help="Deliver body and attributes as published, without the envelope.")
-@click.option("--dead-letter", metavar="QUEUE", help="Gets what QUEUE does not take; created if there is none.")
+@click.option("--dead-letter", metavar="QUEUE", help="Gets what SUBSCRIBER does not take; created if there is none.")
+@click.option("--delivery-policy", metavar="JSON", help="A webhook's retries and rate; also file://PATH, or -.")
+@click.option(
+    "--webhook", "is_webhook", is_flag=True, help="SUBSCRIBER is a webhook, though it looks like a queue's URL."
+)
 def subscribe(
     session: Session,
     topic: str,
-    queue: str,
+    subscriber: str,
     policy: str | None,
     filter_on: str | None,
     is_raw: bool,
     dead_letter: str | None,
+    delivery_policy: str | None,
+    is_webhook: bool,
 ) -> None:
-    """Subscribe a queue and print the subscription's ARN.
+    """Subscribe a queue, a webhook's URL or an e-mail address, and print the subscription's ARN.
 
-    Succeeds if the queue is subscribed already with these options.
+    Succeeds if it is subscribed already with these options. A webhook is pending until its receiver confirms, and
+    repeating the command asks the receiver again. An e-mail address stays pending.
     """
     if filter_on and policy is None:
         raise click.UsageError("--filter-on needs --filter")
     client = session.client
+    protocol = subscriber.partition("://")[0] if is_webhook else infer_protocol(client, subscriber)
+    if (is_webhook or delivery_policy is not None) and protocol not in WEBHOOK_PROTOCOLS:
+        raise click.UsageError(f"{'--webhook' if is_webhook else '--delivery-policy'} needs the URL of a webhook")
+    if is_masked(subscriber):
+        raise click.UsageError("the URL needs its password in place of the asterisks")
     attributes = {"RawMessageDelivery": "true"} if is_raw else {}
+    if delivery_policy is not None:
+        attributes["DeliveryPolicy"] = read_policy("DeliveryPolicy", delivery_policy)
+        if not attributes["DeliveryPolicy"]:
+            raise click.UsageError("--delivery-policy is empty; without the option, the topic's policy applies")
     if policy is not None:
         attributes |= {
             "FilterPolicy": read_policy("FilterPolicy", policy),
@@ -95,23 +120,32 @@ def subscribe(
         }
         if not attributes["FilterPolicy"]:
             raise click.UsageError("--filter is empty; without the option, the queue gets every message")
-    arn, endpoint = find_topic(client, topic), client.queue_arn(queue)
+    arn, endpoint = find_topic(client, topic), client.queue_arn(subscriber) if protocol == SQS else subscriber
     if dead_letter is not None:
         dead = client.queue_arn(find_or_create(client, dead_letter))
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": dead})
-    answer = client.call_sns("Subscribe", TopicArn=arn, Protocol="sqs", Endpoint=endpoint, Attributes=attributes)
+    answer = client.call_sns(
+        "Subscribe",
+        TopicArn=arn,
+        Protocol=protocol,
+        Endpoint=endpoint,
+        Attributes=attributes,
+        ReturnSubscriptionArn="true",
+    )
     session.report(answer, answer["SubscriptionArn"])
 
 
 @server_command
 @click.argument("topic")
-@click.argument("queue")
-def unsubscribe(session: Session, topic: str, queue: str) -> None:
-    """End a queue's subscription, also if the queue is gone.
+@click.argument("subscriber")
+def unsubscribe(session: Session, topic: str, subscriber: str) -> None:
+    """End a subscription, also if its queue is gone.
 
-    A queue of another account than the topic's is given by its URL or ARN.
+    A queue of another account than the topic's is given by its URL or ARN. The receiver of a pending webhook may be
+    asked to confirm once more, unless SUBSCRIBER is the subscription's ARN.
     """
-    session.client.call_sns("Unsubscribe", SubscriptionArn=find_subscription(session.client, topic, queue))
+    arn = find_subscription(session.client, topic, subscriber, may_ask=True)
+    session.client.call_sns("Unsubscribe", SubscriptionArn=arn)
 
 
 @server_command
@@ -158,9 +192,9 @@ command = click.Group(
     commands={
         str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish, kept, redrive, purge)
     },
-    help="""SNS topics: a published message goes to every subscribed queue whose filter it matches.
+    help="""SNS topics: a published message goes to every subscribed queue and webhook whose filter it matches.
 
-    TOPIC is a name or an ARN.
+    TOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a subscription's ARN.
     """,
 )
 
@@ -170,6 +204,9 @@ def _to_row(subscription: SubscriptionEntry, account: str) -> list[str]:
     attributes = subscription.attributes
     dead = json.loads(attributes.get("RedrivePolicy", "{}")).get("deadLetterTargetArn", "-")
     queue, dead = (arn.rpartition(f":{account}:")[2] for arn in (subscription.endpoint, dead))
+    if subscription.pending_confirmation:
+        return [subscription.endpoint, *"????"]
     scope = next((word for word, one in FILTER_SCOPES.items() if one == attributes.get("FilterPolicyScope")), "-")
     policy = json.dumps(json.loads(attributes["FilterPolicy"]), ensure_ascii=False) if scope != "-" else "-"
-    return [queue, attributes.get("RawMessageDelivery", "false"), dead, scope, policy]
+    subscriber = queue if subscription.is_queue else subscription.endpoint
+    return [subscriber, attributes.get("RawMessageDelivery", "false"), dead, scope, policy]

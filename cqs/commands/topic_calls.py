@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import UNSET
 
 from cqs.client import CallFailed, Client
 from cqs.commands.export_format import SubscriptionEntry, TopicLine
 from cqs.errors import InvalidTopicName
-from cqs.topic import infer_attributes
+from cqs.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, infer_attributes, mask_password
 
 _NOT_IMPLEMENTED = 501
 _READ_ONLY = (
@@ -16,6 +18,14 @@ _READ_ONLY = (
     *("Protocol", "Endpoint", "PendingConfirmation", "ConfirmationWasAuthenticated"),
 )
 """Prefixes of the attributes of topics and subscriptions that can't be set."""
+
+
+class Listed(NamedTuple):
+    """A subscription as SNS lists it: `endpoint` has no password, and `arn` is "" while it is pending."""
+
+    endpoint: str
+    protocol: str
+    arn: str
 
 
 def list_topics(client: Client) -> dict[str, str]:
@@ -39,36 +49,34 @@ def find_topic(client: Client, topic: str) -> str:
     return arn
 
 
-def list_subscriptions(client: Client, arn: str) -> dict[str, str]:
-    """The ARNs of a topic's subscriptions, by the ARN of their queue, sorted."""
-    listed = _list_all(client, "ListSubscriptionsByTopic", "Subscriptions", TopicArn=arn)
-    return dict(sorted((one["Endpoint"], one["SubscriptionArn"]) for one in listed if one["Protocol"] == "sqs"))
+def list_subscriptions(client: Client, arn: str) -> list[Listed]:
+    """Those of a topic's queues, webhooks and e-mail addresses, sorted."""
+    found = []
+    for one in _list_all(client, "ListSubscriptionsByTopic", "Subscriptions", TopicArn=arn):
+        own = one["SubscriptionArn"] if one["SubscriptionArn"].startswith("arn:") else ""
+        if one["Protocol"] in (SQS, *WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS):
+            found.append(Listed(mask_password(one["Endpoint"]), one["Protocol"], own))
+    return sorted(found)
 
 
-def find_subscription(client: Client, topic: str, queue: str) -> str:
-    """The ARN of a queue's subscription. A queue of another account than the topic's is given by its URL or ARN."""
-    arn = find_topic(client, topic)
-    subscriptions = list_subscriptions(client, arn)
-    account, name = [arn.split(":")[4], *re.split("[:/]", queue)][-2:]
-    found = next((one for endpoint, one in subscriptions.items() if endpoint.endswith(f":{account}:{name}")), None)
-    if found is None:
-        raise CallFailed(f"{queue!r} is not subscribed; `cqs topic show {topic}` lists the queues that are", "NotFound")
-    return found
-
-
-def describe_topic(client: Client, arn: str) -> TopicLine:
-    """One call for each subscription; one that ends meanwhile is left out."""
+def describe_topic(client: Client, arn: str, *, has_passwords: bool = False) -> TopicLine:
+    """One call for each subscription; one that ends meanwhile is left out. With `has_passwords`, URLs have those that
+    the server tells the caller."""
     attributes = client.call_sns("GetTopicAttributes", TopicArn=arn)["Attributes"]
     tags = {tag["Key"]: tag["Value"] for tag in client.call_sns("ListTagsForResource", ResourceArn=arn).get("Tags", [])}
     subscriptions = []
-    for queue, subscription in list_subscriptions(client, arn).items():
+    for endpoint, protocol, subscription in list_subscriptions(client, arn):
+        if not subscription:
+            subscriptions.append(SubscriptionEntry(endpoint, {}, protocol, pending_confirmation=True))
+            continue
         try:
             own = client.call_sns("GetSubscriptionAttributes", SubscriptionArn=subscription)["Attributes"]
         except CallFailed as error:
             if error.is_not_found:
                 continue
             raise
-        subscriptions.append(SubscriptionEntry(queue, _keep_settable(own)))
+        told = own.get("Endpoint", endpoint) if has_passwords else endpoint
+        subscriptions.append(SubscriptionEntry(told, _keep_settable(own), UNSET if protocol == SQS else protocol))
     return TopicLine(arn.rpartition(":")[2], attributes["TopicArn"], _keep_settable(attributes), tags, subscriptions)
 
 

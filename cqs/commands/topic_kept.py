@@ -1,4 +1,4 @@
-"""`cqs topic kept`, `redrive` and `purge`: the copies that a subscribed queue has refused."""
+"""`cqs topic kept`, `redrive` and `purge`: the copies that a subscribed queue or webhook has refused."""
 
 from __future__ import annotations
 
@@ -11,25 +11,31 @@ from cqs.client import CallFailed, Client
 from cqs.commands.import_queues import warn
 from cqs.commands.peek import BODY_SHOWN, PAGE_MAX
 from cqs.commands.server_command import Session, confirmed, retrying_command, server_command, table
-from cqs.commands.topic_calls import find_subscription, find_topic, list_subscriptions
+from cqs.commands.topic_calls import find_topic, list_subscriptions
+from cqs.commands.topic_subscribers import find_subscription
 from cqs.errors import CqsError
+from cqs.topic import WEBHOOK_PROTOCOLS, mask_password
 from cqs.util.plural import counted
 
 
 @server_command
 @click.argument("topic")
-@click.argument("queue", required=False)
+@click.argument("subscriber", required=False)
 @click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="How many copies to show.")
-def kept(session: Session, topic: str, queue: str | None, count: int) -> None:
-    """Show the copies that QUEUE has refused, and why.
+def kept(session: Session, topic: str, subscriber: str | None, count: int) -> None:
+    """Show the copies that SUBSCRIBER has refused, and why.
 
-    Without QUEUE, list the subscriptions that have such copies or can't deliver.
+    Without SUBSCRIBER, list the subscriptions that have such copies or can't deliver.
     """
-    if queue is None:
+    if subscriber is None:
         found = list(_list_troubled(session.client, topic))
-        session.show(found, ["queue", "kept", "problem"], [list(one.values()) for one in found])
+        session.show(
+            found,
+            ["subscriber", "kept", "problem"],
+            [["?" if cell is None else cell for cell in one.values()] for one in found],
+        )
         return
-    copies = _peek(session.client, find_subscription(session.client, topic, queue), count)
+    copies = _peek(session.client, find_subscription(session.client, topic, subscriber), count)
     if session.is_json:
         session.show_json_list(copies)
     else:
@@ -39,14 +45,14 @@ def kept(session: Session, topic: str, queue: str | None, count: int) -> None:
 
 @retrying_command
 @click.argument("topic")
-@click.argument("queue")
+@click.argument("subscriber")
 @click.option("--dead-letters", "is_dead", is_flag=True, help="Send the subscription's dead letters instead.")
-def redrive(session: Session, topic: str, queue: str, is_dead: bool) -> None:
-    """Send the kept copies to QUEUE again.
+def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> None:
+    """Send the kept copies to SUBSCRIBER again.
 
     Those that it refuses again stay, and the command fails.
     """
-    arn, sent, refused, reason, token = find_subscription(session.client, topic, queue), 0, 0, "", None
+    arn, sent, refused, reason, token = find_subscription(session.client, topic, subscriber), 0, 0, "", None
     while token != "":
         page = session.client.call("RedriveSubscription", SubscriptionArn=arn, DeadLetters=is_dead, NextToken=token)
         sent, refused = sent + page["Sent"], refused + page["Refused"]
@@ -58,16 +64,21 @@ def redrive(session: Session, topic: str, queue: str, is_dead: bool) -> None:
 
 @server_command
 @click.argument("topic")
-@click.argument("queue")
+@click.argument("subscriber")
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
-def purge(session: Session, topic: str, queue: str, is_sure: bool) -> None:
-    """Delete the copies that are kept for QUEUE."""
-    confirmed(is_sure, f"deleting the copies that are kept for {queue}")
-    session.client.call("PurgeKeptCopies", SubscriptionArn=find_subscription(session.client, topic, queue))
+def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
+    """Delete the copies that are kept for SUBSCRIBER."""
+    confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}")
+    session.client.call("PurgeKeptCopies", SubscriptionArn=find_subscription(session.client, topic, subscriber))
 
 
 def _list_troubled(client: Client, topic: str) -> Iterator[dict[str, object]]:
-    for endpoint, arn in list_subscriptions(client, find_topic(client, topic)).items():
+    """How many copies are kept for a pending webhook is not known."""
+    for endpoint, protocol, arn in list_subscriptions(client, find_topic(client, topic)):
+        if not arn:
+            if protocol in WEBHOOK_PROTOCOLS:
+                yield {"Endpoint": endpoint, "Kept": None, "Problem": "is not confirmed"}
+            continue
         try:
             found = client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)
         except CallFailed as error:

@@ -162,7 +162,7 @@ async def test_bad_file_is_imported_up_to_the_line_named_and_can_be_continued(
         ("", "line 1: it is empty"),
         ("hello\n", "line 1: not the start of an export"),
         ("".join(LINES[1:]), "line 1: not the start of an export"),
-        ("".join(LINES).replace('"Version":1', '"Version":3'), "line 1: the format has version 3"),
+        ("".join(LINES).replace('"Version":1', '"Version":4'), "line 1: the format has version 4"),
         ("".join(LINES).replace('"jobs"', '"/000000000000/orders"'), "line 2: '/000000000000/orders' is not a valid"),
         ("".join(LINES).replace('"45"', '"-1"'), "line 2: Invalid value"),
     ],

@@ -1,0 +1,16 @@
+"""Commands find a webhook by its masked URL, so they must mask it as the service does."""
+
+import pytest
+
+from cqs.service.webhooks.urls import split_password
+from cqs.topic import is_masked, mask_password
+
+
+@pytest.mark.parametrize(
+    "rest",
+    ["h/a", "h:80/a@b", "[::1]:80/a@b", "u@h:80/", "u:@h/a@b", "u:p@h", ":p@h", "u:p@q:r@[::1]/a:b@c", "h/a:****@b"],
+)
+def test_url_is_masked_as_by_the_service(rest):
+    masked, password = split_password("http", f"http://{rest}")
+
+    assert (mask_password(f"http://{rest}"), is_masked(masked)) == (masked, bool(password))
