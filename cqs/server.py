@@ -302,4 +302,5 @@ def _reload(certificate: Certificate) -> None:
 async def _fill(engine: Engine, loaded: Loaded[Config]) -> None:
     await bootstrap.start(engine)
     await declared_queues.declare(engine, loaded.queues)
-    await declared_topics.declare(engine, loaded.topics)
+    for warning in await declared_topics.declare(engine, loaded.topics):
+        _log.warning("check_settings", reason=warning)

@@ -9,9 +9,11 @@ from typing import Any
 import yaml
 
 from cqs.config.foreign import Section, describe_ignored, to_dead_letter, to_table
+from cqs.config.topics import WEBHOOK_URL
 from cqs.errors import InvalidParameter
 from cqs.filters import parser
 from cqs.limits import TOPIC_NAME
+from cqs.topic import WEBHOOK_PROTOCOLS, mask_password
 from cqs.util.json_syntax import find_mistake
 
 _PORT_DEFAULT = "4100"
@@ -49,12 +51,14 @@ def translate(text: str) -> tuple[dict[str, Any], list[str]]:
         subscriptions = topics.setdefault(name, {}) if TOPIC_NAME.fullmatch(name) else None
         for section in topic.sections("Subscriptions"):
             entry = _translate_subscription(section)
-            if entry["queue"] and all(queue["name"] != entry["queue"] for queue in queues):
+            if entry.get("queue") and all(queue["name"] != entry["queue"] for queue in queues):
                 queues.append({"name": entry["queue"], "attributes": defaults})
             if obstacle := _find_obstacle(name, entry):
                 skipped.append(f"{section.path} ({obstacle})")
-            elif subscriptions is not None and subscriptions.setdefault(entry["queue"], entry) != entry:
-                skipped.append(f"{section.path} ({entry['queue']} is subscribed already, with other options)")
+            elif subscriptions is not None:
+                subscriber = entry.get("queue") or mask_password(entry["url"])
+                if subscriptions.setdefault(subscriber, entry) != entry:
+                    skipped.append(f"{section.path} ({subscriber} is subscribed already, with other options)")
         if subscriptions is None:
             skipped.append(f"{topic.path} (no valid Name)")
     tables = [{"name": name, "subscription": list(by_queue.values())} for name, by_queue in topics.items()]
@@ -92,10 +96,14 @@ def _translate_queue(queue: Section, defaults: dict[str, str]) -> dict[str, Any]
 
 
 def _translate_subscription(section: Section) -> dict[str, Any]:
-    """Without a queue unless the protocol is SQS's, so that none is created for it."""
-    queue, protocol = section.text("QueueName"), section.text("Protocol")
+    """Without a queue unless the protocol is SQS's, so that none is created for it. Whether a webhook may be called is
+    only known at the start, which it must not prevent."""
+    queue, protocol = section.text("QueueName"), section.text("Protocol").lower()
+    subscriber: dict[str, Any] = {"queue": queue if protocol in ("", "sqs") else ""}
+    if protocol in WEBHOOK_PROTOCOLS:
+        subscriber = {"url": section.text("EndPoint"), "optional": True}
     return {
-        "queue": queue if protocol.lower() in ("", "sqs") else "",
+        **subscriber,
         "raw": _BOOLEANS.get(section.text("Raw").lower()),
         "filter": section.text("FilterPolicy"),
     }
@@ -103,9 +111,11 @@ def _translate_subscription(section: Section) -> dict[str, Any]:
 
 def _find_obstacle(topic: str, entry: dict[str, Any]) -> str:
     """Why a subscription can't be made; "" if it can. None prevents the start, which the file's queues do not need."""
-    queue = entry["queue"]
-    if not queue:
-        return "only queues can subscribe"
+    queue = entry.get("queue", "")
+    if "url" in entry and not WEBHOOK_URL.fullmatch(entry["url"]):
+        return "EndPoint must be an http or https URL"
+    if "url" not in entry and not queue:
+        return "only queues and webhooks can subscribe"
     if entry["raw"] is None:
         return "Raw must be true or false"
     if entry["filter"] and (mistake := find_mistake(entry["filter"])):

@@ -43,7 +43,7 @@ def as_text(loaded: Loaded[S]) -> str:
         lines += ["", "Declared topics"]
     for topic in loaded.topics:
         lines.append(
-            f"  {topic.name} -> {', '.join(one.queue for one in topic.subscriptions) or '-'}  ({topic.origin})"
+            f"  {topic.name} -> {', '.join(one.label for one in topic.subscriptions) or '-'}  ({topic.origin})"
         )
     return "\n".join(lines[1:])
 
@@ -140,10 +140,18 @@ name = "events"
 queue = "large-orders"
 filter = { kind = ["order"], total = [{ numeric = [">=", 100] }] }
 raw = true
+
+[[topic.subscription]]
+url = "https://hooks.example.org/events"
+delivery_policy = { healthyRetryPolicy = { numRetries = 10 } }
 ```
 
 As with queues, each start applies what the file says and leaves the rest: a topic, subscription or key that is removed
 from the file stays as it was. With `auth = "enforced"`, a subscribed queue needs a `Policy` that lets the topic send.
+
+A declared [webhook](webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts` does not
+allow its host, the server does not start, unless the subscription is `optional`. A new password in its URL replaces the
+old one; `cqs config` and errors show `****` instead.
 """
 
 _FOREIGN = """
@@ -157,7 +165,8 @@ as do `cqs config` and `cqs doctor`. Where to listen is never taken over: that s
 | ElasticMQ | its sections | `rest-sqs.bind-port`, `aws.region`, a twelve-digit `aws.accountId`, \
 `auto-create-queues.enabled` | `queues`, with times, size, FIFO, deduplication, dead-letter queue and tags |
 | goaws | `.yaml`, `.yml` | `Port` or `SqsPort` (else 4100), `Region`, a twelve-digit `AccountId` | `Queues` with \
-`QueueAttributeDefaults` and `RedrivePolicy`; `Topics` with the `Subscriptions` of queues, `Raw` and `FilterPolicy` |
+`QueueAttributeDefaults` and `RedrivePolicy`; `Topics` with the `Subscriptions` of queues and of webhooks \
+(`Protocol`, `EndPoint`; these are `optional`), `Raw` and `FilterPolicy` |
 
 Subscribed and dead-letter queues that are only referred to are created, too. HOCON may include files and substitute
 variables; URLs are never fetched. Of goaws's environments, `Local` or the only one is read. Unlike those servers, CQS

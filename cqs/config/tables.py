@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -66,20 +66,23 @@ def read_tables(
     origin: str,
     setting_names: frozenset[str],
     parent: Table | None = None,
+    find_alias: Callable[[Mapping[str, object]], str] = lambda _: "",
 ) -> list[Table]:
-    """The tables `[[header]]`. Each has only these keys, of which the first is its name. Raises ConfigError."""
+    """The tables `[[header]]`. Each has only these keys, of which the first is its name; one for which
+    `find_alias` returns a text is called so, and needs no name. Raises ConfigError."""
     kind = f"{parent.label}, {header.rpartition('.')[2]}" if parent else header
     name_key = next(iter(keys))
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         raise ConfigError(f"{kind}: ({origin}) expected [[{header}]], in double brackets, with a {name_key}")
     tables = []
     for number, entry in enumerate(entries, 1):
-        name = entry.get(name_key)
+        alias = find_alias(entry)
+        name = alias or entry.get(name_key)
         label = f"{kind} number {number}" if name is None else f"{kind} {name!r}"
         for key in entry:
             if key not in keys:
                 raise ConfigError(f"{label}: {_explain_unknown(key, keys, header, origin, setting_names)}")
-        if not isinstance(name, str) or not name_pattern.fullmatch(name):
+        if not alias and not (isinstance(name, str) and name_pattern.fullmatch(name)):
             given = f"{name_key} {name!r} ({origin})"
             raise ConfigError(f"{kind} number {number}: {given} can't be used; expected {keys[name_key].expects}")
         tables.append(Table(label, origin, keys, entry))

@@ -16,13 +16,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cqs.config import queues
 from cqs.config.tables import Key, Table, check_distinct, read_tables
 from cqs.errors import ConfigError
 from cqs.identity import ACCOUNT_ID
 from cqs.limits import QUEUE_NAME, TOPIC_NAME
+from cqs.topic import mask_password
 
 FILTER_SCOPES = {"attributes": "MessageAttributes", "body": "MessageBody"}
 KEYS = {
@@ -35,22 +36,34 @@ KEYS = {
     "subscription": Key("", "Its subscriptions.", "tables with the following keys"),
 }
 SUBSCRIPTION_KEYS = {
-    "queue": Key("", "Queue of the topic's account, declared or existing already; required.", "the name of a queue"),
+    "queue": Key("", "Queue of the topic's account, declared or existing already.", "the name of a queue"),
+    "url": Key("", "Webhook, in place of queue. One of the two is required.", "an http or https URL"),
     "filter": Key("", "Filter policy; an empty one removes it.", "a table, or JSON in quotes"),
     "filter_on": Key("attributes", "What filter is matched against.", " or ".join(FILTER_SCOPES)),
     "raw": Key("false", "Delivers body and attributes as published, without the envelope.", "true or false"),
-    "dead_letter": Key("", 'Gets what queue does not take; "" removes it.', "the name of a queue"),
+    "dead_letter": Key("", 'Gets what the subscriber does not take; "" removes it.', "the name of a queue"),
+    "delivery_policy": Key("", "DeliveryPolicy of a webhook; an empty one removes it.", "a table, or JSON in quotes"),
+    "optional": Key("false", "If the server refuses this subscription, it warns and starts.", "true or false"),
 }
+WEBHOOK_URL = re.compile(r"https?://\S+")
 _SCOPE = re.compile("|".join(FILTER_SCOPES))
 
 
 @dataclass(frozen=True, slots=True)
 class DeclaredSubscription:
-    """One `[[topic.subscription]]`. `attributes` have SNS's names. `dead_letter` None = not mentioned."""
+    """One `[[topic.subscription]]`. `attributes` have SNS's names. `dead_letter` None = not mentioned. It has
+    either a `queue`, or a `url` with its password."""
 
     queue: str
     attributes: Mapping[str, str]
     dead_letter: str | None
+    url: str = field(default="", repr=False)
+    is_optional: bool = False
+
+    @property
+    def label(self) -> str:
+        """Its subscriber, without a password."""
+        return self.queue or mask_password(self.url)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +91,9 @@ def read_topics(
 def _read_topic(table: Table, default_account: str, setting_names: frozenset[str]) -> DeclaredTopic:
     entries = table.values.get("subscription", [])
     tables = read_tables(
-        entries, "topic.subscription", SUBSCRIPTION_KEYS, QUEUE_NAME, table.origin, setting_names, table
+        entries, "topic.subscription", SUBSCRIPTION_KEYS, QUEUE_NAME, table.origin, setting_names, table, _name_webhook
     )
-    check_distinct(tables, [one.values["queue"] for one in tables])
+    check_distinct(tables, [one.label for one in tables])
     return DeclaredTopic(
         table.read_text("name", TOPIC_NAME),
         table.origin,
@@ -91,27 +104,59 @@ def _read_topic(table: Table, default_account: str, setting_names: frozenset[str
     )
 
 
+def _name_webhook(entry: Mapping[str, object]) -> str:
+    """Also for a URL that is mistyped or under the wrong key, so that no error quotes its password."""
+    url = str(entry.get("url", entry.get("queue", "")))
+    if WEBHOOK_URL.match(url):
+        return mask_password(url)
+    return "url" if "url" in entry else ""
+
+
 def _read_subscription(table: Table) -> DeclaredSubscription:
-    attributes, scope = {}, table.read_text("filter_on", _SCOPE)
+    attributes, scope, url = {}, table.read_text("filter_on", _SCOPE), _read_url(table)
     if "filter" in table.values:
-        attributes = {"FilterPolicy": _read_filter(table), "FilterPolicyScope": FILTER_SCOPES[scope or "attributes"]}
+        policy = _read_document(table, "filter", "FilterPolicy")
+        attributes = {"FilterPolicy": policy, "FilterPolicyScope": FILTER_SCOPES[scope or "attributes"]}
     elif scope:
         raise ConfigError(f"{table.label}: filter_on ({table.origin}) needs filter")
     if "raw" in table.values:
-        if not isinstance(table.values["raw"], bool):
-            raise table.refuse("raw")
-        attributes["RawMessageDelivery"] = str(table.values["raw"]).lower()
+        attributes["RawMessageDelivery"] = str(_read_switch(table, "raw")).lower()
+    if "delivery_policy" in table.values:
+        if not url:
+            raise ConfigError(f"{table.label}: delivery_policy ({table.origin}) needs url")
+        policy = _read_document(table, "delivery_policy", "DeliveryPolicy")
+        attributes["DeliveryPolicy"] = "" if policy == "{}" else policy
     dead_letter = table.read_text("dead_letter", QUEUE_NAME) if "dead_letter" in table.values else None
-    return DeclaredSubscription(table.read_text("queue", QUEUE_NAME), attributes, dead_letter)
+    queue = table.read_text("queue", QUEUE_NAME)
+    return DeclaredSubscription(queue, attributes, dead_letter, url, _read_switch(table, "optional"))
 
 
-def _read_filter(table: Table) -> str:
-    policy = table.values["filter"]
+def _read_url(table: Table) -> str:
+    """Empty for a queue's subscription. An error does not quote the value."""
+    if not _name_webhook(table.values):
+        return ""
+    url = table.values.get("url")
+    if "queue" in table.values:
+        raise ConfigError(f"{table.label}: ({table.origin}) a webhook has url in place of queue")
+    if not isinstance(url, str) or not WEBHOOK_URL.fullmatch(url):
+        raise ConfigError(f"{table.label}: url ({table.origin}) can't be used; expected {table.keys['url'].expects}")
+    return url
+
+
+def _read_switch(table: Table, key: str) -> bool:
+    value = table.values.get(key, False)
+    if not isinstance(value, bool):
+        raise table.refuse(key)
+    return value
+
+
+def _read_document(table: Table, key: str, attribute: str) -> str:
+    policy = table.values[key]
     if not isinstance(policy, str | dict):
-        raise table.refuse("filter")
+        raise table.refuse(key)
     if isinstance(policy, str):
-        table.check_policies({"FilterPolicy": policy})
+        table.check_policies({attribute: policy})
     try:
         return policy if isinstance(policy, str) else json.dumps(policy, ensure_ascii=False, allow_nan=False)
     except (TypeError, ValueError, RecursionError) as error:  # TOML has dates and infinity
-        raise table.refuse("filter") from error
+        raise table.refuse(key) from error

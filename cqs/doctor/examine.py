@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
@@ -10,11 +12,12 @@ from cqs.doctor.host_checks import check_host
 from cqs.doctor.queue_checks import check_queues
 from cqs.doctor.start_checks import check_start
 from cqs.doctor.stored import read_stored
-from cqs.doctor.topic_checks import check_subscriptions
+from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
 from cqs.errors import ConfigError
 from cqs.identity import Mode
 from cqs.runtime.backends import cassandra_options
 from cqs.runtime.redis_process import find_program
+from cqs.runtime.wiring import build_webhook_hosts
 
 
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
@@ -27,6 +30,8 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     if stored is not None:
         findings += check_queues(stored.queues)
         findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
+        with suppress(ConfigError):  # `check_start` has reported it.
+            findings += check_webhooks(stored, Mode(config.security.auth), build_webhook_hosts(config), clock.now_ms())
     if config.backends.redis:
         check_client()
     if "spawn" in config.backends.redis:

@@ -39,8 +39,10 @@ async def check_start(loaded: Loaded[Config], stored: Stored | None, clock: Cloc
     ]
     users = stored.identities if stored is not None else Identities(version=0)
     found += [_access_keys(config, users), await _late_refusal(identities.validate_users_file(config, users, clock))]
+    if config.notifications.webhook_ca:
+        found.append(_refusal(lambda: wiring.build_webhook_client(config)))
     if stored is not None:
-        found.append(await _late_refusal(_try_declared(loaded, stored.queues, clock)))
+        found += await _check_declared(loaded, stored.queues, clock)
     return [one for one in found if one is not None]
 
 
@@ -104,8 +106,16 @@ async def _try_tracing(config: Config) -> None:
         await tracing.close()
 
 
-async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> None:
-    """Creates or updates the declared queues and topics in memory. Raises ConfigError."""
+async def _check_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[Finding]:
+    try:
+        ignored = await _try_declared(loaded, stored, clock)
+    except CqsError as refused:
+        return [_to_finding(refused)]
+    return [warning("settings", text, "check that this is what you want") for text in ignored]
+
+
+async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[str]:
+    """Creates or updates the declared queues and topics in memory, and returns the warnings. Raises ConfigError."""
     config = loaded.config
     here = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
     rng = random.Random()
@@ -116,4 +126,4 @@ async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: 
     engine = await wiring.engine_of(here, store, cache, clock, rng, None)
     await bootstrap.start(engine)
     await declared_queues.declare(engine, loaded.queues)
-    await declared_topics.declare(engine, loaded.topics)
+    return await declared_topics.declare(engine, loaded.topics)

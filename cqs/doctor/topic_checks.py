@@ -1,14 +1,18 @@
-"""Finds the stored subscriptions that can't deliver in the configured mode, which need not be the running server's."""
+"""Finds the stored subscriptions that can't deliver with the given settings, which need not be the running server's."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cqs.auth.topics import MISSING, SERVICE, find_problem
+from cqs.auth.topics import MISSING, SERVICE, find_problem, may_call
 from cqs.doctor.finding import Finding, warning
 from cqs.doctor.stored import Stored
+from cqs.errors import AccessDenied
 from cqs.identity import Mode
 from cqs.queue import Queue, QueueName, name_of_arn
+from cqs.service.topics import problems
+from cqs.service.webhooks import urls
+from cqs.util.allowed_hosts import AllowedHosts
 
 _TO_ALLOW = {
     Mode.SIGNED: "only auth = enforced delivers to another account",
@@ -17,6 +21,7 @@ _TO_ALLOW = {
 
 
 def check_subscriptions(stored: Stored, mode: Mode, now_ms: int) -> Iterator[Finding]:
+    """Of the queues that they name."""
     queues: dict[QueueName | None, Queue] = {queue.key: queue for queue in stored.queues}
     for topic in stored.topics:
         for one in topic.subscriptions:
@@ -24,7 +29,27 @@ def check_subscriptions(stored: Stored, mode: Mode, now_ms: int) -> Iterator[Fin
                 one.dead_letter_arn: f"the dead-letter queue {one.dead_letter_arn} of {one.endpoint}",
                 one.endpoint: f"the subscribed queue {one.endpoint}",
             }
-            for arn in filter(None, named):
+            for arn in dict.fromkeys(one.queue_arns):
                 if problem := find_problem(mode, topic, queues.get(name_of_arn(arn)), now_ms):
                     to_do = "create the queue" if problem == MISSING else _TO_ALLOW[mode]
                     yield warning(f"topic {topic.arn}", f"{named[arn]} {problem}", f"{to_do}; then `cqs topic redrive`")
+
+
+def check_webhooks(stored: Stored, mode: Mode, hosts: AllowedHosts, now_ms: int) -> Iterator[Finding]:
+    """Calls no receiver and looks up no name: a failure is the last one that a server has stored."""
+    queues = {queue.key: queue for queue in stored.queues}
+    webhooks = [(topic, one) for topic in stored.topics for one in topic.subscriptions if one.is_webhook]
+    for topic, one in webhooks:
+        problem = problems.find_problem(mode, topic, one, queues.get, now_ms)
+        if not may_call(mode, topic, one):
+            to_do = _TO_ALLOW[mode]
+        elif one.is_pending:
+            to_do = "let the receiver visit the SubscribeURL; `cqs topic subscribe` asks it again"
+        else:
+            to_do = "repair the receiver; then `cqs topic redrive`"
+        try:
+            urls.check_host(hosts, one)
+        except AccessDenied:
+            problem, to_do = "has a host that the server may not call", "add it to the setting webhook_hosts"
+        if problem:
+            yield warning(f"topic {topic.arn}", f"the webhook {one.endpoint} {problem}", to_do)

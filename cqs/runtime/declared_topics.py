@@ -2,32 +2,42 @@
 accepts requests. What the file does not mention is left alone, so that clients may set it.
 
 Each step is idempotent and one conditional write, so nodes that start together with the same file make one topic and
-one subscription of each queue, and a start that changes nothing writes nothing.
+one subscription of each queue or URL, and a start that changes nothing writes nothing.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from msgspec.structs import replace
+
 from cqs.config.topics import DeclaredSubscription, DeclaredTopic
-from cqs.errors import ConfigError, SqsError
+from cqs.errors import ConfigError, NotFound, SqsError
 from cqs.identity import Caller
 from cqs.queue import QueueName
 from cqs.service.engine import Engine
-from cqs.service.topics import subscriptions, topics
+from cqs.service.topics import rules, subscriptions, topics
 from cqs.topic import Topic, TopicName, infer_attributes
 
 
-async def declare(engine: Engine, declared: Sequence[DeclaredTopic]) -> None:
-    """The queues must exist. Raises ConfigError, naming the topic, the subscription and the reason."""
+async def declare(engine: Engine, declared: Sequence[DeclaredTopic]) -> list[str]:
+    """The queues must exist. Raises ConfigError, naming the topic, the subscription and the reason; for each optional
+    subscription that is refused, returns such a text instead."""
+    warnings = []
     for wanted in declared:
         with _blaming(f"topic {wanted.name!r}", wanted.origin):
             topic = await _declare_topic(engine, wanted)
         for subscription in wanted.subscriptions:
-            with _blaming(f"topic {wanted.name!r}, subscription {subscription.queue!r}", wanted.origin):
-                await _declare_subscription(engine, topic, subscription)
+            try:
+                with _blaming(f"topic {wanted.name!r}, subscription {subscription.label!r}", wanted.origin):
+                    await _declare_subscription(engine, topic, subscription)
+            except ConfigError as error:
+                if not subscription.is_optional:
+                    raise
+                warnings.append(f"config: ignored: {error}")
+    return warnings
 
 
 async def _declare_topic(engine: Engine, wanted: DeclaredTopic) -> Topic:
@@ -41,17 +51,39 @@ async def _declare_topic(engine: Engine, wanted: DeclaredTopic) -> Topic:
 
 
 async def _declare_subscription(engine: Engine, topic: Topic, wanted: DeclaredSubscription) -> None:
-    endpoint, attributes = _find_arn(engine, topic, wanted.queue), dict(wanted.attributes)
+    endpoint, attributes = wanted.url or _find_arn(engine, topic, wanted.queue), dict(wanted.attributes)
     if wanted.dead_letter:
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _find_arn(engine, topic, wanted.dead_letter)})
     elif wanted.dead_letter is not None:
         attributes["RedrivePolicy"] = ""
+    if wanted.url:
+        await _declare_webhook(engine, topic, endpoint, attributes)
+        return
     existing = subscriptions.find_by_queue(topic, endpoint)
     if existing is None:
         new = subscriptions.draft(engine, topic, Caller(account=topic.account), endpoint, attributes)
         await subscriptions.subscribe(engine, topic, new)
     else:
         await subscriptions.set_attributes(engine, topic, existing.id, attributes)
+
+
+async def _declare_webhook(engine: Engine, topic: Topic, url: str, attributes: Mapping[str, str]) -> None:
+    """The operator's word confirms it, also if a client has subscribed it. A new password replaces the old one, or the
+    receiver would get each message twice."""
+    drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), url, attributes, url.partition(":")[0])
+    new = replace(drafted, is_pending=False, is_authenticated=True)
+    alike = (one for one in topic.subscriptions if (one.owner, one.endpoint) == (new.owner, new.endpoint))
+    existing = subscriptions.find_same(topic, new) or next(alike, None)
+    subscription_id = (existing or await subscriptions.subscribe(engine, topic, new)).id
+
+    def change(current: Topic) -> Topic:
+        found = current.find_subscription(subscription_id)
+        if found is None:
+            raise NotFound("Subscription")
+        confirmed = replace(found, password=new.password, is_pending=False, is_authenticated=True)
+        return current.with_subscription(rules.change_subscription(current, confirmed, attributes))
+
+    await topics.edit(engine, topic, change)
 
 
 def _find_arn(engine: Engine, topic: Topic, name: str) -> str:

@@ -217,12 +217,12 @@ def _build_tuning(config: Config) -> Tuning:
         is_strict=behaviour.is_strict,
         is_coalescing_on=config.monitoring.traces == "off",
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
-        webhook_hosts=_build_webhook_hosts(config),
+        webhook_hosts=build_webhook_hosts(config),
         certificate_base_url=config.notifications.signing_cert_base_url,
     )
 
 
-def _build_webhook_hosts(config: Config) -> AllowedHosts:
+def build_webhook_hosts(config: Config) -> AllowedHosts:
     """Whoever reaches an open server on loopback can call the rest of loopback anyway."""
     listed = config.notifications.webhook_hosts
     is_for_loopback = not listed and config.security.auth == Mode.OPEN and is_local(config.listening)
@@ -233,7 +233,7 @@ def build_webhook_client(config: Config) -> WebhookClient:
     """Raises ConfigError."""
     wanted = config.notifications
     ca_file = str(with_home(wanted.webhook_ca)) if wanted.webhook_ca else ""
-    return WebhookClient(_build_webhook_hosts(config), wanted.webhook_timeout_ms, ca_file)
+    return WebhookClient(build_webhook_hosts(config), wanted.webhook_timeout_ms, ca_file)
 
 
 def _combine(listeners: list[EventListener]) -> EventListener:

@@ -7,11 +7,12 @@ import sys
 
 import pytest
 
-from cqs.config import load
+from cqs.config import load, report
 from cqs.errors import ConfigError
 from cqs.queue import QueueName
 from cqs.runtime import declared_queues, declared_topics
 from tests.engine import make_bench
+from tests.subscribers import LOOPBACK
 
 ELASTICMQ = """\
 include classpath("application.conf")
@@ -123,8 +124,31 @@ def test_goaws_file_declares_its_queues(read):
     }
     assert ignored(loaded) == (
         "Dev, Local.Host, Local.Queues[1].Colour, Local.Topics[0].Subscriptions[2] (a FIFO queue needs a FIFO topic), "
-        "Local.Topics[0].Subscriptions[3] (only queues can subscribe)"
+        "Local.Topics[0].Subscriptions[3] (EndPoint must be an http or https URL)"
     )
+
+
+async def test_goaws_webhooks_are_confirmed_and_a_refused_one_is_only_a_warning(read):
+    text = """
+Local:
+  Topics:
+    - Name: events
+      Subscriptions:
+        - {Protocol: https, EndPoint: "https://me:s3cret@hooks.invalid/a"}
+        - {Protocol: http, EndPoint: "http://127.0.0.1:1/a", Raw: true, FilterPolicy: '{"kind": ["order"]}'}
+        - {Protocol: http, EndPoint: "me:s3cret@127.0.0.1:1"}
+"""
+    loaded, bench = read("goaws.yaml", text), await make_bench(tuning=LOOPBACK)
+
+    (warning,) = await declared_topics.declare(bench.engine, loaded.topics)
+
+    (made,) = (await bench.store.list_topics())[0].subscriptions
+    assert (made.endpoint, made.is_pending, made.is_raw) == ("http://127.0.0.1:1/a", False, True)
+    assert made.filter_policy == '{"kind": ["order"]}'
+    assert "subscription 'https://me:****@hooks.invalid/a'" in warning and "webhook_hosts" in warning
+    assert ignored(loaded) == "Local.Topics[0].Subscriptions[2] (EndPoint must be an http or https URL)"
+    assert "events -> https://me:****@hooks.invalid/a, http://127.0.0.1:1/a" in report.as_text(loaded)
+    assert "s3cret" not in warning + report.as_text(loaded) + repr(loaded)
 
 
 async def test_goaws_file_declares_its_topics(read):
@@ -222,7 +246,7 @@ def test_goaws_subscriptions_that_are_dropped_are_named_and_create_no_queue(read
     assert (kept.queue, kept.attributes["RawMessageDelivery"]) == ("a", "true")
     assert list(summarize(loaded)) == ["a"]
     assert "[1] (a is subscribed already, with other options)" in ignored(loaded)
-    assert "[2] (only queues can subscribe)" in ignored(loaded)
+    assert "[2] (only queues and webhooks can subscribe)" in ignored(loaded)
 
 
 @pytest.mark.parametrize(
