@@ -168,6 +168,7 @@ ROUTES: tuple[Page | Action, ...] = (
         bytes_max=FORM_BYTES_MAX,
     ),
     Action(_TOPIC + "/unsubscribe", manage_topics.unsubscribe, "Unsubscribe", bytes_max=FORM_BYTES_MAX),
+    Action(_TOPIC + "/ask", manage_topics.ask_again, "Subscribe"),
     Page(_TOPIC + "/kept", topics.show_kept),
     Action(_TOPIC + "/redrive", manage_topics.redrive, "RedriveSubscription"),
     Page(_TOPIC + "/publish", topics.show_publish),

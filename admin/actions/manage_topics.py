@@ -12,7 +12,8 @@ from cqs.identity import Mode
 from cqs.queue import QueueName, name_of_arn
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics import rules, subscriptions, topics
-from cqs.topic import Subscription, Topic, TopicName
+from cqs.service.webhooks import confirmation, urls
+from cqs.topic import SQS, Subscription, Topic, TopicName, is_masked
 
 from ..context import ActionResult, LogItem, RequestContext
 from ..forms.edits import find_edits, read_shown
@@ -65,21 +66,40 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def subscribe(context: RequestContext, form: Form) -> ActionResult:
-    """A queue that is subscribed already is an error."""
+    """The field `queue` may have a webhook's URL. A subscriber that is subscribed already is an error."""
     topic, engine = (await find_topic(context, "Subscribe")).topic, context.console.engine
     attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
     if form.is_on("is_raw"):
         attributes["RawMessageDelivery"] = "true"
     if dead_letter := form.word("dead_letter"):
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _build_arn(context, topic, dead_letter)})
-    endpoint = _build_arn(context, topic, form.word("queue"))
-    new = subscriptions.draft(engine, topic, build_caller(context, topic), endpoint, attributes)
+    endpoint, protocol = _read_subscriber(context, topic, form.word("queue"))
+    if policy := form.word("DeliveryPolicy"):
+        if protocol == SQS:
+            raise BadInput("Only a webhook has a delivery policy.")
+        attributes["DeliveryPolicy"] = policy
+    new = subscriptions.draft(engine, topic, build_caller(context, topic), endpoint, attributes, protocol)
     _authorize_queues(context, topic, "Subscribe", new)
-    if subscriptions.find_by_queue(topic, endpoint) is not None:
-        raise BadInput("This queue is subscribed already.")
-    await subscriptions.subscribe(engine, topic, new)
-    detail = f"{endpoint} {json.dumps(new.attributes)}"
-    return ActionResult("The queue was subscribed.", context.links.topic(topic), target=topic.arn, detail=detail)
+    if subscriptions.find_same(topic, new) is not None:
+        raise BadInput(f"This {_name_kind(new)} is subscribed already.")
+    stored = await subscriptions.subscribe(engine, topic, new)
+    await confirmation.request(engine, topic, stored, context.endpoint)
+    text = "The queue was subscribed." if stored.is_queue else "The webhook is pending until its receiver confirms."
+    detail = f"{_name_in_log(stored)} {json.dumps(stored.attributes)}"
+    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
+
+
+async def ask_again(context: RequestContext, form: Form) -> ActionResult:
+    """Repeats the request to confirm the pending webhook `id`, as its owner could by Subscribe."""
+    topic, subscription = await _find_subscription(context, "Subscribe")
+    if not context.viewer.sees(subscription.owner):
+        raise AccessDenied("This is not a subscription of your account.")
+    if not (subscription.is_webhook and subscription.is_pending):
+        raise BadInput("Only a pending webhook can be asked to confirm.")
+    urls.check_host(context.console.engine.tuning.webhook_hosts, subscription)
+    await confirmation.request(context.console.engine, topic, subscription, context.endpoint)
+    text = "The receiver is asked again to confirm."
+    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=_name_in_log(subscription))
 
 
 async def set_filter(context: RequestContext, form: Form) -> ActionResult:
@@ -90,7 +110,7 @@ async def set_filter(context: RequestContext, form: Form) -> ActionResult:
     changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, "this filter")}
     await subscriptions.set_attributes(context.console.engine, topic, subscription.id, changes)
     text = "The filter was saved." if changes else "Nothing had changed."
-    detail = f"{subscription.endpoint} {json.dumps(changes)}"
+    detail = f"{_name_in_log(subscription)} {json.dumps(changes)}"
     return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
 
 
@@ -98,24 +118,27 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
     """Ends the subscription `id`. The change log keeps its attributes."""
     topic, subscription = await _find_subscription(context, "Unsubscribe")
     await subscriptions.unsubscribe(context.console.engine, topic, subscription.id)
-    detail = f"{subscription.endpoint} {json.dumps(subscription.attributes)}"
-    return ActionResult("The queue was unsubscribed.", context.links.topic(topic), target=topic.arn, detail=detail)
+    detail = f"{_name_in_log(subscription)} {json.dumps(subscription.attributes)}"
+    text = f"The {_name_kind(subscription)} was unsubscribed."
+    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
 
 
 async def redrive(context: RequestContext, form: Form) -> ActionResult:
     """Sends the kept copies of the subscription `id` again, or with `source=dead-letters` those."""
     topic, subscription = await _find_subscription(context, "GetSubscriptionAttributes")
     recovery, sent, refusals, after = build_recovery(context, topic, subscription), 0, list[str](), None
+    if subscription.is_pending:
+        raise BadInput("The subscription is not confirmed.")
     for _ in range(REDRIVE_PAGES_MAX):
         page = await recovery.redrive(after, is_dead_letters=context.query("source") == "dead-letters")
         sent, refusals, after = sent + page.sent, refusals + page.refusals, page.after
         if after is None:
             break
-    text = f"{counted(sent, 'copy', 'copies')} sent"
+    text = f"{counted(sent, 'copy', 'copies')} {'sent' if subscription.is_queue else 'queued for the webhook'}"
     text += f", {len(refusals)} refused again: {refusals[0]}" if refusals else "."
     text += " There may be more: `cqs topic redrive` sends all." if after is not None else ""
     path = context.links.topic(topic, "kept", id=subscription.id)
-    return ActionResult(text, path, target=topic.arn, detail=f"{subscription.endpoint}: {sent} sent")
+    return ActionResult(text, path, target=topic.arn, detail=f"{_name_in_log(subscription)}: {sent} sent")
 
 
 async def _find_subscription(context: RequestContext, permission: str) -> tuple[Topic, Subscription]:
@@ -124,6 +147,23 @@ async def _find_subscription(context: RequestContext, permission: str) -> tuple[
     if subscription is None:
         raise NotFound("Subscription")
     return topic, subscription
+
+
+def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[str, str]:
+    """Its endpoint and protocol."""
+    scheme, separator, _ = text.partition("://")
+    if is_masked(text):
+        raise BadInput("Type the URL's password in place of the asterisks.")
+    return (text, scheme) if separator else (_build_arn(context, topic, text), SQS)
+
+
+def _name_kind(subscription: Subscription) -> str:
+    return "queue" if subscription.is_queue else "webhook" if subscription.is_webhook else "address"
+
+
+def _name_in_log(subscription: Subscription) -> str:
+    """Not by a URL or an address, since the change log's readers need no permission on the topic."""
+    return subscription.endpoint if subscription.is_queue else f"{subscription.protocol} {subscription.id}"
 
 
 def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
@@ -136,7 +176,7 @@ def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
 
 def _authorize_queues(context: RequestContext, topic: Topic, action: str, subscription: Subscription) -> None:
     """As the API does; and in open mode too, only queues of accounts that the viewer sees."""
-    for arn in filter(None, (subscription.endpoint, subscription.dead_letter_arn)):
+    for arn in subscription.queue_arns:
         authorize_endpoint(Mode(context.console.about.mode), build_caller(context, topic), action, arn)
         name = name_of_arn(arn)
         if name is None or not context.viewer.sees(name.account):

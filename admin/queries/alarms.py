@@ -17,12 +17,13 @@ from cqs.service import shard_status
 from cqs.store.interface import MoveStatus, StoreHost
 
 from ..context import RequestContext
-from ..render.formats import counted, duration, number, percent
+from ..render.formats import counted, cut, duration, number, percent
 from ..state.probes import LocatedNode
 from .queue_list import get_ring
 from .topics import list_troubled
 
 SHOWN_MAX = 12
+LABEL_MAX = 100
 ERROR_SHARE_MAX = 0.05
 ERRORS_MIN = 5
 RETENTION_SHARE_MAX = 0.75
@@ -114,8 +115,9 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
 
 async def find_topic_alarms(context: RequestContext) -> list[Alarm]:
     found = []
-    for topic, queue, problem in await list_troubled(context):
-        text = f"can't deliver: {queue.name} {problem}" if problem else f"keeps copies that {queue.name} has refused"
+    for topic, label, problem in await list_troubled(context):
+        name, problem = cut(label, LABEL_MAX), problem.removesuffix(".")
+        text = f"can't deliver: {name} {problem}" if problem else f"keeps copies that {name} has refused"
         link = (context.links.topic(topic), "Look") if context.viewer.sees(topic.account) else ("", "")
         found.append(Alarm(WARNING, -2.0, f"Topic {topic.name} {text}.", *link))
     return found

@@ -11,12 +11,14 @@ from msgspec.structs import replace
 
 from cqs import limits
 from cqs.auth.topics import authorize, find_problem
-from cqs.errors import AccessDenied, CqsError, NotFound
+from cqs.errors import AccessDenied, CacheUnavailable, CqsError, NotFound, QueueDoesNotExist
 from cqs.identity import Caller, Mode
 from cqs.queue import Queue, QueueName, name_of_arn
-from cqs.service.topics import kept, topics
+from cqs.service import counts
+from cqs.service.topics import kept, problems, topics
 from cqs.service.topics.recovery import Recovery
 from cqs.service.topics.registry import CompiledTopic
+from cqs.service.webhooks import backlog
 from cqs.topic import Subscription, Topic, TopicName
 
 from ..context import RequestContext
@@ -28,7 +30,8 @@ _NAME_BYTES = 100
 
 
 class Target(NamedTuple):
-    """A queue that a subscription names. `queue`: None if there is none to link to; `problem`: why it gets nothing."""
+    """A subscriber or its dead-letter queue. `queue`: None if there is none to link to; `problem`: why it gets
+    nothing."""
 
     label: str
     queue: Queue | None = None
@@ -39,8 +42,17 @@ class Trouble(NamedTuple):
     """A subscription that needs attention. `problem` as in `Target`; without one, it has kept copies."""
 
     topic: TopicName
-    queue: QueueName
+    label: str
     problem: str
+
+
+class _Troubled(NamedTuple):
+    """`topic` lacks its subscriptions; `account` is the subscriber's."""
+
+    topic: Topic
+    account: str
+    is_webhook: bool
+    trouble: Trouble
 
 
 async def find_topic(context: RequestContext, *permissions: str) -> CompiledTopic:
@@ -51,11 +63,14 @@ async def find_topic(context: RequestContext, *permissions: str) -> CompiledTopi
     compiled = await context.console.engine.topics.find(key) if is_possible else None
     if compiled is None:
         raise NotFound
-    topic = compiled.topic
+    _authorize(context, compiled.topic, permissions)
+    return compiled
+
+
+def _authorize(context: RequestContext, topic: Topic, permissions: Sequence[str]) -> None:
     for permission in permissions:
         context.viewer.check(permission)
         authorize(Mode(context.console.about.mode), build_caller(context, topic), permission, topic.arn, topic)
-    return compiled
 
 
 def build_caller(context: RequestContext, topic: Topic) -> Caller:
@@ -72,12 +87,22 @@ def find_target(context: RequestContext, topic: Topic, arn: str) -> Target:
     return Target(label, queue, find_problem(Mode(context.console.about.mode), topic, queue, context.now_ms))
 
 
+def find_subscriber(context: RequestContext, topic: Topic, subscription: Subscription) -> Target:
+    """As `find_target`, for a viewer with the permissions READING."""
+    if subscription.is_queue:
+        return find_target(context, topic, subscription.endpoint)
+    mode, registry = Mode(context.console.about.mode), context.console.engine.registry
+    problem = problems.find_problem(mode, topic, subscription, registry.get, context.now_ms)
+    return Target(subscription.endpoint, problem=problem)
+
+
 def build_recovery(context: RequestContext, topic: Topic, subscription: Subscription) -> Recovery:
-    """The viewer acts as a user of the subscribed queue's account. Raises AccessDenied if they do not see that."""
-    name, console = name_of_arn(subscription.endpoint), context.console
-    if name is None or not context.viewer.sees(name.account):
-        raise AccessDenied(f"{subscription.endpoint} is not a queue of your account.")
-    caller = replace(build_caller(context, topic), account=name.account)
+    """The viewer acts as a user of the subscriber's account. Raises AccessDenied if they do not see that."""
+    account, console = _get_account(subscription), context.console
+    if not context.viewer.sees(account):
+        whose = f"{subscription.endpoint} is not a queue" if subscription.is_queue else "This is not a subscription"
+        raise AccessDenied(f"{whose} of your account.")
+    caller = replace(build_caller(context, topic), account=account)
 
     def authorize_queue(permission: str, queue: Queue) -> None:
         context.queue_named(queue.key, permission)
@@ -85,34 +110,69 @@ def build_recovery(context: RequestContext, topic: Topic, subscription: Subscrip
     return Recovery(console.engine, Mode(console.about.mode), caller, authorize_queue, topic, subscription)
 
 
+def _get_account(subscription: Subscription) -> str:
+    name = name_of_arn(subscription.endpoint) if subscription.is_queue else None
+    return name.account if name else subscription.owner
+
+
 async def count_kept(context: RequestContext, topic: Topic, subscription: Subscription) -> int:
-    """Raises StoreUnavailable."""
+    """0 for a webhook of an account that the viewer does not see. Raises StoreUnavailable."""
     queue = context.console.engine.registry.get(kept.name_queue(topic, subscription))
-    return (await kept.estimate(context.console.engine, queue)).count if queue else 0
+    if queue is None or not (subscription.is_queue or context.viewer.sees(subscription.owner)):
+        return 0
+    return (await kept.estimate(context.console.engine, queue)).count
+
+
+async def count_waiting(context: RequestContext, topic: Topic, subscription: Subscription) -> int:
+    """The copies that a webhook has yet to take; 0 without a cache. Raises StoreUnavailable."""
+    queue = context.console.engine.registry.get(backlog.name_queue(topic, subscription))
+    if queue is not None and not subscription.is_pending:
+        with suppress(CacheUnavailable, QueueDoesNotExist):
+            held = await counts.count(context.console.engine, queue)
+            return held.ready + held.in_flight
+    return 0
 
 
 async def list_troubled(context: RequestContext) -> list[Trouble]:
-    """The subscriptions of the viewed account's queues and topics that can't deliver, or have kept copies; none if
-    topics can't be read. All accounts share one cached result."""
+    """The subscriptions of the viewed account's queues, webhooks and topics that can't deliver, or have kept copies;
+    none if topics can't be read. All accounts share one cached result."""
     engine, mode = context.console.engine, Mode(context.console.about.mode)
 
-    async def read() -> list[Trouble]:
+    async def read() -> list[_Troubled]:
         found = []
         with suppress(CqsError):
             for topic in await topics.list_all(engine):
+                bare = replace(topic, subscriptions=())
                 for one in topic.subscriptions:
-                    name, holder = name_of_arn(one.endpoint), engine.registry.get(kept.name_queue(topic, one))
+                    holder = engine.registry.get(kept.name_queue(topic, one))
                     depth = engine.metrics.depths.get(holder.uid) if holder else None
-                    problem = find_problem(mode, topic, engine.registry.of_arn(one.endpoint), context.now_ms)
-                    if name and (problem or (depth and depth.messages)):
-                        found.append(Trouble(topic.key, name, problem))
+                    problem = problems.find_problem(mode, topic, one, engine.registry.get, context.now_ms)
+                    if problem or (depth and depth.messages):
+                        label = one.endpoint.rpartition(":")[2] if one.is_queue else one.endpoint
+                        trouble = Trouble(topic.key, label, problem)
+                        found.append(_Troubled(bare, _get_account(one), one.is_webhook, trouble))
         return found
 
-    found = await context.console.result_cache.get(
-        "troubled subscriptions", read, is_fresh=False, weigh=lambda rows: 3 * _NAME_BYTES * len(rows)
-    )
-    seen = (one for one in found if context.viewer.sees(one.queue.account))
-    return [one for one in seen if context.account in (one.topic.account, one.queue.account)]
+    def weigh(rows: list[_Troubled]) -> int:
+        attributes = {one.topic.key: one.topic.attributes for one in rows}
+        texts = [text for one in rows for text in (one.trouble.label, one.trouble.problem)]
+        texts += [text for of_topic in attributes.values() for text in of_topic.values()]
+        return 3 * _NAME_BYTES * len(rows) + sum(map(len, texts))
+
+    found = await context.console.result_cache.get("troubled subscriptions", read, is_fresh=False, weigh=weigh)
+    seen = (one for one in found if context.viewer.sees(one.account))
+    return [_censor(context, one) for one in seen if context.account in (one.topic.account, one.account)]
+
+
+def _censor(context: RequestContext, found: _Troubled) -> Trouble:
+    """A URL, and the failure that may name its host, are for those who may read the topic's subscriptions."""
+    if not found.is_webhook:
+        return found.trouble
+    if context.viewer.sees(found.topic.account):
+        with suppress(AccessDenied):
+            _authorize(context, found.topic, READING)
+            return found.trouble
+    return Trouble(found.topic.key, "a webhook", found.trouble.problem.partition(":")[0])
 
 
 async def list_feeding(context: RequestContext, queue: Queue) -> Sequence[TopicName]:
@@ -127,7 +187,8 @@ async def list_feeding(context: RequestContext, queue: Queue) -> Sequence[TopicN
             return {}
         for topic in found:
             for one in topic.subscriptions:
-                by_queue.setdefault(name_of_arn(one.endpoint), []).append(topic.key)
+                if one.is_queue:
+                    by_queue.setdefault(name_of_arn(one.endpoint), []).append(topic.key)
         return by_queue
 
     by_queue = await context.console.result_cache.get(

@@ -11,13 +11,21 @@ from aiohttp import web
 from cqs import ids
 from cqs.errors import CqsError
 from cqs.service.topics import topics
-from cqs.topic import Published, Subscription, Topic, TopicName
+from cqs.topic import Published, Subscription, Topic, TopicName, mask_password
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.message import KINDS, typed_attributes
 from ..forms.parse import Form
-from ..queries.topics import READING, build_recovery, count_kept, find_target, find_topic
+from ..queries.topics import (
+    READING,
+    build_recovery,
+    count_kept,
+    count_waiting,
+    find_subscriber,
+    find_target,
+    find_topic,
+)
 from ..render.paging import paged
 from .new_queue import NAMES_MAX
 
@@ -59,7 +67,9 @@ async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | N
     names = [one.name for one in engine.registry.page(topic.account, "", "", NAMES_MAX)]
     stats = engine.metrics.topics.get(topic.key)
     kept = {one.id: await count_kept(context, topic, one) for one in rows}
-    return _page(context, "topic.html", form, error, topic, rows=rows, pages=pages, stats=stats, names=names, kept=kept)
+    waiting = {one.id: await count_waiting(context, topic, one) for one in rows if one.is_webhook}
+    values = {"kept": kept, "waiting": waiting, "subscriber": mask_password(form.text("queue"))}
+    return _page(context, "topic.html", form, error, topic, rows=rows, pages=pages, stats=stats, names=names, **values)
 
 
 async def show_subscription(
@@ -119,4 +129,5 @@ def _page(
 ) -> web.StreamResponse:
     if topic is not None:
         values |= {"topic": topic, "find_target": partial(find_target, context, topic)}
+        values["find_subscriber"] = partial(find_subscriber, context, topic)
     return context.page(template, status=422 if error else 200, form=form, error=str(error or ""), **values)
