@@ -21,7 +21,7 @@ from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
 from ..queries.topics import build_caller, build_recovery, find_topic
 from ..render.formats import counted
-from ..views.topics import write_filter
+from ..views.topics import write_fields
 from .undo import schedule
 
 REDRIVE_PAGES_MAX = 110
@@ -103,13 +103,14 @@ async def ask_again(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def set_filter(context: RequestContext, form: Form) -> ActionResult:
-    """Of the subscription `id`; saves only the fields that were edited."""
+    """Of the subscription `id`, and a webhook's delivery policy; saves only the fields that were edited."""
     topic, subscription = await _find_subscription(context, "SetSubscriptionAttributes")
     _authorize_queues(context, topic, "SetSubscriptionAttributes", subscription)
-    now, entered = write_filter(subscription), {name: form.word(name) for name in _FILTER}
-    changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, "this filter")}
+    now = {name: text for name, text in write_fields(subscription).items() if name in _FILTER or form.has(name)}
+    entered, what = {name: form.word(name) for name in now}, "subscription" if subscription.is_webhook else "filter"
+    changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, f"this {what}")}
     await subscriptions.set_attributes(context.console.engine, topic, subscription.id, changes)
-    text = "The filter was saved." if changes else "Nothing had changed."
+    text = f"The {what} was saved." if changes else "Nothing had changed."
     detail = f"{_name_in_log(subscription)} {json.dumps(changes)}"
     return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
 

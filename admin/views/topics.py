@@ -11,6 +11,7 @@ from aiohttp import web
 from cqs import ids
 from cqs.errors import CqsError
 from cqs.service.topics import topics
+from cqs.service.webhooks import policy
 from cqs.topic import Published, Subscription, Topic, TopicName, mask_password
 
 from ..context import RequestContext
@@ -75,13 +76,14 @@ async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | N
 async def show_subscription(
     context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None
 ) -> web.StreamResponse:
-    """The subscription `id`, with its filter to edit."""
+    """The subscription `id`, with its filter and a webhook's delivery policy to edit."""
     topic = (await find_topic(context, *READING)).topic
     subscription = topic.find_subscription(context.query("id"))
-    now = write_filter(subscription) if subscription else {}
+    now = write_fields(subscription) if subscription else {}
     hidden = keep_shown(form) if error else write_shown(now)
     form = form if error else Form(list(now.items()))
-    return _page(context, "subscription.html", form, error, topic, subscription=subscription, hidden=hidden)
+    values = {"subscription": subscription, "hidden": hidden, "policy": policy.find_effective(topic, subscription)}
+    return _page(context, "subscription.html", form, error, topic, **values)
 
 
 async def show_kept(context: RequestContext) -> web.StreamResponse:
@@ -112,11 +114,13 @@ async def confirm_delete(context: RequestContext) -> web.StreamResponse:
     return context.page("confirm_delete_topic.html", topic=(await find_topic(context, "DeleteTopic")).topic)
 
 
-def write_filter(subscription: Subscription) -> dict[str, str]:
-    """The filter's fields of a form, as a browser returns them."""
+def write_fields(subscription: Subscription) -> dict[str, str]:
+    """The fields of its form, as a browser returns them."""
     scope = "MessageBody" if subscription.is_body_filtered else "MessageAttributes"
-    policy = subscription.filter_policy.replace("\r\n", "\n").replace("\r", "\n").strip()
-    return {"FilterPolicy": policy, "FilterPolicyScope": scope}
+    fields = {"FilterPolicy": subscription.filter_policy, "FilterPolicyScope": scope}
+    if subscription.is_webhook:
+        fields[policy.ATTRIBUTE] = subscription.attributes.get(policy.ATTRIBUTE, "")
+    return {name: text.replace("\r\n", "\n").replace("\r", "\n").strip() for name, text in fields.items()}
 
 
 def _page(

@@ -9,13 +9,15 @@ from cqs.identity import Role
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from cqs.service.topics import topics
+from cqs.topic import Copy, Outcome
 from tests.console.desk import make_desk
 from tests.console.hostile import let_through
 from tests.console.test_topics import EVENTS, OTHER, RAW, write_policy
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT
+from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured_bench
 from tests.subscribers import FAILURE, LOOPBACK, MASKED, PASSWORD, PLAIN, URL, count_backlog, fail, keep, subscribe
+from tests.unit.journal.publishing import Publishing
 
 pytestmark = pytest.mark.slow
 
@@ -48,6 +50,20 @@ async def test_a_url_is_subscribed_asked_again_and_unsubscribed_without_showing_
     assert "The webhook was unsubscribed" in pages[-2].words and "No subscriptions" in pages[-2].words
     assert f"http {webhook.id}" in pages[-1].words and MASKED not in pages[-1].words
     assert not any(secret in page.text for page in pages for secret in (PASSWORD, webhook.token))
+
+
+async def test_the_delivery_policy_is_shown_as_it_applies_and_is_changed(desk):
+    engine, own = desk.bench.engine, '{"healthyRetryPolicy": {"numRetries": 7, "minDelayTarget": 2}}'
+    defaults = '{"http": {"defaultThrottlePolicy": {"maxReceivesPerSecond": 5}}}'
+    webhook = await subscribe(engine, await make_topic(engine, "events", {}, DeliveryPolicy=defaults), URL)
+    path, form = f"{EVENTS}/subscription?id={webhook.id}", {"FilterPolicyScope": "MessageAttributes"}
+
+    assert "Not done" in (await desk.post(path, form, DeliveryPolicy="{")).words
+    assert "The subscription was saved" in (await desk.post(path, form, DeliveryPolicy=own)).words
+    assert "Nothing had changed" in (await desk.post(path, form)).words
+    assert "Retries 7, after 2 to 20 s each Calls a second at most 5" in (await desk.get(path)).words
+    await desk.post(path, form, DeliveryPolicy="")
+    assert "Retries 3, after 20 s each" in (await desk.get(path)).words
 
 
 @pytest.mark.parametrize(
@@ -141,3 +157,20 @@ async def test_the_overview_hides_a_url_from_those_who_may_not_read_the_subscrip
 
     assert "events can't deliver: a webhook fails." in page.words
     assert "127.0.0.1:1/" not in page.text and FAILURE not in page.text
+
+
+async def test_the_journal_tells_each_outcome_of_a_webhook_without_its_url(tmp_path):
+    run, desk = Publishing(tmp_path), await make_desk(about=About(journal=tmp_path))
+    run.engine = (await make_bench(clock=run.clock, listener=run.journal, tuning=LOOPBACK)).engine
+    topic = await make_topic(run.engine, "events", {})
+    webhook, publish_id = await subscribe(run.engine, topic, URL), (await run.publish("events")).message_id
+    for copy in (Copy(webhook, Outcome.RETRIED, reason=FAILURE), Copy(webhook, Outcome.DELIVERED)):
+        run.journal.posted(topic, publish_id, copy)
+    run.flush()
+    await desk.bench.create("orders")
+
+    page = await desk.get(f"/q/{ACCOUNT}/orders/messages/{publish_id}/journal", HX_Request="true")
+
+    await desk.client.close()
+    assert (page.words.count("for a webhook"), page.words.count(f"not taken by a webhook: {FAILURE}")) == (2, 1)
+    assert MASKED not in page.text
