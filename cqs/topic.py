@@ -22,7 +22,7 @@ WEBHOOK_ACCOUNT = "webhooks"
 INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT)
 SQS, WEBHOOK_PROTOCOLS, EMAIL_PROTOCOLS = "sqs", ("http", "https"), ("email", "email-json")
 MASK = "****"
-_PASSWORD = re.compile(r"\A([^/]*//[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0-9a-fA-F:.]*\]).+)@", re.DOTALL)
+_PASSWORD = re.compile(r"\A((?:[^/]*//)?[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0-9a-fA-F:.]*\]).+)@", re.DOTALL)
 """The second alternative is for a password with an unescaped /, ? or #, which is neither a port nor part of IPv6."""
 
 
@@ -203,7 +203,7 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 def mask_password(url: str) -> str:
-    """The URL as a subscription's `endpoint` has it. It need not be valid; any other text is returned unchanged."""
+    """The URL as a subscription's `endpoint` has it. It need not be valid or have a scheme; other text stays."""
     return _PASSWORD.sub(rf"\g<1>{MASK}@", url)
 
 

@@ -155,6 +155,8 @@ def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[
     scheme, separator, _ = text.partition("://")
     if is_masked(text):
         raise BadInput("Type the URL's password in place of the asterisks.")
+    if "@" in text and not separator:
+        raise BadInput("A webhook's URL begins with http:// or https://. For an address, use `cqs topic subscribe`.")
     return (text, scheme) if separator else (_build_arn(context, topic, text), SQS)
 
 

@@ -16,7 +16,7 @@ from cqs.commands.topic_calls import create_topic, describe_topic, find_topic, l
 from cqs.commands.topic_kept import kept, purge, redrive
 from cqs.commands.topic_subscribers import find_subscription, infer_protocol
 from cqs.config.topics import FILTER_SCOPES
-from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked
+from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 
 
 @server_command
@@ -106,6 +106,8 @@ def subscribe(
     protocol = subscriber.partition("://")[0] if is_webhook else infer_protocol(client, subscriber)
     if (is_webhook or delivery_policy is not None) and protocol not in WEBHOOK_PROTOCOLS:
         raise click.UsageError(f"{'--webhook' if is_webhook else '--delivery-policy'} needs the URL of a webhook")
+    if "://" not in subscriber and mask_password(subscriber) != subscriber:
+        raise click.UsageError("a webhook's URL begins with http:// or https://")
     if is_masked(subscriber):
         raise click.UsageError("the URL needs its password in place of the asterisks")
     attributes = {"RawMessageDelivery": "true"} if is_raw else {}

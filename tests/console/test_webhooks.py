@@ -37,7 +37,7 @@ async def test_a_url_is_subscribed_asked_again_and_unsubscribed_without_showing_
     pages = [await desk.post(EVENTS, queue=URL, DeliveryPolicy=policy), await desk.post(EVENTS, queue=URL)]
     (topic,) = await topics.list_all(engine)
     (webhook,) = topic.subscriptions
-    assert f"{MASKED} http pending It is not confirmed envelope" in pages[0].words
+    assert f"{MASKED} http pending It is not confirmed. envelope" in pages[0].words
     assert "This webhook is subscribed already" in pages[1].words
     assert (webhook.password, await count_backlog(engine, topic, webhook)) == (PASSWORD, 1)
 
@@ -72,6 +72,8 @@ async def test_the_delivery_policy_is_shown_as_it_applies_and_is_changed(desk):
         ({"queue": f"https://me:{PASSWORD}@hooks.invalid/"}, "webhook_hosts"),
         ({"queue": f"http://me:a/{PASSWORD}@127.0.0.1:1/"}, "A URL needs a host"),
         ({"queue": f"ftp://me:{PASSWORD}@127.0.0.1:1/"}, "protocol"),
+        ({"queue": URL.removeprefix("http://")}, "begins with http://"),
+        ({"queue": "ops@example.org"}, "cqs topic subscribe"),
         ({"queue": MASKED}, "in place of the asterisks"),
         ({"queue": URL, "DeliveryPolicy": "{"}, "DeliveryPolicy"),
         ({"queue": "orders", "DeliveryPolicy": "{}"}, "Only a webhook"),
@@ -102,7 +104,7 @@ async def test_failure_waiting_copies_and_publishes_are_shown(desk):
     assert "1 of 2 copies delivered, 1 queued for webhooks" in report.words and f"{MASKED} queued" in report.words
     assert f"{MASKED} http failing It fails: {FAILURE} 2 waiting" in page.words
     assert "ops@example.org email pending This server sends no e-mail" in page.words
-    assert "Queued for webhooks 1 Retried 0" in page.words and not let_through(page.text)
+    assert "Webhooks had 1 copy queued and 0 retries" in page.words and not let_through(page.text)
     overview = (await desk.get("/")).words
     assert f"can't deliver: {MASKED} fails: {FAILURE} " in overview and "example.org" not in overview
     for one in (webhook, address):

@@ -87,6 +87,8 @@ async def test_mistakes_name_no_password_and_leave_the_subscriptions(shell):
     before = (await read_topic(shell)).subscriptions
     for code, told, *arguments in [
         (1, "webhook_hosts", "subscribe", "t", f"https://me:{PASSWORD}@hooks.invalid/"),
+        (2, "begins with http://", "subscribe", "t", f"me:{PASSWORD}@localhost"),
+        (3, "not subscribed", "unsubscribe", "t", URL.removeprefix("http://")),
         (2, "asterisks", "subscribe", "t", MASKED),
         (2, "needs the URL", "subscribe", "t", "orders", "--delivery-policy", "{}"),
         (2, "needs the URL", "subscribe", "t", "orders", "--webhook"),
