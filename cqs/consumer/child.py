@@ -25,6 +25,7 @@ from cqs.consumer.manager import UNKNOWN
 from cqs.consumer.outcomes import Outcome, judge
 from cqs.consumer.processes import READY, STARTED
 from cqs.consumer.runner import Attempt, LocalRunner
+from cqs.consumer.threads import Executor
 from cqs.errors import ConfigError
 from cqs.util.frames import framed, take_frames
 from cqs.util.system import read_resident_bytes
@@ -84,6 +85,7 @@ async def _serve(app: App, link: socket.socket) -> None:
         for frame in take_frames(held):
             inbox.put_nowait(frame)
 
+    asyncio.get_running_loop().set_default_executor(Executor(on_stuck=lambda: None))  # interrupts kill this process
     await runner.start()
     asyncio.get_running_loop().add_reader(link.fileno(), read)
     _send(link, READY)

@@ -21,6 +21,7 @@ from typing import Annotated, Any
 import msgspec
 
 from cqs.consumer.arguments import Arguments, read_signature
+from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import Job
 from cqs.consumer.schedule import Schedule, is_obsolete
@@ -132,15 +133,17 @@ class Handler:
                 if isinstance(middleware := around(job), AbstractContextManager):
                     stack.enter_context(middleware)
             # A plain decorator hides that a function is async; its job must not count as done without having run.
-            if inspect.iscoroutine(result := self.function(**arguments)):
-                asyncio.run(result)
+            with ForkBoundary():
+                if inspect.iscoroutine(result := self.function(**arguments)):
+                    asyncio.run(result)
 
     async def call_async(self, job: Job, arguments: dict[str, Any]) -> None:
         """Runs an async function inside all middleware."""
         if is_obsolete(job, self.schedule):
             return
         if not self.hooks.around_run:
-            await self.function(**arguments)
+            with ForkBoundary():
+                await self.function(**arguments)
             return
         async with AsyncExitStack() as stack:
             for around in self.hooks.around_run:
@@ -148,7 +151,8 @@ class Handler:
                     stack.enter_context(middleware)
                 else:
                     await stack.enter_async_context(middleware)
-            await self.function(**arguments)
+            with ForkBoundary():
+                await self.function(**arguments)
 
     def choose_backoff_s(self, attempt: int) -> float:
         """The delay after this attempt has failed: exponential, and then cut by up to a half at random."""

@@ -9,6 +9,7 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, null
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
+from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.job import Job, PreparedJob
 from cqs.consumer.log import log_failure
 
@@ -72,10 +73,11 @@ class Hooks:
         """A plain hook runs in a thread, as a plain handler does: Django refuses queries on an event loop."""
 
         def call_plain() -> object:
-            with self.around_plain_hook():
+            with self.around_plain_hook(), ForkBoundary():
                 return hook()
 
         result = hook() if inspect.iscoroutinefunction(hook) else await asyncio.to_thread(call_plain)
         if inspect.isawaitable(result):
             async with self.around_async_hook():
-                await result
+                with ForkBoundary():
+                    await result

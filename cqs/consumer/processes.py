@@ -13,6 +13,7 @@ A child is a new interpreter and leads a process group. Whatever its jobs have s
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 import pickle
 import signal
@@ -33,6 +34,8 @@ READY, STARTED = "ready", "started"
 STOP_S_MAX = 5.0
 RESTART_S = 1.0
 """The pause after a child has died without a job."""
+FIRST_STARTS_MAX = 5
+"""For a child that signals end before it is ready. They may come from outside, or from a crash of its own."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -46,6 +49,10 @@ class Options:
     bytes_max: float
 
 
+class _KilledAtStart(CannotStart):
+    """A signal has ended a child before it was ready."""
+
+
 class _Process:
     def __init__(self, options: Options) -> None:
         """Raises OSError."""
@@ -53,6 +60,7 @@ class _Process:
         self.left: asyncio.Event = asyncio.Event()
         """It takes no more jobs."""
         self.death = ""
+        self.was_killed = False
         self._inbox: asyncio.Queue[bytes | None] = asyncio.Queue()
         self._ended = asyncio.Event()
         output = os.dup(1)
@@ -97,6 +105,7 @@ class _Process:
         self.kill()
         os.close(self._lifeline)
         self.death = f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
+        self.was_killed = code < 0
         self._inbox.put_nowait(None)
         self.left.set()
         self._ended.set()
@@ -155,11 +164,11 @@ class Processes:
 
     async def _supervise(self, started: asyncio.Future[None]) -> None:
         """Keeps one child running, until cancelled."""
-        while True:
+        for starts in itertools.count(1):
             try:
                 await self._run_child(started)
             except (OSError, CqsError) as error:
-                if not started.done():
+                if not started.done() and not (isinstance(error, _KilledAtStart) and starts < FIRST_STARTS_MAX):
                     started.set_exception(error)
                     return
                 log_failure("process_failed", reason=str(error))
@@ -171,7 +180,8 @@ class Processes:
             if isinstance(answer := await process.receive(), ConfigError):
                 raise answer
             if answer != READY:
-                raise CannotStart(f"a child process ended at its start, with {process.death}")
+                failure = _KilledAtStart if process.was_killed else CannotStart
+                raise failure(f"a child process ended at its start, with {process.death}")
             self._idle.append(process)
             self._report_capacity()
             if not started.done():

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import ParamSpec, TypeVar
 
+from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.job import CURRENT, Job
 
 ABANDONED_MAX = 100
@@ -34,7 +35,8 @@ class Executor(ThreadPoolExecutor):
         def call(job: Job | None) -> _T:
             self._jobs[threading.get_ident()] = job
             try:
-                return fn(*args, **kwargs)
+                with ForkBoundary():
+                    return fn(*args, **kwargs)
             finally:
                 del self._jobs[threading.get_ident()]
 

@@ -99,6 +99,24 @@ def terminate_child():
     record("exit_code", child.exitcode)
 
 
+@app.task(retries=0)
+def fork(ending: str = "return"):
+    if pid := os.fork():
+        record("forked", f"{ending}:{os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])}")
+    elif ending != "return":
+        raise {"exit": SystemExit(3), "quit": SystemExit(), "raise": OSError("in a fork")}[ending]
+
+
+@app.task(retries=0)
+async def fork_async(ending: str):
+    fork(ending)
+
+
+@app.task(retries=0)
+async def fork_in_thread():
+    await asyncio.to_thread(fork)
+
+
 @app.task
 async def start_much():
     threading.Thread(target=time.sleep, args=(600,), daemon=False).start()

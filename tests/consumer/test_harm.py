@@ -86,6 +86,21 @@ async def test_what_a_job_sets_raises_or_forks_stays_its_own(site, client, mode)
     assert (site.path / "own").read_text().count("job_failed") == 2
 
 
+@both
+async def test_a_forked_process_exits_where_it_leaves_the_applications_code(site, mode):
+    site.add_code("app.on_stop(fork)\n@app.around_run\ndef note(job):\n yield\n record('ran', job.id)")
+    ids = [await jobs.fork_in_thread.enqueue()]
+    for ending in ("return", "exit", "quit", "raise"):
+        ids += [await jobs.fork.enqueue(ending), await jobs.fork_async.enqueue(ending)]
+
+    assert site.run(mode) == 0
+
+    hooks = len(site.read("on_stop"))
+    assert Counter(site.read("forked")) == {"return:0": 3 + hooks, "exit:3": 2, "quit:0": 2, "raise:1": 2}
+    assert sorted(site.read("ran")) == sorted(ids)
+    assert site.log.count("OSError: in a fork") == 2
+
+
 @extended
 async def test_a_job_that_crashes_its_workers_dies_alone(site, client, cqs_server):
     await jobs.segfault.with_options(zone="culprit").enqueue()
@@ -112,6 +127,16 @@ async def test_a_job_that_crashes_a_child_dies_alone(site, client):
     assert len(site.read("healthy")) == 5
     (reason,) = read_reasons(client)
     assert reason.startswith("ProcessDied: signal 11 (Segmentation fault")
+
+
+@extended
+async def test_a_child_that_is_killed_at_its_first_start_is_replaced(site):
+    site.add_code("import cqs.consumer.processes; cqs.consumer.processes.RESTART_S = 0")
+    site.add_code("app.on_start(lambda: open('events').read().count('on_start') == 1 and os.kill(os.getpid(), 9))")
+    await jobs.healthy.enqueue()
+
+    assert site.run("--processes=1") == 0
+    assert site.read("healthy") == site.read("on_start")[1:] != []
 
 
 @extended
@@ -239,6 +264,8 @@ async def test_the_log_says_what_is_served_and_the_endpoint_holds_for_jobs(site,
     [
         ("app.task(name='nightly', cron='61 * * * *')(lambda: None)", [], 2, "cqs: task nightly: cron is '61 * * * *'"),
         ("app.on_start(lambda: 1 / 0)", ["--processes=2"], 1, "cqs: a child process ended at its start"),
+        ("os.getpgrp() == os.getpid() and 1 / 0", ["--processes=1"], 1, "its start, with exit code 1"),
+        ("app.on_start(segfault)", ["--processes=1"], 1, "ended at its start, with signal 11"),
         ("", ["--processes=2", "-c2"], 2, "either --concurrency or --processes"),
         ("", ["--max-jobs=2"], 2, "need --processes"),
     ],

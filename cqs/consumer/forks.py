@@ -1,0 +1,37 @@
+"""Ends a forked process where it leaves the application's code. Beyond that it would be a second worker, with copies of
+the first one's jobs and connections."""
+
+from __future__ import annotations
+
+import os
+import sys
+import traceback
+from contextlib import suppress
+
+
+class ForkBoundary:
+    """A process that is forked inside this `with` block exits at its end, with the status that a script would have.
+    The `atexit` functions do not run: they are the worker's."""
+
+    def __enter__(self) -> None:
+        self._pid = os.getpid()
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        # GeneratorExit: a forked process has collected the suspended coroutine of another job.
+        if os.getpid() == self._pid or isinstance(error, GeneratorExit):
+            return
+        status = 1
+        try:
+            if error is None or (isinstance(error, SystemExit) and error.code is None):
+                status = 0
+            elif not isinstance(error, SystemExit):
+                traceback.print_exception(error)
+            elif isinstance(error.code, int):
+                status = error.code & 0xFF
+            else:
+                print(error.code, file=sys.stderr)
+            for stream in (sys.stdout, sys.stderr):
+                with suppress(OSError, ValueError):
+                    stream.flush()
+        finally:
+            os._exit(status)
