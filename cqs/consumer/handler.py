@@ -16,6 +16,7 @@ from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
+from numbers import Number
 from typing import Annotated, Any
 
 import msgspec
@@ -69,6 +70,10 @@ class Handler:
 
     def __post_init__(self) -> None:
         """Raises ValueError for a policy, and TypeError for a function, that can't be used."""
+        optional = ("retries", "timeout", "concurrency", "expires")
+        for option in ("inline_retries", "backoff", "max_backoff", *optional):
+            if not isinstance(value := getattr(self, option), Number) and not (value is None and option in optional):
+                raise ValueError(f"task {self.name}: {option} is {value!r}; expected a number")
         for option, is_valid, expected in (
             ("retries", self.retries is None or self.retries >= 0, "0 or more, or None"),
             ("inline_retries", self.inline_retries >= 0, "0 or more"),

@@ -15,6 +15,8 @@ from cqs.pool import KEY_LENGTH_MAX, PRIORITY_MAX
 
 _OUTBOX_BYTES = 128
 """For the id and the key that an outbox adds."""
+_AT_MS_MAX = 253_402_300_800_000
+"""The end of the year 9999."""
 
 
 def build_entry(job: PreparedJob, number: int = 0) -> Entry:
@@ -53,12 +55,15 @@ def split_batches(entries: Iterable[Entry]) -> Iterator[list[Entry]]:
 
 def check(job: PreparedJob) -> None:
     """Raises ValueError for a job that every server would refuse. From an outbox, its sender would never learn that."""
-    if job.zone is not None and not limits.GROUP_OR_DEDUP_ID.fullmatch(job.zone):
+    if job.zone is not None and not (isinstance(job.zone, str) and limits.GROUP_OR_DEDUP_ID.fullmatch(job.zone)):
         raise ValueError(f"zone is {job.zone!r}; expected 1 to 128 ASCII characters without spaces")
     if job.key is not None and (not 1 <= len(job.key) <= KEY_LENGTH_MAX or limits.BAD_CHARACTER.search(job.key)):
         raise ValueError(f"key is {job.key!r}; expected 1 to {KEY_LENGTH_MAX} printable characters")
-    if job.priority is not None and not (isinstance(job.priority, int) and 0 <= job.priority <= PRIORITY_MAX):
+    is_whole = isinstance(job.priority, int) and not isinstance(job.priority, bool)
+    if job.priority is not None and not (is_whole and 0 <= job.priority <= PRIORITY_MAX):
         raise ValueError(f"priority is {job.priority!r}; expected 0 to {PRIORITY_MAX}")
+    if job.at_ms is not None and not 0 <= job.at_ms <= _AT_MS_MAX:
+        raise ValueError("at or delay is out of range; expected a time in the years 1970 to 9999")
     if (size := _measure(build_entry(job)) + _OUTBOX_BYTES) > limits.MESSAGE_SIZE_MAX:
         raise ValueError(f"the job has {size} bytes; expected at most {limits.MESSAGE_SIZE_MAX}")
 

@@ -31,12 +31,12 @@ class Location(NamedTuple):
 def locate(pool: str, endpoint: str | None) -> Location:
     """A name is looked for at `endpoint`; a URL names its own server. Raises ConfigError for anything else."""
     location = Location(endpoint, None, pool)
-    if pool.startswith(("http://", "https://")) and urlsplit(pool).path:
+    if isinstance(pool, str) and pool.startswith(("http://", "https://")) and urlsplit(pool).path:
         server, _, name = pool.rpartition("/")
         before, _, account = server.rpartition("/")
         has_account = len(account) == 12 and account.isdigit()
         location = Location(before, account, name) if has_account else Location(server, None, name)
-    if not QUEUE_NAME.fullmatch(location.name) or location.name.endswith(".fifo"):
+    if not isinstance(pool, str) or not QUEUE_NAME.fullmatch(location.name) or location.name.endswith(".fifo"):
         raise ConfigError(f"pool: {pool!r} can't be used; expected the name or URL of a standard queue")
     return location
 

@@ -21,9 +21,11 @@ class Schedule:
     def __init__(self, task: str, cron: str, timezone: str | tzinfo) -> None:
         """Raises ValueError, which names the task."""
         try:
-            self._zone = ZoneInfo(timezone) if isinstance(timezone, str) else timezone
-        except (ZoneInfoNotFoundError, ValueError, OSError) as error:
+            self._zone = timezone if isinstance(timezone, tzinfo | None) else ZoneInfo(timezone)
+        except (ZoneInfoNotFoundError, TypeError, ValueError, OSError) as error:
             raise ValueError(f"task {task}: timezone is {timezone!r}; expected one such as 'Europe/Paris'") from error
+        if not isinstance(cron, str):
+            raise ValueError(f"task {task}: cron is {cron!r}; expected a string such as '30 4 * * MON'")
         self._cron = cron
         try:
             next(self.list_ticks(datetime.now(UTC)))

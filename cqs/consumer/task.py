@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from numbers import Number
 from typing import Generic, Literal, ParamSpec, Self, TypeVar, cast
 
 import msgspec
@@ -68,8 +69,12 @@ class Task(Generic[P, R]):
         delay_s = delay.total_seconds() if isinstance(delay, timedelta) else delay
         if delay_s is not None and at is not None:
             raise ValueError("give either delay or at")
-        if delay_s is not None and not 0 <= delay_s < math.inf:
+        if delay_s is not None and not (isinstance(delay_s, Number) and 0 <= delay_s < math.inf):
             raise ValueError(f"delay is {delay!r}; expected 0 or more seconds")
+        if at is not None and not isinstance(at, datetime):
+            raise ValueError(f"at is {at!r}; expected a datetime")
+        if pool is not None and not isinstance(pool, str):
+            raise ValueError(f"pool is {pool!r}; expected a name or a URL")
         if at is not None and at.utcoffset() is None:
             raise ValueError("at needs a time zone")
         if if_duplicate not in (None, "ignore", "raise"):
@@ -139,7 +144,7 @@ class Task(Generic[P, R]):
 
 
 def _compute_due_ms(job: PreparedJob) -> int:
-    return max(job.at_ms or 0, math.ceil((time.time() + (job.delay_s or 0)) * 1_000))
+    return max(job.at_ms or 0, math.ceil(time.time() * 1_000) + (job.delay_s or 0) * 1_000)
 
 
 def _to_stored(job: PreparedJob) -> PreparedJob:

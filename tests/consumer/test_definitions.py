@@ -28,6 +28,10 @@ def test_a_task_can_be_called_like_its_function():
         {"max_backoff": 1e6},
         {"timeout": 0},
         {"concurrency": 0},
+        {"retries": "5"},
+        {"backoff": None},
+        {"cron": 5},
+        {"timezone": 5, "cron": "* * * * *"},
     ],
 )
 def test_a_wrong_policy_is_refused(option):
@@ -72,6 +76,12 @@ def test_wrong_times(options):
         App().task(add).with_options(**options)
 
 
+@pytest.mark.parametrize(("name", "value"), [("at", 5), ("at", 0), ("delay", "5"), ("pool", 7)])
+def test_an_option_of_a_wrong_type_is_named(name, value):
+    with pytest.raises(ValueError, match=f"{name} is {value!r}; expected"):
+        App().task(add).with_options(**{name: value})
+
+
 def test_snoozing_has_a_limit():
     with pytest.raises(ValueError, match="0 to 43200 seconds"):
         Snooze(43_201)
@@ -89,7 +99,7 @@ def test_pools_are_named_by_name_or_url():
     assert locate("jobs", "http://a") == ("http://a", None, "jobs")
     assert locate("https://b:1/sqs/000000000007/jobs", "http://a") == ("https://b:1/sqs", "000000000007", "jobs")
     assert locate("http://b/jobs", None) == ("http://b", None, "jobs")
-    for wrong in ("", "jobs.fifo", "my jobs", "http://b", "http://b/"):
+    for wrong in ("", "jobs.fifo", "my jobs", "http://b", "http://b/", 7):
         with pytest.raises(ConfigError, match="name or URL of a standard queue"):
             App(pool=wrong)
 

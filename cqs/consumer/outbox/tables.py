@@ -25,7 +25,7 @@ Execute = Callable[[str, Mapping[str, object]], Rows]
 
 class Row(NamedTuple):
     id: str
-    job: str
+    job: str | bytes
     attempts: int
 
 
@@ -78,21 +78,26 @@ class Tables:
                 SELECT min(pool) FROM {self.outbox}
                 UNION ALL
                 SELECT (SELECT min(pool) FROM {self.outbox} WHERE pool > name) FROM pools WHERE name IS NOT NULL)
-            SELECT name FROM pools WHERE (SELECT min(next_ms) FROM {self.outbox} WHERE pool = name) <= :now""",
+            SELECT {self._select_raw("name")} FROM pools
+            WHERE (SELECT min(next_ms) FROM {self.outbox} WHERE pool = name) <= :now""",
             now=now_ms,
         )
-        return [name for (name,) in found]
+        return [name.decode(errors="replace") if isinstance(name, bytes) else name for (name,) in found]
 
     def claim(self, pool: str, now_ms: int, until_ms: int) -> list[Row]:
-        """Hides some due rows from other relays, and returns them, the oldest first."""
-        length, lock = ("octet_length", "FOR UPDATE SKIP LOCKED") if self.dialect == "postgresql" else ("length", "")
+        """Hides some due rows from other relays, and returns them, the oldest first. On SQLite, a row whose id is not
+        printable ASCII is left alone, since that id may not decode."""
+        length, lock, sound = "octet_length", "FOR UPDATE SKIP LOCKED", ""
+        if self.dialect == "sqlite":
+            length, lock, sound = "length", "", "AND id NOT GLOB '*[^ -~]*'"
         found = self._run(
             f"""WITH due AS MATERIALIZED (
-                SELECT id, {length}(job) AS size FROM {self.outbox} WHERE pool = :pool AND next_ms <= :now
+                SELECT id, {length}(job) AS size FROM {self.outbox} WHERE pool = :pool AND next_ms <= :now {sound}
                 ORDER BY next_ms LIMIT {CLAIM_ROWS} {lock}),
             summed AS (SELECT id, sum(size) OVER (ORDER BY id) - size AS ahead FROM due)
             UPDATE {self.outbox} SET next_ms = :until, attempts = attempts + 1
-            WHERE id IN (SELECT id FROM summed WHERE ahead < {CLAIM_BYTES}) RETURNING id, job, attempts""",
+            WHERE id IN (SELECT id FROM summed WHERE ahead < {CLAIM_BYTES})
+            RETURNING id, {self._select_raw("job")}, attempts""",
             pool=pool,
             now=now_ms,
             until=until_ms,
@@ -129,6 +134,12 @@ class Tables:
         kept = {job_id for (job_id,) in self._run_on(ids, f"SELECT id FROM {self.outbox}")}
         self._run_on([job_id for job_id in ids if job_id not in kept], f"DELETE FROM {self.completed}")
         return len(kept) < len(ids) == PRUNE_ROWS
+
+    def _select_raw(self, column: str) -> str:
+        """An expression that gives a text column as bytes where it may be invalid UTF-8. SQLite stores such text, and
+        its driver then fails the whole statement. A database in UTF-16 would give other bytes, so it gives text."""
+        as_bytes = f"CASE CAST('a' AS BLOB) WHEN x'61' THEN CAST({column} AS BLOB) ELSE {column} END"
+        return as_bytes if self.dialect == "sqlite" else column
 
     def _run(self, statement: str, **parameters: object) -> Rows:
         return self.execute(statement, parameters)

@@ -5,7 +5,7 @@ import json
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
@@ -144,6 +144,67 @@ def test_bad_rows_stay_with_their_reason_and_block_no_other(shop, sql, client):
     assert count_messages(client) == (1, 0, 0)
     errors = sql("SELECT error FROM cqs_outbox ORDER BY pool")
     assert len(errors) == 111 and all(errors) and "is no pool" in errors[0]
+
+
+@pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
+def test_invalid_utf8_blocks_no_other_row(shop, sql, client):
+    for column, row_id in zip(("job", "pool", "id"), shop.leave("bad", "bad", "bad", "good"), strict=False):
+        damaged = "replace(job, 'bad', x'ff')" if column == "job" else f"{column} || x'ff'"
+        sql(f"UPDATE cqs_outbox SET {column} = {damaged} WHERE id = '{row_id}'")
+
+    shop.drain()
+
+    assert (count_messages(client), sql("SELECT count(*) FROM cqs_outbox")) == ((1, 0, 0), [3])
+    (error,) = sql("SELECT error FROM cqs_outbox WHERE error <> ''")
+    assert "utf-8" in error
+
+
+def test_an_sqlite_database_may_be_in_utf16(tmp_path, client):
+    engine = sa.create_engine(f"sqlite:///{tmp_path}/db")
+    sa.event.listen(engine, "connect", lambda connection, _: connection.execute("PRAGMA encoding = 'UTF-16'"))
+    shop = Shop(engine)
+    shop.metadata.create_all(engine)
+    shop.leave("thé")
+
+    shop.drain()
+    engine.dispose()
+
+    assert json.loads(receive(client)[0]["Body"])["args"] == {"text": "thé"}
+
+
+def test_a_time_beyond_any_date_is_a_bad_row(shop, sql):
+    shop.leave("late", "torn")
+    sql(f"""UPDATE cqs_outbox SET job = replace(job, '"task"', '"at_ms":{10**21},"task"')""")
+    sql("UPDATE cqs_outbox SET job = 'torn' WHERE id = (SELECT max(id) FROM cqs_outbox)")
+
+    shop.drain()
+
+    late, torn = sql("SELECT error FROM cqs_outbox ORDER BY id")
+    assert "at or delay" in late and "malformed" in torn
+
+
+@pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
+def test_options_that_no_server_accepts_are_refused_at_the_enqueue(shop):
+    earliest = datetime.min.replace(tzinfo=UTC)
+    for name, value in [("priority", True), ("zone", 7), ("at", earliest), ("delay", 1e18), ("delay", 1e308)]:
+        with pytest.raises(ValueError, match=rf"\b{name} .*; expected"):
+            shop.leave("never", **{name: value})
+
+
+@pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
+def test_with_the_documented_hooks_a_rollback_undoes_an_opening_savepoint(shop, engine, sql, client):
+    blocks = (ROOT / "docs/transactions.md").read_text().split("```")
+    (hooks,) = [block.removeprefix("python") for block in blocks if "listens_for" in block]
+    engine.dispose()
+    exec(hooks, {"engine": engine})
+
+    with Session(engine) as session:
+        with session.begin_nested():
+            shop.note.with_options(transaction=session).enqueue_sync("rolled back")
+        session.rollback()
+    shop.leave("committed")
+
+    assert (shop.drain(), count_messages(client)) == (0, (1, 0, 0))
 
 
 def test_large_jobs_are_claimed_a_few_at_a_time(shop):
