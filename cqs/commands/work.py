@@ -104,7 +104,9 @@ def command(
             raise CannotStart(f"can't serve metrics on {metrics_host}:{metrics_port}: {error.strerror}") from error
         log.info("serving_metrics", host=metrics_host, port=server.server_port)
     worker = _Worker(consumer, grace, directory)
-    log.info("worker_started", pid=os.getpid(), concurrency=concurrency, processes=processes or 0)
+    log = log.bind(pid=os.getpid(), concurrency=concurrency, processes=processes or 0)
+    log.info("worker_starting")
+    consumer.on_started = lambda: log.info("worker_started")
     worker.run(until_idle)
 
 

@@ -60,6 +60,8 @@ class Consumer:
         self.locations = locations
         self.runner: Runner | None = None
         """Set before `run`, for handlers to run elsewhere than in this process."""
+        self.on_started: Callable[[], None] = lambda: None
+        """Called when the start hooks have run and the services have started, before any job is fetched."""
         self.on_stuck: Callable[[], None] = lambda: None
         """Called when handlers that can't be stopped hold workers, or a task, that only a new process would free."""
         self._lease_s = lease_s
@@ -89,6 +91,7 @@ class Consumer:
                 if self._stopping.done():
                     return
                 service.ready.result()
+            self.on_started()
             await self._run_jobs(runner, until_idle)
 
     async def _run_jobs(self, runner: Runner, until_idle: bool) -> None:

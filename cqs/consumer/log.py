@@ -9,6 +9,8 @@ from contextlib import suppress
 
 import structlog
 
+TEXT_LENGTH_MAX = 32_000
+"""Characters of one field, such as a traceback."""
 _log = structlog.get_logger("cqs.consumer")
 _NO_LAST_RESORT = logging.NullHandler()
 
@@ -41,23 +43,29 @@ def _is_unprinted(record: logging.LogRecord) -> bool:
 
 
 def set_up_structlog() -> None:
-    """Text on a terminal, else JSON lines. Unlike the server's log, it shows exceptions whole: they are the
-    application's own. The application may configure structlog otherwise when it is imported."""
+    """Text on a terminal, else JSON lines. Unlike the server's log, it shows the messages of exceptions: they are
+    the application's own. The application may configure structlog otherwise when it is imported."""
     as_text = structlog.dev.ConsoleRenderer(
         colors="NO_COLOR" not in os.environ, exception_formatter=structlog.dev.plain_traceback
     )
-    as_json: list[structlog.typing.Processor] = [
-        structlog.processors.format_exc_info,
-        structlog.processors.JSONRenderer(),
-    ]
     structlog.configure(
         processors=[
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso"),
-            *([as_text] if sys.stderr.isatty() else as_json),
+            structlog.processors.format_exc_info,
+            _shorten_texts,
+            as_text if sys.stderr.isatty() else structlog.processors.JSONRenderer(),
         ],
         logger_factory=structlog.WriteLoggerFactory(sys.stderr),
     )
+
+
+def _shorten_texts(_logger: object, _method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:
+    half = TEXT_LENGTH_MAX // 2
+    for name, value in event.items():
+        if isinstance(value, str) and len(value) > TEXT_LENGTH_MAX:
+            event[name] = f"{value[:half]}[{len(value) - TEXT_LENGTH_MAX} characters left out]{value[-half:]}"
+    return event
 
 
 def set_up_logging() -> None:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 from cqs.consumer.handler import Handler
 from cqs.consumer.job import Job, PermanentError, Snooze
 from cqs.consumer.log import log_failure
-from cqs.consumer.source import Change
+from cqs.consumer.source import REASON_LENGTH_MAX, Change
 
 SUSPECT_CRASHES, CRASHES_MAX = 5, 10
 COUNTED_ATTEMPTS_MAX = 20
@@ -62,7 +62,7 @@ def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
         is_counted, is_last = True, count_crashes(handler, job) >= SUSPECT_CRASHES
     else:
         is_counted, is_last = job.attempt < COUNTED_ATTEMPTS_MAX, False
-    reason = _describe(error)
+    reason = _describe(error)[:REASON_LENGTH_MAX]
     if is_last or isinstance(error, PermanentError):
         outcome = Outcome("dead", Change("dead-letter", reason=reason, traceback=_format(error), attempt=job.attempt))
     else:

@@ -254,7 +254,7 @@ async def test_the_log_says_what_is_served_and_the_endpoint_holds_for_jobs(site,
     first, *others = (json.loads(line) for line in site.log.splitlines() if line != "enqueuing")
     assert (first["server"], first["pools"]) == (client.endpoint, ["jobs", "new"])
     assert first["tasks"] == sorted(jobs.app.handlers)
-    assert [one["event"] for one in others] == ["pool_created", "worker_stopped"]
+    assert [one["event"] for one in others] == ["worker_started", "pool_created", "worker_stopped"]
     assert len(site.read("healthy")) == site.log.count("enqueuing") == 1
 
 
@@ -275,6 +275,15 @@ def test_a_worker_that_cannot_start_says_why(site, code, arguments, status, text
 
     assert site.run(*arguments) == status
     assert text in site.log.splitlines()[-1]
+
+
+@extended
+def test_a_worker_whose_service_cannot_start_does_not_say_that_it_has_started(site):
+    site.add_code("from unittest.mock import Mock; from cqs.errors import ConfigError")
+    site.add_code("app.add_service(Mock(start=Mock(side_effect=ConfigError('the table is missing'))))")
+
+    assert site.run() == 2
+    assert "the table is missing" in site.log and "worker_started" not in site.log
 
 
 @extended
