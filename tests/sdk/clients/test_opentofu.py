@@ -10,17 +10,25 @@ import subprocess
 import pytest
 
 from tests.needs import absent
+from tests.receiver import Receiver
 from tests.sdk.toolchains import OPENTOFU, opentofu_folder, pointed_at
 
 pytestmark = pytest.mark.extended
 
 PROVIDER = "registry.terraform.io/hashicorp/aws"
+ALERTS = "arn:aws:sns:eu-west-2:000000000000:tofu-alerts"
 EVENTS = "arn:aws:sns:eu-west-2:000000000000:tofu-events"
 PAYMENTS = "arn:aws:sns:eu-west-2:000000000000:tofu-payments.fifo"
 
 
 @pytest.fixture
-def tofu(server, tmp_path):
+def receiver():
+    with Receiver() as running:
+        yield running
+
+
+@pytest.fixture
+def tofu(server, receiver, tmp_path):
     """Runs a command, which must succeed, and returns its output. The provider is used where it is installed, which
     saves `tofu init`, and its checksum in every command."""
     if shutil.which("micromamba") is None:
@@ -35,6 +43,7 @@ def tofu(server, tmp_path):
         "TF_CLI_CONFIG_FILE": str(tmp_path / "tofurc"),
         "TF_INPUT": "0",
         "TF_VAR_endpoint": server.url,
+        "TF_VAR_receiver": receiver.url,
     }
 
     def run(name, *arguments):
@@ -48,7 +57,7 @@ def tofu(server, tmp_path):
 
 
 @pytest.mark.timeout(900)
-def test_stack_is_applied_has_an_empty_second_plan_is_changed_and_destroyed(tofu, json_client, sns):
+def test_stack_is_applied_has_an_empty_second_plan_is_changed_and_destroyed(tofu, json_client, sns, receiver):
     sqs = json_client()
 
     def list_queues():
@@ -73,10 +82,13 @@ def test_stack_is_applied_has_an_empty_second_plan_is_changed_and_destroyed(tofu
 
     assert 'arn = "arn:aws:sqs:eu-west-2:000000000000:tofu-orders"' in tofu("apply", "-auto-approve")
     assert list_queues() == ["by-attribute", "by-body", "dead", "orders", "payments.fifo"]
-    assert list_topics() == [EVENTS, PAYMENTS]
+    assert list_topics() == [ALERTS, EVENTS, PAYMENTS]
     assert "PartnerPublishes" in sns.get_topic_attributes(TopicArn=EVENTS)["Attributes"]["Policy"]
     assert publish("order.paid", 5) == {"by-attribute": "raw"}
     assert publish("refund", 500) == {"by-body": "envelope"}
+    sns.publish(TopicArn=ALERTS, Message="the kettle is on")
+    assert [call.text for call in receiver.wait_for("/alerts")] == ["the kettle is on"]
+    assert sns.get_topic_attributes(TopicArn=ALERTS)["Attributes"]["SubscriptionsPending"] == "1"
 
     assert "No changes." in tofu("plan", "-detailed-exitcode")
 

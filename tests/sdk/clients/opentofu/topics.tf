@@ -3,6 +3,10 @@ variable "is_filtered" {
   default = true
 }
 
+variable "receiver" {
+  type = string
+}
+
 resource "aws_sns_topic" "events" {
   name              = "tofu-events"
   display_name      = "Events"
@@ -47,6 +51,40 @@ resource "aws_sns_topic_subscription" "by_body" {
   endpoint            = aws_sqs_queue.listener["by-body"].arn
   filter_policy_scope = var.is_filtered ? "MessageBody" : null
   filter_policy       = var.is_filtered ? jsonencode({ order = { total = [{ numeric = [">", 100] }] } }) : null
+}
+
+resource "aws_sns_topic" "alerts" {
+  name = "tofu-alerts"
+  delivery_policy = jsonencode({
+    http = {
+      defaultHealthyRetryPolicy = {
+        minDelayTarget     = 20
+        maxDelayTarget     = 20
+        numRetries         = 3
+        numMaxDelayRetries = 0
+        numNoDelayRetries  = 0
+        numMinDelayRetries = 0
+        backoffFunction    = "linear"
+      }
+      disableSubscriptionOverrides = false
+      defaultThrottlePolicy        = { maxReceivesPerSecond = 1 }
+    }
+  })
+}
+
+resource "aws_sns_topic_subscription" "webhook" {
+  topic_arn              = aws_sns_topic.alerts.arn
+  protocol               = "http"
+  endpoint               = "${replace(var.receiver, "http://", "http://tea:sesame@")}/alerts"
+  endpoint_auto_confirms = true
+  delivery_policy        = jsonencode({ healthyRetryPolicy = { minDelayTarget = 1, maxDelayTarget = 60, numRetries = 5 } })
+  redrive_policy         = jsonencode({ deadLetterTargetArn = aws_sqs_queue.dead.arn })
+}
+
+resource "aws_sns_topic_subscription" "mail" {
+  topic_arn = aws_sns_topic.alerts.arn
+  protocol  = "email"
+  endpoint  = "alerts@example.invalid"
 }
 
 resource "aws_sns_topic" "payments" {
