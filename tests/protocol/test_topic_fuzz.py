@@ -11,15 +11,20 @@ from urllib.parse import urlencode
 import pytest
 
 from cqs.api import operations
+from tests.engine import make_bench
 from tests.protocol.test_fuzz import ARN, HOSTILE, INSERTED, check
 from tests.protocol.world import form_request, make_world
 from tests.unit.api.sns_wire import build_form, parse_reply
+from tests.unit.service.webhooks.posting import TUNING
 
 DAMAGED_MAX = 40
 """Of each seed."""
 USES = ("GetTopicAttributes", "GetSubscriptionAttributes", "Publish")
 TOPIC = "arn:aws:sns:us-east-1:000000000000:events"
 RAW = {"RawMessageDelivery": "true"}
+POLICY = {"healthyRetryPolicy": {"numRetries": 5, "maxDelayTarget": 30, "backoffFunction": "geometric"}}
+WEBHOOK = {"TopicArn": TOPIC + "-hooks", "Protocol": "http", "Endpoint": "http://me:word@a.test:81/b?c"}
+WEBHOOK |= {"Attributes": {"DeliveryPolicy": json.dumps(POLICY)}}
 TAGS = [{"Key": "k", "Value": "v"}]
 STATEMENT = {"Effect": "Allow", "Principal": "*", "Action": "sns:Publish", "Resource": "*"}
 FILTER = {
@@ -33,7 +38,7 @@ TEXTS = [
 ]
 
 
-def list_seeds(topic, subscription):
+def list_seeds(topic, subscription, confirmation):
     is_fifo = topic.endswith(".fifo")
     dead = ARN + ".fifo" if is_fifo else ARN
     attributes = {
@@ -59,6 +64,8 @@ def list_seeds(topic, subscription):
         ("GetTopicAttributes", on_topic),
         *each("SetTopicAttributes", on_topic, of_topic),
         ("Subscribe", on_topic | {"Protocol": "sqs", "Endpoint": ARN + "2", "Attributes": RAW}),
+        ("Subscribe", WEBHOOK),
+        ("ConfirmSubscription", confirmation),
         ("ListSubscriptions", {"NextToken": "YXJuOg=="}),
         ("ListSubscriptionsByTopic", on_topic | {"NextToken": "YXJuOg=="}),
         ("GetSubscriptionAttributes", own),
@@ -95,7 +102,7 @@ def damage(form, rng):
 @pytest.mark.parametrize("suffix", ["", ".fifo"])
 @pytest.mark.parametrize("mutate", [pytest.param(replace_each, marks=pytest.mark.extended), damage])
 async def test_no_mutated_call_is_ever_our_fault(suffix, mutate):
-    world, rng, topic = await make_world(), random.Random(2026), TOPIC + suffix
+    world, rng, topic = await make_world(bench=await make_bench(tuning=TUNING)), random.Random(2026), TOPIC + suffix
 
     async def send(body):
         reply = await world.dispatcher.dispatch(form_request(body))
@@ -109,7 +116,10 @@ async def test_no_mutated_call_is_ever_our_fault(suffix, mutate):
     await call("CreateTopic", Name="events" + suffix, Attributes={"FifoTopic": str(bool(suffix))})
     await call("Subscribe", TopicArn=topic, Protocol="sqs", Endpoint=ARN + "-gone", Attributes=RAW)
     subscription = (await call("Subscribe", TopicArn=topic, Protocol="sqs", Endpoint=ARN + suffix))["SubscriptionArn"]
-    seeds = list_seeds(topic, subscription)
+    await call("CreateTopic", Name="events-hooks")
+    await call("Subscribe", **WEBHOOK)
+    (token,) = [one.token for own in await world.bench.store.list_topics() for one in own.subscriptions if one.token]
+    seeds = list_seeds(topic, subscription, {"TopicArn": WEBHOOK["TopicArn"], "Token": token})
     uses = [urlencode(build_form(action, **given)).encode() for action, given in seeds if action in USES]
     assert dict(seeds).keys() == operations.SNS_BY_NAME.keys()
 

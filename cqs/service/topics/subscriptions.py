@@ -20,7 +20,7 @@ from cqs.store.coordination import WEBHOOKS
 from cqs.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, Subscription, Topic
 
 _NOT_SERVED = ("sms", "application", "lambda", "firehose")
-_EMAIL = re.compile(r"[^@\s\x00-\x1f\x7f-\x9f]{1,64}@[\w.-]{1,253}")
+_EMAIL = re.compile(r"[^@:\s\x00-\x1f\x7f-\x9f]{1,64}@[\w.-]{1,253}")
 
 
 def draft(

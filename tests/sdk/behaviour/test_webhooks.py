@@ -263,6 +263,7 @@ def test_an_e_mail_subscription_stays_pending(sns, new_topic):
         ("http", "http://127.0.0.1:1/a b", "without spaces"),
         ("http", "http://127.0.0.1:1/" + "a" * 2_048, "up to 2048"),
         ("email", "nobody", "Email address"),
+        ("email", "me:password@localhost", "Email address"),
         ("sms", "+15550100", "delivers to sqs, http and https only"),
     ],
 )

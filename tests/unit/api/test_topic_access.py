@@ -18,6 +18,8 @@ TOPIC, BOBS_TOPIC = f"arn:aws:sns:us-east-1:{OURS}:events", f"arn:aws:sns:us-eas
 QUEUES = {"orders": ("alice", OURS), "dead": ("alice", OURS), "bobs": ("bob", THEIRS)}
 SNS = {"Service": "sns.amazonaws.com"}
 DENIED = "AuthorizationError"
+GUARDED = operations.SNS_BY_NAME.keys() - {"ConfirmSubscription"}
+"""That one needs only its token: see tests/integration/test_webhook_access.py."""
 ON_NO_TOPIC = {"CreateTopic", "ListTopics", "ListSubscriptions"}
 both_modes = pytest.mark.parametrize("mode", [Mode.SIGNED, Mode.ENFORCED])
 
@@ -95,7 +97,7 @@ class Accounts:
             "Unsubscribe": own,
             "DeleteTopic": topic,
         }
-        assert calls.keys() == operations.SNS_BY_NAME.keys()
+        assert calls.keys() == GUARDED
         codes = {action: await self.code(user, action, **given) for action, given in calls.items()}
         assert set(codes.values()) <= {"", DENIED}, codes
         return {action for action, code in codes.items() if not code}
@@ -128,7 +130,7 @@ async def test_another_account_and_a_read_only_user_change_and_deliver_nothing(m
     assert await accounts.list_allowed(user, subscription) == allowed
     assert await accounts.read_topics() == before
     assert await accounts.list_reached() == []
-    assert await accounts.list_allowed("alice", subscription) == operations.SNS_BY_NAME.keys()
+    assert await accounts.list_allowed("alice", subscription) == GUARDED
 
 
 @both_modes
@@ -152,7 +154,7 @@ async def test_policy_that_allows_everything_counts_only_if_enforced_and_not_for
 
     assert await accounts.code("probe", "Publish", TopicArn=TOPIC, Message="x") == DENIED
     allowed = await accounts.list_allowed("bob", subscription)
-    assert allowed == (operations.SNS_BY_NAME.keys() - never if mode is Mode.ENFORCED else ON_NO_TOPIC)
+    assert allowed == (GUARDED - never if mode is Mode.ENFORCED else ON_NO_TOPIC)
 
 
 async def test_added_permission_allows_its_action_until_it_is_removed():
