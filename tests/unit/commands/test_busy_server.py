@@ -106,7 +106,7 @@ async def test_export_leaves_out_a_subscription_that_ends_meanwhile(shell, monke
 
     def list_and_end(client, arn):
         listed = list_subscriptions(client, arn)
-        client.call_sns("Unsubscribe", SubscriptionArn=min(listed.values()))
+        client.call_sns("Unsubscribe", SubscriptionArn=listed[0].arn)
         return listed
 
     monkeypatch.setattr(topic_calls, "list_subscriptions", list_and_end)
