@@ -9,6 +9,8 @@ from contextlib import suppress
 
 import structlog
 
+from cqs.util.plural import counted
+
 TEXT_LENGTH_MAX = 32_000
 """Characters of one field, such as a traceback."""
 _log = structlog.get_logger("cqs.consumer")
@@ -64,7 +66,8 @@ def _shorten_texts(_logger: object, _method: str, event: structlog.typing.EventD
     half = TEXT_LENGTH_MAX // 2
     for name, value in event.items():
         if isinstance(value, str) and len(value) > TEXT_LENGTH_MAX:
-            event[name] = f"{value[:half]}[{len(value) - TEXT_LENGTH_MAX} characters left out]{value[-half:]}"
+            omitted = counted(len(value) - TEXT_LENGTH_MAX, "character")
+            event[name] = f"{value[:half]}[{omitted} left out]{value[-half:]}"
     return event
 
 

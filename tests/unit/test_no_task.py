@@ -17,6 +17,8 @@ IN_TASKS = {
     "cache/redis/connection.py",
     "server.py",
     "service/move_runner.py",
+    "service/webhooks/assignment.py",
+    "service/webhooks/sender.py",
     "node/statistics.py",
 }
 """Where no request runs them but a task of their own."""

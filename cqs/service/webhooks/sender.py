@@ -39,7 +39,7 @@ CALL_BYTES_MIN = 256 << 10
 """A call counts as at least this much, which bounds a node's connections."""
 WORKING_BYTES, FAILING_BYTES = 128 << 20, 64 << 20
 LEASE_MARGIN_MS = 15_000
-AGE_MS_MAX = backlog.RETENTION_MS - 86_400_000
+AGE_DAYS_MAX = backlog.RETENTION_MS // 86_400_000 - 1
 """An older copy is given up without a call, so that the head of a backlog is set aside before it expires."""
 WAIT_S, PAUSE_S, REPORT_S, CLEAN_UP_S = 20, 1, 10, 600
 USER_AGENT = "Amazon Simple Notification Service Agent"
@@ -234,8 +234,8 @@ class Sender:
         topic, subscription = target.compiled.topic, target.subscription
         if not may_call(self._outlet.mode, topic, subscription):
             return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
-        if self._engine.clock.now_ms() - message.sent_ms > AGE_MS_MAX:
-            return _Failure(f"Its turn did not come within {AGE_MS_MAX // 86_400_000} days.", may_pass=False)
+        if self._engine.clock.now_ms() - message.sent_ms > AGE_DAYS_MAX * 86_400_000:
+            return _Failure(f"Its turn did not come within {AGE_DAYS_MAX} days.", may_pass=False)
         url, headers = urls.split_login(subscription)
         is_confirmation = heading.form is Form.CONFIRMATION
         headers |= {

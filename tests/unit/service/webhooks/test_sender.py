@@ -97,7 +97,7 @@ async def test_a_copy_stays_until_its_dead_letter_is_stored(bench):
 async def test_a_copy_is_set_aside_before_it_expires(bench):
     calls = Calls(bench)
     topic, webhook, queue = await prepare(bench, "tea")
-    bench.clock.advance_ms(sender.AGE_MS_MAX + 1)
+    bench.clock.advance_ms(sender.AGE_DAYS_MAX * 86_400_000 + 1)
 
     async with calls.sending(queue):
         await until(lambda: bench.listener.posts)
