@@ -53,11 +53,16 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
     Those that it refuses again stay, and the command fails.
     """
     arn, sent, refused, reason, token = find_subscription(session.client, topic, subscriber), 0, 0, "", None
+    skipped = 0
     while token != "":
         page = session.client.call("RedriveSubscription", SubscriptionArn=arn, DeadLetters=is_dead, NextToken=token)
-        sent, refused = sent + page["Sent"], refused + page["Refused"]
+        sent, refused, skipped = sent + page["Sent"], refused + page["Refused"], skipped + page.get("Skipped", 0)
         reason, token = reason or page.get("Reason", ""), page.get("NextToken", "")
     session.report({"Sent": sent, "Refused": refused}, f"{counted(sent, 'copy', 'copies')} sent")
+    if skipped:
+        warn(f"{counted(skipped, 'message')} of other senders or subscriptions left in the dead-letter queue")
+    elif not (sent or refused or is_dead):
+        warn("no copies are kept; if the subscription has a dead-letter queue, add --dead-letters")
     if refused:
         raise CqsError(f"{refused} refused again: {reason}")
 

@@ -56,8 +56,8 @@ class WebhookClient:
         except TimeoutError as error:
             raise NoAnswer(f"The receiver did not answer within {self._timeout_s:g} s.") from error
         except aiohttp.ClientConnectorCertificateError as error:
-            reason = getattr(error.certificate_error, "verify_message", "")
-            raise NoAnswer(f"The receiver's certificate is not valid: {reason} See the setting webhook_ca.") from error
+            reason = getattr(error.certificate_error, "verify_message", "").removesuffix(".")
+            raise NoAnswer(f"The receiver's certificate is not valid: {reason}. See the setting webhook_ca.") from error
         except aiohttp.ClientConnectorError as error:
             raise NoAnswer(f"No connection: {error.os_error.strerror or type(error.os_error).__name__}") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:  # Their texts may quote the URL or the response.

@@ -41,6 +41,7 @@ class RedriveSubscriptionResult(Output, frozen=True, kw_only=True, gc=False):
 
     sent: int
     refused: int
+    skipped: int = 0
     reason: str = ""
     next_token: str = ""
 

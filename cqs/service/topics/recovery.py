@@ -33,7 +33,7 @@ from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
 from cqs.topic import Subscription, Topic
 
-_ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([0-9a-f-]{36})"\n}\Z')
+_ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([^":]+):([0-9a-f-]{36})"\n}\Z')
 _END_MAX = 512
 _ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "([0-9a-f-]{36})"')
 
@@ -47,11 +47,13 @@ class KeptPage(NamedTuple):
 
 
 class Redriven(NamedTuple):
-    """`refusals`: the reason for each copy that stays. `after` as in `KeptPage`."""
+    """`refusals`: the reason for each copy that stays. `after` as in `KeptPage`. `skipped`: the messages of a
+    dead-letter queue that are not the subscription's."""
 
     sent: int
     refusals: list[str]
     after: int | None
+    skipped: int = 0
 
 
 @dataclass(frozen=True)
@@ -107,7 +109,7 @@ class Recovery:
             for start in range(0, len(own), limits.BATCH_ENTRIES_MAX):
                 refusals += await self._resend(source, target, own[start : start + limits.BATCH_ENTRIES_MAX])
         engine.topics.kept_counts.pop(source.storage_id, None)
-        return Redriven(len(own) - len(refusals), refusals, page.after)
+        return Redriven(len(own) - len(refusals), refusals, page.after, len(page.found) - len(own))
 
     async def _resend(self, source: Queue, target: Queue | None, found: Sequence[Peeked]) -> list[str]:
         results = await self._send(target, [kept.split_reason(one.message)[0] for one in found])
@@ -139,11 +141,21 @@ class Recovery:
         return find_problem(self.mode, self.topic, self.subscription, get_queue, self.engine.clock.now_ms())
 
     def _is_own(self, letter: Message) -> bool:
-        """An envelope names its subscription. Of a raw copy it is only known that a topic of this account sent it."""
+        """An envelope names its subscription. If that has ended, say for a new URL, the letter goes to the topic's only
+        subscription with this dead-letter queue. Of a raw copy it is only known that a topic of this account sent it.
+        """
         if letter.source_arn or letter.sender_id != self.topic.account:
             return False
         named = _ENVELOPE_END.search(letter.body[-_END_MAX:])
-        return named[1] == self.subscription.id if named else self.subscription.is_raw
+        if named is None:
+            return self.subscription.is_raw
+        if named[2] == self.subscription.id:
+            return True
+        if named[1] != self.topic.name or self.topic.find_subscription(named[2]) or self.subscription.is_raw:
+            return False
+        dead = name_of_arn(self.subscription.dead_letter_arn)
+        sharing = [one.id for one in self.topic.subscriptions if name_of_arn(one.dead_letter_arn) == dead]
+        return sharing == [self.subscription.id]
 
     async def _find_dead_letters(self, target: Queue | None) -> Queue:
         source = await self._read_queue(self.subscription.dead_letter_arn)

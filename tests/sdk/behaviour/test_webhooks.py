@@ -245,9 +245,11 @@ def test_an_e_mail_subscription_stays_pending(sns, new_topic):
 
     assert sns.subscribe(**wanted)["SubscriptionArn"] == "pending confirmation"
     own = {"SubscriptionArn": sns.subscribe(**wanted, ReturnSubscriptionArn=True)["SubscriptionArn"]}
+    sns.subscribe(**wanted, Attributes={"FilterPolicy": '{"kind": ["alert"]}'})
     sns.publish(TopicArn=topic, Message="tea")
 
-    assert sns.get_subscription_attributes(**own)["Attributes"]["PendingConfirmation"] == "true"
+    told = sns.get_subscription_attributes(**own)["Attributes"]
+    assert (told["PendingConfirmation"], json.loads(told["FilterPolicy"])) == ("true", {"kind": ["alert"]})
     with refused("InvalidParameter", "Token"):
         sns.confirm_subscription(TopicArn=topic, Token="")
     sns.unsubscribe(**own)

@@ -40,11 +40,15 @@ async def redrive_subscription(
     context: Context, request: shapes.RedriveSubscriptionRequest
 ) -> shapes.RedriveSubscriptionResult:
     recovery = await _find(context, request.subscription_arn)
-    sent, refusals, after = await recovery.redrive(
+    sent, refusals, after, skipped = await recovery.redrive(
         parse_token(request.next_token), is_dead_letters=request.dead_letters
     )
     return shapes.RedriveSubscriptionResult(
-        sent=sent, refused=len(refusals), reason=refusals[0] if refusals else "", next_token=_write_token(after)
+        sent=sent,
+        refused=len(refusals),
+        skipped=skipped,
+        reason=refusals[0] if refusals else "",
+        next_token=_write_token(after),
     )
 
 

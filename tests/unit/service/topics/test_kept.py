@@ -134,6 +134,25 @@ async def test_concurrent_redrives_send_once_and_only_what_the_queue_takes(bench
     assert await take_bodies(bench, queue) == ["x" * 2_000]
 
 
+async def test_the_only_successor_of_an_ended_subscription_gets_its_dead_letters(bench):
+    await bench.create("dead")
+    topic, old = await start(bench, queue="old", dead_letters="dead", is_raw=False)
+    await publish(bench, topic, "one")
+    await subscriptions.unsubscribe(bench.engine, topic, old.subscription.id)
+    _, other = await start(bench, queue="other", dead_letters="dead", is_raw=False)
+    _, new = await start(bench, queue="new", dead_letters="dead", is_raw=False)
+    queue = await bench.create("new")
+
+    async def redrive():
+        current = await topics.find(bench.engine, topic.key)
+        return await recover(bench, current, new.subscription).redrive(None, is_dead_letters=True)
+
+    assert await redrive() == (0, [], None, 1)
+    await subscriptions.unsubscribe(bench.engine, topic, other.subscription.id)
+    assert await redrive() == (1, [], None, 0)
+    assert [json.loads(body)["Message"] for body in await take_bodies(bench, queue)] == ["one"]
+
+
 async def test_a_shared_dead_letter_queue_returns_only_the_letters_of_the_subscription(bench):
     dead = await bench.create("dead", {"cqs:shards": "3"})
     topic, raw = await start(bench, queue="raw", dead_letters="dead")
