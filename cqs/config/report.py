@@ -175,4 +175,7 @@ keeps messages across restarts, unless `in_memory` is set.
 Programs may keep the names that such a file implies, such as `arn:aws:sns::queue:events` or
 `http://localhost:4100/dev/orders`. In `open` mode, an account that is not twelve digits means the caller's, and an
 empty region means the server's. Answers always have ordinary ARNs and URLs.
+
+As on SQS, a queue and its dead-letter queue must both be FIFO or both be standard. If the file pairs `jobs.fifo` with
+`dead`, the dead letters go to `dead.fifo`, and a warning names both queues.
 """

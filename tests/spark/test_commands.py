@@ -133,7 +133,7 @@ def test_output_that_can_not_be_written_is_told(main: Main, tmp_path: Path, caps
         assert line.endswith("name another directory with --output.")
 
 
-@pytest.mark.parametrize("text", [None, "no json", "[]", "{}", '{"totals": 3}'])
+@pytest.mark.parametrize("text", [None, "[]", "{}", '{"totals": 3}'])
 def test_run_to_compare_with_that_is_invalid_is_reported(text: str | None, tmp_path: Path, capsys: Told) -> None:
     if text is not None:
         (tmp_path / FIGURES).write_text(text)
@@ -141,6 +141,15 @@ def test_run_to_compare_with_that_is_invalid_is_reported(text: str | None, tmp_p
     line = told_by(audit_command.main, [str(tmp_path), "--compare", str(tmp_path)], capsys)
 
     assert line == f"audit: There are no figures in {tmp_path / FIGURES}: name the output directory of a run."
+
+
+def test_mistake_in_the_run_to_compare_with_has_its_line_and_column(tmp_path, capsys):
+    (tmp_path / FIGURES).write_text("\nno json")
+
+    line = told_by(audit_command.main, [str(tmp_path), "--compare", str(tmp_path)], capsys)
+
+    reason = "is not valid JSON (line 2, column 1: expecting value)"
+    assert line == f"audit: {tmp_path / FIGURES} {reason}: name the output directory of a run."
 
 
 def test_run_of_another_version_is_not_compared_with(tmp_path: Path, capsys: Told) -> None:
