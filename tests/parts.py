@@ -16,6 +16,8 @@ PARTS = {
     "compat": r"compat/",
     "integration": r"integration/",
     "backends": r"contract/|property/",
+    "lowest-versions": r"versions/.*lowest",
+    "newest-versions": r"versions/",
     "rest": r"",
 }
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sa
 from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy.pool import SingletonThreadPool, StaticPool
 
 from cqs.consumer.app import App
 from cqs.consumer.job import PreparedJob, get_current_job
@@ -62,7 +63,7 @@ class SQLAlchemyOutbox:
     def __init__(
         self, engine: sa.Engine | AsyncEngine, metadata: sa.MetaData, *, keep_completed: timedelta = KEEP_COMPLETED
     ) -> None:
-        if isinstance(engine.pool, sa.StaticPool | sa.SingletonThreadPool):
+        if isinstance(engine.pool, StaticPool | SingletonThreadPool):
             raise ConfigError("an outbox needs a connection of its own: use no StaticPool, and keep SQLite in a file")
         self._names = [engine.dialect.identifier_preparer.format_table(table) for table in define_tables(metadata)]
         self._relay = Relay(_Database(engine, self._names), keep_completed)

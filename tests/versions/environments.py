@@ -1,0 +1,45 @@
+"""Virtual environments with this checkout and other versions of Python or of the dependencies than the developer's."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+
+from packaging.requirements import Requirement
+
+from tests.sdk.toolchains import ROOT, run
+
+EXTRAS = ("cassandra", "django", "otel", "redis", "sqlalchemy")
+"""All that users install, except `spark`: its tests take a part of their own."""
+_UNUSED_TOOLS = ("aiobotocore", "celery", "cqs-server", "playwright")
+_PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+
+
+def pin_floors():
+    """Returns `NAME==FLOOR` for each dependency of the package and of EXTRAS. Fails if one has no floor."""
+    optional = [text for extra in EXTRAS for text in _PROJECT["optional-dependencies"][extra]]
+    pins = []
+    for requirement in map(Requirement, [*_PROJECT["dependencies"], *optional]):
+        floors = [bound.version for bound in requirement.specifier if bound.operator == ">="]
+        assert floors, f"{requirement} has no floor"
+        pins.append(f"{requirement.name}=={floors[0]}")
+    return pins
+
+
+def install_image_python(folder):
+    """Installs the image's version of Python from conda-forge, and returns the interpreter."""
+    (version,) = set(re.findall(r"(?m)^FROM python:([\d.]+)", (ROOT / "deploy/compose/Dockerfile").read_text()))
+    run(["micromamba", "create", "-y", "-p", str(folder / "env"), "-c", "conda-forge", f"python={version}"], folder)
+    return folder / "env" / "bin" / "python"
+
+
+def create_environment(folder, base_python, pins=()):
+    """Installs the checkout with EXTRAS and the tools of the tests, and returns the interpreter. Whatever is not pinned
+    gets its newest version."""
+    run([str(base_python), "-m", "venv", "env"], folder)
+    python = folder / "env" / "bin" / "python"
+    (folder / "pins.txt").write_text("\n".join(pins))
+    tools = [text for text in _PROJECT["optional-dependencies"]["test"] if Requirement(text).name not in _UNUSED_TOOLS]
+    package = f"{ROOT}[{','.join(EXTRAS)}]"
+    run([str(python), "-m", "pip", "install", "--no-compile", "-c", "pins.txt", "-e", package, *tools], folder)
+    return python

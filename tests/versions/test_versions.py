@@ -1,0 +1,63 @@
+"""A selection of the tests passes at both ends of what pyproject.toml allows: with every floor, and with the image's
+Python and the newest libraries. Each run installs them afresh."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.needs import absent
+from tests.sdk.toolchains import ROOT
+from tests.versions.environments import create_environment, install_image_python, pin_floors
+
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(1_800)]
+
+SELECTIONS = {
+    "quick": [
+        *("-m", "not slow and not needs and not extended"),
+        *("tests/unit", "tests/protocol", "tests/consumer", "tests/console"),
+        *("--ignore=tests/console/browser", "--ignore=tests/console/test_reports.py"),  # need Playwright and Spark
+    ],
+    # The libraries that only a real server uses: uvloop, OpenTelemetry, Django, hiredis and Cassandra's driver.
+    "servers": [
+        *("-m", "not extended"),
+        "tests/integration/test_server_process.py",
+        "tests/integration/test_tls.py",
+        "tests/integration/test_workers.py",
+        "tests/integration/test_traces.py",
+        "tests/consumer/outbox",
+        "tests/contract/test_cache_redis.py",
+        "tests/contract/test_redis_connection.py",
+        "tests/contract/test_store_cassandra.py",
+        "tests/contract/test_store_cassandra_direct_write.py",
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def lowest(tmp_path_factory):
+    if sys.version_info >= (3, 12):
+        absent("needs Python 3.11, for which the lowest versions have wheels", "make PYTHON=python3.11, in a new clone")
+    return create_environment(tmp_path_factory.mktemp("lowest"), sys.executable, pin_floors())
+
+
+@pytest.fixture(scope="module")
+def newest(tmp_path_factory):
+    if shutil.which("micromamba") is None:
+        absent("needs micromamba", "install it from https://mamba.readthedocs.io")
+    python = install_image_python(tmp_path_factory.mktemp("python"))
+    return create_environment(tmp_path_factory.mktemp("newest"), python)
+
+
+@pytest.mark.parametrize("selection", SELECTIONS)
+@pytest.mark.parametrize("environment", ["lowest", "newest"])
+def test_selection_passes(environment, selection, request, tmp_path):
+    python = request.getfixturevalue(environment)
+    options = ["-p", "no:cacheprovider", "--tb=short", "-rfEs", f"--basetemp={tmp_path}"]
+
+    done = subprocess.run([python, "-m", "pytest", *options, *SELECTIONS[selection]], cwd=ROOT, check=False)
+
+    assert done.returncode == 0
