@@ -39,7 +39,8 @@ class Served:
             with urlopen(self.endpoint + path, timeout=60) as answer:
                 return int(answer.status), answer.read().decode()
         except HTTPError as error:
-            return error.code, error.read().decode()
+            with error:
+                return error.code, error.read().decode()
 
     def call(self, action: str, timeout_s: float = 60, **members: object) -> dict[str, Any]:
         """Calls one SQS action and returns its response."""
