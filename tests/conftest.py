@@ -24,7 +24,7 @@ from contextlib import suppress
 
 import pytest
 import structlog
-from hypothesis import settings
+from hypothesis import find, settings, strategies
 
 from cqs.store.cassandra import Options, schema
 from cqs.store.sqlite import disk_reserve
@@ -75,6 +75,8 @@ def _find_shared(item: pytest.Item) -> str | None:
 
 def pytest_collection_finish() -> None:
     """What is imported by now stays: the garbage collector need not look through it for each test that calls it."""
+    # At its first use, Hypothesis asks the collector who refers to its PRNG, and on Python 3.14 that would be frozen.
+    find(strategies.none(), lambda _: True)
     gc.collect()
     gc.freeze()
 

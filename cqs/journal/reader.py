@@ -14,6 +14,9 @@ from cqs.errors import CannotStart
 from cqs.events import COLUMNS, VERSION, Head, Line
 from cqs.journal.files import JournalFile
 
+_PIECE_BYTES = 8_192
+"""Unpacked at a time; damaged data takes its whole piece with it. The default is 128 KiB from Python 3.14 on."""
+
 
 class Text(NamedTuple):
     """What can be read of a file. `damage`: why the rest can't; "" if there is no rest."""
@@ -44,7 +47,7 @@ def _unpacked(path: Path, offset: int) -> Text:
     damage = ""
     try:
         with gzip.GzipFile(path) as source:
-            while piece := source.read1():
+            while piece := source.read1(_PIECE_BYTES):
                 pieces.append(piece)
     except (gzip.BadGzipFile, EOFError, zlib.error) as error:
         damage = f"{path} is damaged: the rest can't be read ({error})."
