@@ -73,12 +73,12 @@ class JsonCodec:
 def _read_input(operation: Operation, request: Request) -> Shape:
     body = request.body or b"{}"
     try:
-        return _decode(operation.decoder, body)
+        return _decode(operation, body)
     except MissingParameter as error:
         path = urls.parse_path(request.target)
         if str(error) != _NO_QUEUE_URL or not urls.names_queue(path):
             raise
-    return _decode(operation.decoder, _with_queue_url(body, path))
+    return _decode(operation, _with_queue_url(body, path))
 
 
 def _with_queue_url(body: bytes, path: str) -> bytes:
@@ -88,12 +88,12 @@ def _with_queue_url(body: bytes, path: str) -> bytes:
     return _encoder.encode(members)
 
 
-def _decode(decoder: msgspec.json.Decoder[Shape], body: bytes) -> Shape:
+def _decode(operation: Operation, body: bytes) -> Shape:
     """The input. Raises MissingParameter or SerializationError."""
     try:
-        return decoder.decode(body)
+        return operation.decoder.decode(body)
     except msgspec.ValidationError as error:
-        raise _of_validation(str(error), decoder.type) from error
+        raise _of_validation(str(error), operation.input) from error
     except (ValueError, RecursionError) as error:
         raise SerializationError("The request body is not valid JSON.") from error
 
