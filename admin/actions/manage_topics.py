@@ -14,6 +14,7 @@ from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics import rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, urls
 from cqs.topic import SQS, Subscription, Topic, TopicName, is_masked
+from cqs.util.json_syntax import find_mistake
 
 from ..context import ActionResult, LogItem, RequestContext
 from ..forms.edits import find_edits, read_shown
@@ -68,6 +69,7 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
 async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     """The field `queue` may have a webhook's URL. A subscriber that is subscribed already is an error."""
     topic, engine = (await find_topic(context, "Subscribe")).topic, context.console.engine
+    _check_json(form)
     attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
     if form.is_on("is_raw"):
         attributes["RawMessageDelivery"] = "true"
@@ -106,6 +108,7 @@ async def set_filter(context: RequestContext, form: Form) -> ActionResult:
     """Of the subscription `id`, and a webhook's delivery policy; saves only the fields that were edited."""
     topic, subscription = await _find_subscription(context, "SetSubscriptionAttributes")
     _authorize_queues(context, topic, "SetSubscriptionAttributes", subscription)
+    _check_json(form)
     now = {name: text for name, text in write_fields(subscription).items() if name in _FILTER or form.has(name)}
     entered, what = {name: form.word(name) for name in now}, "subscription" if subscription.is_webhook else "filter"
     changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, f"this {what}")}
@@ -167,6 +170,13 @@ def _name_kind(subscription: Subscription) -> str:
 def _name_in_log(subscription: Subscription) -> str:
     """Not by a URL or an address, since the change log's readers need no permission on the topic."""
     return subscription.endpoint if subscription.is_queue else f"{subscription.protocol} {subscription.id}"
+
+
+def _check_json(form: Form) -> None:
+    """Names the position of a mistake in a policy, which the service's errors leave out as AWS's do."""
+    for name in ("FilterPolicy", "DeliveryPolicy"):
+        if form.word(name) and (mistake := find_mistake(form.text(name).rstrip())):
+            raise BadInput(f"{name}: failed to parse JSON at {mistake}.")
 
 
 def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
