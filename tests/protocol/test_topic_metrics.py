@@ -47,6 +47,8 @@ async def test_messages_and_their_copies_are_counted_by_outcome_and_by_worker():
         'copies_total{outcome="dead_lettered",topic="t.fifo"}': 2,
         'copies_total{outcome="kept",topic="t.fifo"}': 4,
         'copies_total{outcome="dropped",topic="t.fifo"}': 0,
+        'copies_total{outcome="queued",topic="t.fifo"}': 0,
+        'copies_total{outcome="retried",topic="t.fifo"}': 0,
     }
     of_workers = samples_of(gathered({"1": text, "2": text}).decode())
     assert of_workers['cqs_topic_copies_total{outcome="kept",topic="t.fifo",worker="2"}'] == 4
