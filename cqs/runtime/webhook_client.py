@@ -1,7 +1,7 @@
 """The only HTTP client of the server: posts to webhooks, within what the operator allows.
 
 An address is checked as its socket is made, so no answer of a name server can get past the check. No redirect, proxy or
-cookie is used, and a response's body is not read.
+cookie is used, and a receiver gets to send only RESPONSE_BYTES_MAX for each call.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from cqs.service.webhooks.urls import describe_refusal
 from cqs.util.allowed_hosts import AllowedHosts
 
 LOOKUPS_MAX = 32
+RESPONSE_BYTES_MAX = 32 << 10
 IDLE_S_MAX = 2.0
 """Below the usual five seconds of receivers, so that a connection is not closed just as it is used again."""
 LookUp = Callable[..., Sequence[Any]]
@@ -70,7 +71,7 @@ class WebhookClient:
 
     def _get_session(self) -> aiohttp.ClientSession:
         if self._session is None:
-            connector = aiohttp.TCPConnector(
+            connector = _Connector(
                 limit=0,
                 ssl=self._tls or True,
                 resolver=self._resolver,
@@ -89,7 +90,44 @@ class WebhookClient:
         family, kind, protocol, _, (address, *_) = found
         if not self._allowed.allows_address(address):
             raise OSError(errno.EACCES, describe_refusal(f"the address {address}"))
-        return socket.socket(family, kind, protocol)
+        opened = socket.socket(family, kind, protocol)
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RESPONSE_BYTES_MAX)  # for what precedes `_Limiter`
+        return opened
+
+
+class _Connector(aiohttp.TCPConnector):
+    async def connect(self, *arguments: Any, **options: Any) -> aiohttp.connector.Connection:
+        connection = await super().connect(*arguments, **options)
+        if connection.transport is not None and connection.protocol is not None:
+            connection.transport.set_protocol(_Limiter(connection.transport, connection.protocol))
+        return connection
+
+
+class _Limiter(asyncio.Protocol):
+    """Aborts a connection after RESPONSE_BYTES_MAX. aiohttp limits one response, but would parse endless `100 Continue`
+    or unrequested responses on the event loop."""
+
+    def __init__(self, transport: asyncio.Transport, inner: asyncio.Protocol) -> None:
+        self._transport, self._inner, self._left = transport, inner, RESPONSE_BYTES_MAX
+
+    def data_received(self, data: bytes) -> None:
+        if self._left > 0:
+            self._inner.data_received(data[: self._left])
+        self._left -= len(data)
+        if self._left < 0:
+            self._transport.abort()
+
+    def eof_received(self) -> bool | None:
+        return self._inner.eof_received()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._inner.connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        self._inner.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._inner.resume_writing()
 
 
 class _Resolver(AbstractResolver):

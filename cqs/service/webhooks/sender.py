@@ -131,14 +131,17 @@ class Sender:
         engine.background.start_in_turn(f"report {queue.name}", store)
 
     async def _start_calls(self, group: asyncio.TaskGroup) -> float:
-        """Waits for messages and starts their calls. Returns how long to pause before the next ones."""
-        if len(self._calls) >= CALLS_MAX:
+        """Waits for a message, or takes more of a backlog, and starts their calls. Returns how long to pause."""
+        while len(self._calls) >= CALLS_MAX or (self._calls and self._is_crowded()):
             await asyncio.wait(self._calls, return_when=asyncio.FIRST_COMPLETED)
-        engine, budget = self._engine, self._outlet.failing if self._failure else self._outlet.working
+        engine, budget = self._engine, self._get_budget()
         queue, began_s = engine.registry.get_newest(self._queue), engine.clock.monotonic_s()
-        permit = Permit(budget, queue.uid)
+        count_max = 1 if self._is_crowded() else min(self._count_max, CALLS_MAX - len(self._calls))
+        permit, self._count_max = Permit(budget, queue.uid), 1
         try:
-            deliveries = await self._receive(queue, permit)
+            deliveries = await self._receive(queue, permit, count_max)
+            if not deliveries and count_max > 1:
+                return 0
             if not deliveries:
                 await self._clean_up(queue)
                 return max(0, began_s + PAUSE_S - engine.clock.monotonic_s())  # A node that stops lets nobody wait.
@@ -157,14 +160,25 @@ class Sender:
         self._count_max = min(max(1, rate // 10), limits.BATCH_ENTRIES_MAX) if rate else limits.BATCH_ENTRIES_MAX
         return len(deliveries) / rate if rate else 0
 
-    async def _receive(self, queue: Queue, permit: Permit) -> list[Delivery]:
+    def _get_budget(self) -> FairSemaphore:
+        return self._outlet.failing if self._failure else self._outlet.working
+
+    def _is_crowded(self) -> bool:
+        """Then each receiver gets one call at a time. Those that have just begun to hang still count as working, and
+        would use up the budget."""
+        budget = self._get_budget()
+        return budget.free < budget.capacity // 2
+
+    async def _receive(self, queue: Queue, permit: Permit, count_max: int) -> list[Delivery]:
+        """Waits only for one message: the budget may be crowded by the time that it comes."""
+
         def keep_end(end: Callable[[], None] | None) -> None:
             self._end_wait = end
 
         request = ReceiveRequest(
-            count_max=min(self._count_max, CALLS_MAX - len(self._calls)),
+            count_max=count_max,
             visibility_ms=self._outlet.timeout_ms + LEASE_MARGIN_MS,
-            wait_ms=WAIT_S * 1_000,
+            wait_ms=WAIT_S * 1_000 if count_max == 1 else 0,
             receiver_id=WEBHOOK_ACCOUNT,
             account=queue.name,
             permit=permit,

@@ -70,14 +70,16 @@ async def test_an_unknown_name_and_a_silent_receiver_give_no_answer():
 
 
 @pytest.mark.parametrize(
-    ("start", "outcome"),
+    ("start", "repeated", "outcome"),
     [
-        (b"HTTP/1.1 200 OK\r\n\r\n", 200),
-        (b"HTTP/1.1 200 OK\r\n", "gave no HTTP response"),
-        (b"secret banner\r\n", "gave no HTTP response"),
+        (b"HTTP/1.1 200 OK\r\n\r\n", b"secret: x\r\n", 200),
+        (b"HTTP/1.1 200 OK\r\n", b"secret: x\r\n", "gave no HTTP response"),
+        (b"secret banner\r\n", b"secret: x\r\n", "gave no HTTP response"),
+        (b"", b"HTTP/1.1 100 Continue\r\n\r\n", "gave no HTTP response"),
+        (b"", b"HTTP/1.1 204 No Content\r\n\r\n", 204),
     ],
 )
-async def test_an_endless_response_is_not_read(start, outcome):
+async def test_an_endless_response_is_not_read(start, repeated, outcome):
     written, is_over = 0, asyncio.Event()
 
     async def flood(reader, writer):
@@ -86,8 +88,8 @@ async def test_an_endless_response_is_not_read(start, outcome):
         writer.write(start)
         try:
             while written < 1 << 28:
-                writer.write(b"secret: x\r\n" * 10_000)
-                written += 110_000
+                writer.write(repeated * 10_000)
+                written += len(repeated) * 10_000
                 await writer.drain()
                 await asyncio.sleep(0)
         except ConnectionError:
@@ -105,6 +107,12 @@ async def test_an_endless_response_is_not_read(start, outcome):
 
     assert str(outcome) in str(found) and "secret" not in str(found)
     assert written < 1 << 25
+
+
+async def test_each_call_on_a_connection_may_get_a_whole_response():
+    with Receiver() as receiver:
+        async with posting() as post:
+            assert [await post(receiver.url) for _ in range(400)] == [200] * 400
 
 
 async def test_a_certificate_must_be_trusted_and_fit_the_host(tmp_path):

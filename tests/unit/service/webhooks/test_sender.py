@@ -132,13 +132,26 @@ async def test_receivers_that_are_known_to_hang_leave_the_others_their_memory(be
         await until(lambda: len(bench.listener.posts) == 20)
         for _ in range(40):
             await publish(bench, topic, large)
-        await until(lambda: calls.outlet.failing.waiting_count)
+        await until(lambda: calls.outlet.failing.free < sender.FAILING_BYTES // 2)
         working = await add_webhook(bench, topic, "works")
         for _ in range(40):
             await publish(bench, topic, large)
         async with calls.sending(find_backlog(bench, topic, working)):
             await until(lambda: list_outcomes(bench).count(Outcome.DELIVERED) == 40)
         assert calls.outlet.failing.free >= 0 and calls.outlet.working.free > sender.WORKING_BYTES // 2
+
+
+async def test_receivers_that_all_begin_to_hang_leave_another_its_turn(bench):
+    topic, calls = await create_topic(bench), Calls(bench, lambda url: 200 if "works" in url else None)
+    webhooks = [await add_webhook(bench, topic, name) for name in (*map("hangs{}".format, range(60)), "works")]
+    await publish(bench, topic, *"0123456789")
+    *hanging, working = [find_backlog(bench, topic, one) for one in webhooks]
+
+    async with calls.sending(*hanging):
+        await until(lambda: len({url for url, _, _ in calls}) == 60)
+        await settle()
+        async with calls.sending(working):
+            await until(lambda: list_outcomes(bench) == [Outcome.DELIVERED] * 10)
 
 
 @pytest.mark.parametrize("is_topic_deleted", [False, True])
