@@ -3,6 +3,9 @@
 The load: 10 queues, each with two senders and two receivers, one of each on each API node; 1 KiB, one message a call.
 Throughput and CPU are measured with senders that never pause. Latencies are measured with half of that throughput, and
 are medians; receives that found nothing are left out, and are followed by a pause.
+
+The cluster's throughput is measured for a whole period of the sweep, so that its cost is included. Other windows are
+short: a sweep moves no median, and an embedded server has none.
 """
 
 from __future__ import annotations
@@ -10,20 +13,25 @@ from __future__ import annotations
 import argparse
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from statistics import median
 
 from benchmarks import downloads, proc, table
-from benchmarks.fleet import say
+from benchmarks.fleet import say, warm_up
 from benchmarks.generator import run_load
 from benchmarks.peers import PEERS
 from benchmarks.results import Load
 from benchmarks.running import running, stop_on_signals
+from cqs.coherence import sweep
 from deploy.cluster.cluster import Cluster
 
 KINDS = {"standard": 0, "FIFO": 101}
 """How many groups the messages have."""
 PARTS = ("API", "Redis", "Cassandra")
+SWEEP_S = (sweep.PASS_MS + sweep.POLL_MS) / 1_000
+"""The longest time between the starts of two passes."""
+SHORT_S = 5.0
 _LOAD = ("-mode=rate", "-queues=10", "-clients=20", "-receivers=20", "-sign", "-warmup=2s", "-drain=1s")
 _SATURATING = ("-rate=1000000", "-wait=1")
 _PAUSE = "-pause=100ms"
@@ -37,6 +45,7 @@ class Target:
     pids: Mapping[str, Sequence[int]]
     settle_s: float = 0.0
     """Before a window: the last one's queues are being deleted in the background."""
+    has_sweep: bool = False
 
 
 def run_window(target: Target, kind: str, seconds: float, *flags: str) -> tuple[Load, dict[str, float]]:
@@ -53,13 +62,18 @@ def run_window(target: Target, kind: str, seconds: float, *flags: str) -> tuple[
 
 def measure(target: Target, kind: str, seconds: float) -> dict[str, float]:
     """One round's figures, by their column's title."""
-    full, cpu_us = run_window(target, kind, seconds, *_SATURATING)
-    half, _ = run_window(target, kind, seconds, f"-rate={full.messages_per_s / 2}", _PAUSE)
+    short_s = min(seconds, SHORT_S)
+    full, cpu_us = run_window(target, kind, seconds if target.has_sweep else short_s, *_SATURATING)
+    half, _ = run_window(target, kind, short_s, f"-rate={full.messages_per_s / 2}", _PAUSE)
     return {
         "messages/s": full.messages_per_s,
         **{f"{part} µs": cpu_us.get(part, 0.0) for part in PARTS},
         **{f"{call} ms": half.calls[call].latency_ms.p50 for call in ("send", "receive", "delete")},
     }
+
+
+def _measure_rate(target: Target, kind: str, seconds: float) -> float:
+    return run_window(replace(target, settle_s=0.0), kind, seconds, *_SATURATING, "-warmup=0s")[0].messages_per_s
 
 
 def compare(targets: Mapping[str, Target], options: argparse.Namespace) -> Iterator[table.Row]:
@@ -80,20 +94,20 @@ def compare(targets: Mapping[str, Target], options: argparse.Namespace) -> Itera
 def main() -> None:
     stop_on_signals()
     parser = table.build_parser("calls", __doc__)
-    parser.add_argument("--seconds", type=float, default=8.0, help="length of a window (default: 8)")
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--warm-up", type=float, default=180.0, help="seconds, for Cassandra's JVMs (default: 180)")
+    parser.add_argument("--seconds", type=float, default=SWEEP_S, help="the longest window (default: %(default)s)")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--warm-up", type=float, default=180.0, help="most seconds for Cassandra (default: 180)")
     options = parser.parse_args()
     with Cluster() as cluster, running(PEERS["cqs"]) as embedded:
         first, second = cluster.apis
         processes = [node.pid for node in cluster.apis], [one.pid for one in cluster.redises]
         pids = dict(zip(PARTS, (*processes, [node.pid for node in cluster.ring.nodes]), strict=True))
+        flags = [f"-endpoint={first.endpoint}", f"-second-port={second.port}"]
         targets = {
-            "cluster": Target([f"-endpoint={first.endpoint}", f"-second-port={second.port}"], pids, settle_s=6.0),
+            "cluster": Target(flags, pids, settle_s=6.0, has_sweep=True),
             "embedded": Target([f"-endpoint={embedded.endpoint}"], {"API": [embedded.process.pid]}),
         }
-        for kind in KINDS:
-            run_window(targets["cluster"], kind, options.warm_up / len(KINDS), *_SATURATING)
+        warm_up("cluster", [partial(_measure_rate, targets["cluster"], kind) for kind in KINDS], options.warm_up)
         table.save(parser, list(compare(targets, options)))
 
 

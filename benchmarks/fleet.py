@@ -8,20 +8,28 @@ from __future__ import annotations
 import contextlib
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from statistics import geometric_mean, median
 from types import TracebackType
 
 from benchmarks import downloads
 from benchmarks.generator import LoadFailed, drive
 from benchmarks.peers import PEERS
 from benchmarks.running import Running, running
+from benchmarks.scenarios import SETS, Scenario
+
+WARM_ROUND_S = 12.0
+"""The loads of a round share this time."""
+WARM_ROUNDS, RISE_MAX = 3, 1.03
 
 
 class Fleet:
     """A context manager. Servers that are not available are left out, with the reason on standard error."""
 
-    def __init__(self, names: Sequence[str], jvm_warm_s: float) -> None:
+    def __init__(self, names: Sequence[str], scenarios: Sequence[Scenario], jvm_warm_s: float) -> None:
         self._names = names
+        self._scenarios = scenarios
         self._jvm_warm_s = jvm_warm_s
         self._stack = contextlib.ExitStack()
         self._servers: dict[str, Running] = {}
@@ -59,13 +67,50 @@ class Fleet:
             say(f"without {name}: {reason}")
 
     def _warm(self, server: Running) -> None:
-        """Warms up a JVM, which is several times slower until it has compiled frequently used code."""
-        seconds = self._jvm_warm_s / 2 if server.peer.is_jvm else 0
-        for batch in (1, 10) if seconds else ():
-            say(f"warming {server.peer.name}, {batch} a call, {seconds:.0f} s")
-            flags = [f"-batch={batch}", "-clients=16", "-warmup=0s", f"-duration={seconds}s"]
-            with contextlib.suppress(LoadFailed):
-                drive(downloads.load_generator(), server, flags)
+        if server.peer.is_jvm:
+            busy = [one for one in self._scenarios if one.mode != "idle" and is_for(one, server)]
+            loads = [partial(_measure_rate, server, one) for one in busy or SETS["quick"]]
+            warm_up(server.peer.name, loads, self._jvm_warm_s)
+
+
+def is_for(scenario: Scenario, server: Running) -> bool:
+    """Whether this server supports the scenario and is fast enough for it."""
+    return not (scenario.fifo_groups and not server.peer.has_fifo) and not (scenario.is_heavy and server.peer.is_slow)
+
+
+def _measure_rate(server: Running, scenario: Scenario, seconds: float) -> float:
+    flags = [*scenario.shortened(0.0, seconds).flags(), "-drain=1s"]
+    try:
+        return drive(downloads.load_generator(), server, flags).load.messages_per_s
+    except LoadFailed:
+        return 0.0
+
+
+def warm_up(
+    name: str, loads: Sequence[Callable[[float], float]], limit_s: float, now_s: Callable[[], float] = time.monotonic
+) -> None:
+    """Runs rounds of the loads until their throughput stops rising; starts no load after `limit_s`. A load runs for the
+    given seconds and returns its messages/s. A round's throughput is their geometric mean, so that each counts alike.
+
+    A JVM is several times slower until it has compiled the code in use, and compiles again when the load changes.
+    """
+    end_s, seconds = now_s() + limit_s, min(limit_s, WARM_ROUND_S) / len(loads)
+    rates: list[float] = []
+    while is_rising(rates):
+        found = [load(seconds) for load in loads if now_s() < end_s]
+        if len(found) < len(loads) or not any(found):
+            say(f"warming {name}: given up after {len(rates)} rounds, so it may not be warm")
+            return
+        rates.append(geometric_mean(rate for rate in found if rate))
+        say(f"warming {name}, round {len(rates)}: {rates[-1]:,.0f} messages/s")
+
+
+def is_rising(rates: Sequence[float]) -> bool:
+    """Whether the median of the last WARM_ROUNDS is more than RISE_MAX times that of as many rounds before them, or
+    there are too few to tell. One disturbed round decides nothing."""
+    if len(rates) < 2 * WARM_ROUNDS:
+        return True
+    return median(rates[-WARM_ROUNDS:]) > RISE_MAX * median(rates[-2 * WARM_ROUNDS : -WARM_ROUNDS])
 
 
 def say(text: str) -> None:

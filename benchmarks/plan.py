@@ -19,32 +19,29 @@ from pathlib import Path
 from benchmarks import page, results
 from benchmarks.fleet import say
 
-_WARM = ("--jvm-warm", "240")
-_LUKEWARM = ("--jvm-warm", "40")
-"""Enough where the first round is long, or ElasticMQ's speed is not shown."""
 _SLOW_TO_FILL = ("--servers", "cqs", "--window", "2.5", "--repetitions", "3")
 PLAN: dict[str, tuple[str, ...]] = {
     "core": (
         *("benchmarks", "--only", "mixed-64x1", "mixed-64x10", "mixed-16x10", "mixed-1x1", "rate-2000"),
-        *("--servers", "cqs,elasticmq,elasticmq-h2,goaws", "--window", "2", *_WARM),
+        *("--servers", "cqs,elasticmq,elasticmq-h2,goaws", "--window", "2"),
     ),
-    "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", "--window", "1.5", "--repetitions", "10", *_WARM),
+    "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", "--window", "1.5", "--repetitions", "10"),
     "matrix": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-100000", "mixed-16x10-after-100000"),
         *("mixed-256x1", "mixed-256x10", "body-256", "body-4096", "body-65536", "body-1048576"),
         *("queues-10", "queues-1000", "fifo-1", "fifo-1000"),
-        *("--servers", "cqs,elasticmq,goaws", "--window", "1.2", *_LUKEWARM),
+        *("--servers", "cqs,elasticmq,goaws", "--window", "1.2"),
     ),
     "deep": ("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-1000000", *_SLOW_TO_FILL),
     "queues": ("benchmarks", "--only", "queues-10", "queues-100000", *_SLOW_TO_FILL),
-    "idle": ("benchmarks", "--only", "pollers-1000", "--servers", "cqs,elasticmq,goaws", "--window", "4", *_LUKEWARM),
+    "idle": ("benchmarks", "--only", "pollers-1000", "--servers", "cqs,elasticmq,goaws", "--window", "4"),
     "zdmq": (
         *("benchmarks", "--only"),
         *(f"zdmq-{threads}-{size}" for threads in (1, 8, 32, 96) for size in (1_024, 65_536, 1_048_576)),
-        *("--window", "1", *_WARM),
+        *("--window", "1"),
     ),
     "all": (
-        *("benchmarks", "--only", "mixed-16x1", "mixed-16x10", "--window", "2", *_LUKEWARM),
+        *("benchmarks", "--only", "mixed-16x1", "mixed-16x10", "--window", "2"),
         *("--servers", "cqs,cqs-signed,cqs-redis-sqlite,cqs-redis-cassandra,elasticmq,goaws,moto"),
     ),
     "nodes": ("benchmarks.cluster", "nodes", "--seconds", "2.5", "--rounds", "3"),

@@ -5,8 +5,8 @@
         for each server:         in an order that rotates with the round
           one window             warm-up, then measurement
 
-All servers keep running, so JVMs are warm when they are measured. They take turns, so that other load on the machine
-affects all of them. The raw results are written after every window.
+A JVM first runs the scenarios until its throughput stops rising. All servers keep running and take turns, so that other
+load on the machine affects all of them. The raw results are written after every window.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks import downloads, results
-from benchmarks.fleet import Fleet, say
+from benchmarks.fleet import Fleet, is_for, say
 from benchmarks.generator import LoadFailed, drive
 from benchmarks.peers import PEERS
 from benchmarks.report import print_table
@@ -37,7 +37,7 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--servers", default="cqs,elasticmq", help=f"some of {','.join(PEERS)}")
     parser.add_argument("--against", help="the reference server of ratios (default: elasticmq, if it takes part)")
     parser.add_argument("--repetitions", type=int, default=5, help="rounds (default: 5)")
-    parser.add_argument("--jvm-warm", type=float, default=120.0, metavar="SECONDS", help="warm-up load for JVMs")
+    parser.add_argument("--jvm-warm", type=float, default=300.0, metavar="SECONDS", help="longest warm-up of a JVM")
     parser.add_argument(
         "--window", type=float, metavar="SECONDS", help="measured in each window (default: as the set says)"
     )
@@ -78,7 +78,7 @@ def main(given: Sequence[str] | None = None) -> None:
         scenarios={scenario.name: scenario.title for scenario in scenarios},
     )
     path = options.output or results.FOLDER / f"{run.started.replace(':', '')}.json"
-    with Fleet(options.servers, options.jvm_warm) as fleet:
+    with Fleet(options.servers, scenarios, options.jvm_warm) as fleet:
         failures = _measure(run, path, fleet, scenarios, options.repetitions)
     print_table([run], options.against)
     print(f"\nraw results: {path}")
@@ -105,11 +105,6 @@ def _measure(run: Run, path: Path, fleet: Fleet, scenarios: Sequence[Scenario], 
                 run.samples.append(sample)
                 results.save(run, path)
     return failures
-
-
-def is_for(scenario: Scenario, server: Running) -> bool:
-    """Whether this server supports the scenario and is fast enough for it."""
-    return not (scenario.fifo_groups and not server.peer.has_fifo) and not (scenario.is_heavy and server.peer.is_slow)
 
 
 def _window(scenario: Scenario, server: Running, repetition: int) -> Sample:

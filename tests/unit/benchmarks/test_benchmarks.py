@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
+from itertools import count, repeat
 
 import msgspec
 import pytest
 
-from benchmarks import figures, page, plan, proc, run
+from benchmarks import calls, figures, fleet, page, plan, proc, run
 from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
 from benchmarks.paper import PAPER, SYNCS, paper_table, scenario_of
 from benchmarks.plan import PLAN
 from benchmarks.results import Calls, Latency, Load, Run, Sample
 from benchmarks.scenarios import SCENARIOS, SETS
+from cqs.coherence import sweep
 
 
 def sample(server: str, repetition: int, rate: float, *, scenario: str = "mixed", mode: str = "mixed") -> Sample:
@@ -121,6 +124,57 @@ def test_scenarios_have_one_meaning_each() -> None:
     assert all(SCENARIOS[scenario.name].flags() == scenario.flags() for scenario in members)
     assert len({scenario.title for scenario in SCENARIOS.values()}) == len(SCENARIOS)
     assert all(scenario.batch * scenario.size <= 1 << 20 for scenario in members)
+
+
+def count_warm_up_loads(*rates: Iterable[float], limit_s: float = 1_000) -> int:
+    """Warms up with one load for each series of rates."""
+    windows: list[float] = []
+
+    def build_load(series: Iterable[float]):
+        remaining = iter(series)
+        return lambda seconds: windows.append(seconds) or next(remaining)
+
+    fleet.warm_up("jvm", [build_load(series) for series in rates], limit_s, lambda: sum(windows))
+    return len(windows)
+
+
+@pytest.mark.parametrize(
+    ("rates", "rounds"),
+    [
+        ([100] * 9, 6),
+        ([100, 101, 100, 102, 101, 103, 900], 6),
+        ([100, 200, 300, 400, 500, 500, 500, 500, 500, 500], 9),
+        ([100, 200, 300, 400, 500, 50, 700, 800, 800, 800, 800, 800, 800], 12),
+        ([100, 100, 100, 100, 900, 100, 100], 6),
+    ],
+)
+def test_a_warm_up_ends_when_throughput_stops_rising_whatever_one_round_says(rates: list[float], rounds: int) -> None:
+    assert count_warm_up_loads(rates) == rounds
+
+
+def test_a_warm_up_goes_on_while_its_slowest_load_rises() -> None:
+    assert count_warm_up_loads(repeat(10_000), [10, 20, 30, 40, 50, 50, 50, 50, 50, 50]) == 2 * 9
+
+
+def test_a_warm_up_ends_at_its_limit_even_within_a_round() -> None:
+    assert count_warm_up_loads(count(1), count(1), limit_s=7.5 * fleet.WARM_ROUND_S) == 15
+    assert count_warm_up_loads(count(1), limit_s=0) == 0
+
+
+def test_a_warm_up_ignores_a_load_that_fails_and_ends_if_all_do() -> None:
+    assert count_warm_up_loads(repeat(100), repeat(0)) == 2 * 6
+    assert count_warm_up_loads(repeat(0), repeat(0)) == 2
+
+
+@pytest.mark.parametrize("has_sweep", [True, False])
+def test_throughput_is_measured_for_a_period_of_the_sweep_if_there_is_one(monkeypatch, has_sweep: bool) -> None:
+    windows, load = [], sample("cqs", 0, 100).load
+    load.calls.update(receive=load.calls["send"], delete=load.calls["send"])
+    monkeypatch.setattr(calls, "run_window", lambda _, __, seconds, *flags: windows.append(seconds) or (load, {}))
+
+    calls.measure(calls.Target([], {}, has_sweep=has_sweep), "FIFO", calls.SWEEP_S)
+
+    assert [seconds > sweep.PASS_MS / 1_000 for seconds in windows] == [has_sweep, False]
 
 
 def test_usage_sees_this_process() -> None:
