@@ -102,7 +102,7 @@ class Caller(ABC):
         if routes.is_refresh_due:
             self._start_refresh()
         while True:
-            route = routes.pick(queue_url)
+            route = routes.pick(queue_url, is_send=action.startswith("SendMessage"))
             if route in passed:
                 route = self._settings
             try:

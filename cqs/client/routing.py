@@ -9,6 +9,10 @@ version (embedded, strict, older, Amazon's) is never asked.
 
 A process sends and receives at the same node, and a node wakes its own waiting receives first. Ranking by the queue
 alone would keep every wake-up in one process, but also all calls of a hot queue.
+
+Sends to a FIFO queue are ranked by the queue alone: one node joins them into one conditional write, where two would
+race for the sequence. Its receives stay spread, since a node that is cut off from Redis answers them as empty, without
+an error, and would hold up the whole queue.
 """
 
 from __future__ import annotations
@@ -69,10 +73,11 @@ class Routes:
         """Those that calls may go to."""
         return [self._given.endpoint, *self._nodes]
 
-    def pick(self, queue_url: str) -> Settings:
+    def pick(self, queue_url: str, *, is_send: bool = False) -> Settings:
         nodes = self._nodes
         if nodes and monotonic() - self._confirmed_s < VIEW_S_MAX:
-            for url in _rank(tuple(nodes), queue_url.rpartition("/")[2], self._producer):
+            producer = "" if is_send and queue_url.endswith(".fifo") else self._producer
+            for url in _rank(tuple(nodes), queue_url.rpartition("/")[2], producer):
                 if route := nodes[url].route:
                     return route
         return self._given

@@ -6,6 +6,7 @@ import json
 import sys
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
+from itertools import count, islice
 
 import msgspec
 import pytest
@@ -29,6 +30,8 @@ from tests.protocol.world import World, eventually, headers_of, json_request, ma
 from tests.unit.client.scripted import ScriptedServer, hang_up
 
 URL = "http://q/000000000000/orders"
+FIFO_URL = f"{URL}.fifo"
+FIFO_MEMBERS = {"MessageGroupId": "g", "MessageDeduplicationId": "d"}
 SEND, DESCRIBE = "SendMessageBatch", "DescribeCluster"
 
 
@@ -95,9 +98,9 @@ class Site:
         self.now_s += routing.REFRESH_S_MIN
         return [await self.send(client) for _ in range(3)][-1]
 
-    def rank(self):
+    def rank(self, key=b"orders p"):
         by_url = {node.url: node for node in self.nodes}
-        return [by_url[url] for url in routing.Ring(dict.fromkeys(by_url, 1)).rank(b"orders p")]
+        return [by_url[url] for url in routing.Ring(dict.fromkeys(by_url, 1)).rank(key)]
 
 
 async def run(method, *args, **members):
@@ -157,6 +160,54 @@ def test_the_producers_of_one_queue_spread_over_the_nodes():
     shares = Counter(routing._rank(urls, "orders", f"host {pid}")[0] for pid in range(300))
 
     assert min(shares[url] for url in urls) > 75
+
+
+async def connect_to_fifo(site):
+    """Six clients, of which two have each node as the first in their producer's rank."""
+    await site.nodes[0].bench.create("orders.fifo")
+    await site.beat()
+    for node in site.nodes:
+        names = (name for name in map(str, count()) if site.rank(f"orders.fifo {name}".encode())[0] is node)
+        for name in islice(names, 2):
+            site.connect(producer=name, attempts=1)
+
+
+async def count_fifo_sends(site):
+    """Each client reads the view, and then sends once alone and once in a batch. Returns who got how many calls."""
+    for client in site.clients:
+        await site.settle(client)
+    for one in site.listeners:
+        one.calls.clear()
+    for client in site.clients:
+        await run(client.call, "SendMessage", QueueUrl=FIFO_URL, MessageBody="a", **FIFO_MEMBERS)
+        await run(client.call, SEND, QueueUrl=FIFO_URL, Entries=[{"Id": "0", "MessageBody": "a", **FIFO_MEMBERS}])
+    return {one: sends for one in site.listeners if (sends := one.calls["SendMessage"] + one.calls[SEND])}
+
+
+async def test_all_clients_send_to_a_fifo_queue_at_one_node_and_move_on_together(site):
+    await connect_to_fifo(site)
+    first, second, third = site.rank(b"orders.fifo ")
+    assert await count_fifo_sends(site) == {first: 12}
+
+    await drain.drain(first.bench.engine)
+    await site.beat()
+    assert await count_fifo_sends(site) == {second: 12}
+
+    await second.running.aclose()
+    assert await count_fifo_sends(site) == {third: 12}
+
+    await drain.resume(first.bench.engine)
+    await site.beat()
+    assert await count_fifo_sends(site) == {first: 12}
+
+
+async def test_the_receives_of_a_fifo_queue_stay_spread_over_the_nodes(site):
+    await connect_to_fifo(site)
+    for client in site.clients:
+        await site.settle(client)
+        await run(client.receive_message, FIFO_URL)
+
+    assert [node.calls["ReceiveMessage"] for node in site.nodes] == [2, 2, 2]
 
 
 async def test_a_dead_node_is_replaced_by_the_next_in_rank_and_the_last_by_the_endpoint(site):
