@@ -3,6 +3,14 @@
 The CQS paper scans the whole hidden hash, O(h). Here the cache's `vesting` index names the shards with due work, so
 `reveal` costs only what is due, and idle queues cost nothing.
 
+Nodes that reach the same cache servers take turns by the clock, so together they poll as often as one node would:
+
+    time      0        50       100      150      200 ms
+    turn      A        B        C        A        B          if B dies, what is due in its turns waits for C's
+
+Turns only save polls: any node may reveal any shard at any time. If clocks or views of the cluster differ, a message is
+late by one round at most.
+
 A node with peers leaves alone a shard whose queue it does not know. The queue may be new:
 
     node A                                 cache                       node B
@@ -20,6 +28,7 @@ from itertools import cycle
 
 import structlog
 
+from cqs.cluster.membership import Membership
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -28,7 +37,7 @@ from cqs.util.tasks import report_failure
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
-"""The bounds of a pause; a due message is late by at most the upper one."""
+"""The bounds of a pause; a due message is late by at most the upper one, which is also the length of a turn."""
 ASK_EVERY = 10
 """While nothing is due, the time of the next work is read once in so many steps: nearly all is known long before."""
 
@@ -36,13 +45,13 @@ _log = structlog.get_logger("cqs.revisibility")
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever, step by step, with pauses until the next work is due. Survives an unavailable cache; logs when
-    that begins and ends."""
+    """Runs for ever, step by step, with pauses until the next work is due and it is this node's turn. Survives an
+    unavailable cache; logs when that begins and ends."""
     is_failing, next_ms = False, None
-    for turn in cycle(range(ASK_EVERY)):
+    for number in cycle(range(ASK_EVERY)):
         try:
             is_more = await step(engine)
-            if not turn or (next_ms is not None and next_ms <= engine.clock.now_ms()):
+            if not number or (next_ms is not None and next_ms <= engine.clock.now_ms()):
                 next_ms = await engine.cache.next_vesting_ms()
             if is_failing:
                 _log.info("revisibility_resumed")
@@ -51,10 +60,25 @@ async def run(engine: Engine) -> None:
             if not is_failing:
                 _log.warning("revisibility_failed", reason=str(error))
             is_failing, is_more, next_ms = True, False, None
-        left_ms = PAUSE_MAX_MS if next_ms is None else next_ms - engine.clock.now_ms()
-        await engine.clock.sleep(0 if is_more else min(max(left_ms, PAUSE_MIN_MS), PAUSE_MAX_MS) / 1_000)
-        if next_ms is not None and next_ms <= engine.clock.now_ms():
+        now_ms = engine.clock.now_ms()
+        left_ms = PAUSE_MAX_MS if next_ms is None else next_ms - now_ms
+        pause_ms = 0 if is_more else min(max(left_ms, PAUSE_MIN_MS), PAUSE_MAX_MS)
+        others_ms = 0 if is_more else _compute_wait_for_turn_ms(engine.cluster.membership, now_ms + pause_ms)
+        await engine.clock.sleep((pause_ms + others_ms) / 1_000)
+        if not others_ms and next_ms is not None and next_ms <= engine.clock.now_ms():
             engine.metrics.due_lag.observe((engine.clock.now_ms() - next_ms) * 1_000_000)
+
+
+def _compute_wait_for_turn_ms(membership: Membership, at_ms: int) -> int:
+    """From `at_ms` to this node's next turn; 0 during one. The last PAUSE_MIN_MS of a turn are left to the next node,
+    or a timer that fires early would cause a second poll."""
+    me = membership.me
+    peers = [one.name for one in membership.others if one.is_open and (one.servers, one.lost) == (me.servers, me.lost)]
+    if not peers:
+        return 0
+    round_ms = (len(peers) + 1) * PAUSE_MAX_MS
+    since_ms = (at_ms - sum(name < me.name for name in peers) * PAUSE_MAX_MS) % round_ms
+    return 0 if since_ms < PAUSE_MAX_MS - PAUSE_MIN_MS else round_ms - since_ms
 
 
 async def step(engine: Engine) -> bool:

@@ -1,9 +1,11 @@
-"""The revisibility worker while a cache is unreachable or a queue unknown. Tests of the caches cover what it
-reveals."""
+"""The revisibility worker while a cache is unreachable or a queue unknown, and beside other nodes. Tests of the caches
+cover what it reveals."""
 
 from __future__ import annotations
 
 import asyncio
+from itertools import pairwise
+from unittest import mock
 
 import pytest
 from structlog.testing import capture_logs
@@ -13,7 +15,8 @@ from cqs.errors import CacheUnavailable
 from cqs.service.revisibility import PAUSE_MAX_MS, run, step
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
-from tests.engine import make_bench, sleeping
+from tests.engine import make_bench, sleeping, until
+from tests.routed_town import RoutedTown
 
 STEPS_AWAY = 100
 
@@ -69,3 +72,85 @@ async def test_a_shard_that_fails_holds_up_no_other() -> None:
         await step(bench.engine)
 
     assert sorted([(await bench.counts(queue)).ready for queue in (orders, jobs)]) == [0, 1]
+
+
+async def start_nodes(names):
+    town = RoutedTown("x", "y")
+    for name in names:
+        await town.node(name)
+    await town.pass_s(2)
+    return town
+
+
+async def run_workers(town, names, duration_ms, early_ms=0):
+    """Runs the workers of these nodes for so long, without heartbeats. Returns the times at which each server was
+    polled. `early_ms`: by how much their timers fire early."""
+    clock, timers, polls = town.clock, {}, {name: [] for name in town.servers}
+    end_ms = clock.now_ms() + duration_ms
+
+    async def sleep(duration_s):
+        timer = asyncio.get_running_loop().create_future()
+        timers[timer] = clock.now_ms() + round(duration_s * 1_000) - early_ms
+        await timer
+
+    def watch(cache, times):
+        async def vesting(limit):
+            times.append(clock.now_ms())
+            return await type(cache).vesting(cache, limit)
+
+        cache.vesting = vesting
+
+    for name, cache in town.servers.items():
+        watch(cache, polls[name])
+    with mock.patch.object(clock, "sleep", sleep):
+        workers = [asyncio.create_task(run(town.nodes[name].engine)) for name in names]
+        await until(lambda: len(timers) == len(workers))
+        for times in polls.values():
+            times.clear()
+        while timers[first := min(timers, key=timers.get)] <= end_ms:
+            clock.advance_ms(timers.pop(first) - clock.now_ms())
+            first.set_result(None)
+            await until(lambda: len(timers) == len(workers))
+        for worker in workers:
+            worker.cancel()
+        await asyncio.gather(*workers, return_exceptions=True)
+    return polls
+
+
+def find_longest_gap_ms(times):
+    return max(later - earlier for earlier, later in pairwise(times))
+
+
+@pytest.mark.parametrize("early_ms", [0, 1])
+@pytest.mark.parametrize("names", ["a", "ab", "abcdefgh"])
+async def test_a_server_is_polled_twenty_times_a_second_however_many_nodes_there_are(names, early_ms) -> None:
+    town = await start_nodes(names)
+
+    polls = await run_workers(town, names, 1_000, early_ms)
+
+    assert [len(times) for times in polls.values()] == [20, 20]
+    assert find_longest_gap_ms(polls["x"]) <= PAUSE_MAX_MS
+
+
+async def test_a_node_that_has_died_unnoticed_costs_one_turn() -> None:
+    town = await start_nodes("abcd")
+    queue = await town.create_on("x", town.nodes["a"])
+    await town.nodes["a"].send(queue, "one")
+    assert await town.nodes["a"].receive(queue, visibility_ms=1_000)
+
+    polls = await run_workers(town, "bcd", 1_000 + PAUSE_MAX_MS)
+
+    assert find_longest_gap_ms(polls["x"]) == 2 * PAUSE_MAX_MS
+    assert await town.nodes["b"].bodies(queue) == ["one"]
+
+
+@pytest.mark.parametrize(("heartbeats", "turns"), [(0, 4), (2, 1)], ids=["unknown", "known"])
+async def test_a_server_that_one_node_reaches_is_polled_by_that_node(heartbeats, turns) -> None:
+    town = await start_nodes("abcd")
+    town.cut("x", "a", "b", "c")
+    await town.pass_s(heartbeats)
+
+    polls = await run_workers(town, "abcd", 1_000)
+
+    assert find_longest_gap_ms(polls["x"]) == turns * PAUSE_MAX_MS
+    assert find_longest_gap_ms(polls["y"]) == PAUSE_MAX_MS
