@@ -68,9 +68,9 @@ local function call_many(command, key, words)
   end
 end
 
--- The shard, or nil when it is absent or left over from another life of this server.
-local function open()
-  local core = call('HGET', STATE, 'core')
+-- The shard, or nil when it is absent or left over from another life of this server. `core`: if it was read already.
+local function open(core)
+  core = core or call('HGET', STATE, 'core')
   if not core then
     return nil
   end
@@ -180,15 +180,16 @@ local function sent_of(m)
   return m.sent
 end
 
--- Records of the addresses, false where there is none.
-local function load(addresses)
+-- Records of the addresses, false where there is none. `is_lease_only`: a record without meta for each address; only
+-- messages of the shard have a lease.
+local function load(addresses, is_lease_only)
   local found = {}
   for from = 1, #addresses, 1000 do
     local to = math.min(from + 999, #addresses)
-    local metas = call('HMGET', META, unpack(addresses, from, to))
+    local metas = is_lease_only and {} or call('HMGET', META, unpack(addresses, from, to))
     local leases = call('HMGET', HIDDEN, unpack(addresses, from, to))
-    for i, meta in ipairs(metas) do
-      found[from + i - 1] = meta and record(addresses[from + i - 1], meta, leases[i])
+    for i, lease in ipairs(leases) do
+      found[from + i - 1] = metas[i] ~= false and record(addresses[from + i - 1], metas[i], lease)
     end
   end
   return found

@@ -14,11 +14,9 @@ local addresses, outcomes = {}, {}
 for i = 6, #ARGV, 2 do
   addresses[#addresses + 1] = ARGV[i]
 end
-for i, m in ipairs(load(addresses)) do
-  if not m then
-    outcomes[i] = 'gone'
-  elseif not is_living(m, ARGV[5 + 2 * i]) then
-    outcomes[i] = 'stale'
+for i, m in ipairs(load(addresses, true)) do
+  if not is_living(m, ARGV[5 + 2 * i]) then
+    outcomes[i] = (m.has_lease or call('HEXISTS', META, m.address) == 1) and 'stale' or 'gone'
   else
     outcomes[i] = 'done'
     if m.ends < now + hold then

@@ -18,7 +18,7 @@ local function fifo_line(s)
   local FIFO, LOCKS, BUSY = BASE .. 'fifo', BASE .. 'locks', BASE .. 'busy'
   local GROUPS, AGES = BASE .. 'groups', BASE .. 'ages'
   local group, lock
-  local served = {}
+  local served, started = {}, {}
   local is_filling = not s.is_ready
 
   local function member_of(m)
@@ -44,10 +44,23 @@ local function fifo_line(s)
     return is_before(string.sub(a, -16), string.sub(b, -16))
   end
 
-  -- Adds the group to the rotation if it has messages to hand out; removes an empty one.
-  local function offer(name, is_first)
-    local first, held = first_of(FIFO, name), first_of(LOCKS, name)
-    local has_work = first and (not held or stands_before(name, first, held))
+  -- Whether the ready member `first`, if any, may be handed out while `held`, if any, is its group's first in flight.
+  local function is_free(name, first, held)
+    return first and (not held or stands_before(name, first, held))
+  end
+
+  -- Adds the group to the rotation, unless it is there.
+  local function enter(name, is_first)
+    local score = is_first and -call('HINCRBY', STATE, 'front', 1)
+      or text(BACK + call('HINCRBY', STATE, 'turn', 1) * STEP)
+    call('ZADD', GROUPS, 'NX', score, name)
+  end
+
+  -- Adds the group to the rotation if it has messages to hand out; removes an empty one. `is_unlocked`: it is known to
+  -- have none in flight.
+  local function offer(name, is_unlocked)
+    local first, held = first_of(FIFO, name), not is_unlocked and first_of(LOCKS, name)
+    local has_work = is_free(name, first, held)
     if is_filling then
       if has_work then
         call('ZADD', GROUPS, string.sub(first, #name + 2, #name + 21), name)
@@ -55,41 +68,71 @@ local function fifo_line(s)
         call('ZREM', GROUPS, name)
       end
     elseif has_work then
-      if not call('ZSCORE', GROUPS, name) then
-        local score = is_first and -call('HINCRBY', STATE, 'front', 1)
-          or text(BACK + call('HINCRBY', STATE, 'turn', 1) * STEP)
-        call('ZADD', GROUPS, score, name)
-      end
+      enter(name)
     elseif not first and not held then
       call('ZREM', GROUPS, name)
     end
   end
 
-  local function add(m, is_first)
-    local member = member_of(m)
-    call('ZADD', FIFO, 0, member)
-    call('ZADD', AGES, sent_of(m), m.address)
-    offer(m.group, is_first)
-  end
-
-  local function unlock(m)
-    call('ZREM', LOCKS, member_of(m))
-    if call('HINCRBY', BUSY, m.group, -1) == 0 then
-      call('HDEL', BUSY, m.group)
+  -- Groups enter the rotation in the order in which they would if the messages were added one by one.
+  local function add(messages, is_first)
+    local members, ages, locks, is_entered = {}, {}, {}, {}
+    for i, m in ipairs(messages) do
+      local member = member_of(m)
+      local name = m.group
+      members[2 * i - 1], members[2 * i], ages[2 * i - 1], ages[2 * i] = 0, member, sent_of(m), m.address
+      if not is_filling and not is_entered[name] then
+        local held = locks[name] or first_of(LOCKS, name)
+        if is_free(name, member, held) or (not locks[name] and is_free(name, first_of(FIFO, name), held)) then
+          enter(name, is_first)
+          is_entered[name] = true
+        end
+        locks[name] = held
+      end
+    end
+    call_many('ZADD', FIFO, members)
+    call_many('ZADD', AGES, ages)
+    for _, m in ipairs(is_filling and messages or {}) do
+      offer(m.group)
     end
   end
 
-  function line.join(messages)
-    for _, m in ipairs(messages) do
-      add(m)
+  -- Calls `act` with the group and the members of each run of messages of one group.
+  local function for_runs(messages, act)
+    local members = {}
+    for i, m in ipairs(messages) do
+      members[#members + 1] = member_of(m)
+      if i == #messages or (member_of(messages[i + 1]) and messages[i + 1].group ~= m.group) then
+        act(m.group, members)
+        members = {}
+      end
     end
   end
 
-  line.rejoin, line.fill, line.unlock = line.join, line.join, unlock
+  local function add_locks(name, members)
+    local words = {}
+    for i, member in ipairs(members) do
+      words[2 * i - 1], words[2 * i] = 0, member
+    end
+    call_many('ZADD', LOCKS, words)
+    call('HINCRBY', BUSY, name, #members)
+  end
+
+  -- True when the group has no more messages in flight.
+  local function remove_locks(name, members)
+    call_many('ZREM', LOCKS, members)
+    return call('HINCRBY', BUSY, name, -#members) == 0 and call('HDEL', BUSY, name) == 1
+  end
+
+  line.join, line.rejoin, line.fill = add, add, add
+
+  function line.unlock(m)
+    for_runs({ m }, remove_locks)
+  end
 
   function line.undo(m)
-    unlock(m)
-    add(m, true)
+    line.unlock(m)
+    add({ m }, true)
   end
 
   function line.leave(m)
@@ -98,17 +141,26 @@ local function fifo_line(s)
     offer(m.group)
   end
 
+  -- During a turn, close_turn writes the lock.
   function line.start(m)
-    call('ZADD', LOCKS, 0, member_of(m))
-    call('HINCRBY', BUSY, m.group, 1)
+    if #served > 0 then
+      started[#started + 1] = m
+      return
+    end
+    for_runs({ m }, add_locks)
     if is_filling then
       offer(m.group)
     end
   end
 
+  function line.finish_all(messages)
+    for_runs(messages, function(name, members)
+      offer(name, remove_locks(name, members))
+    end)
+  end
+
   function line.finish(m)
-    unlock(m)
-    offer(m.group)
+    line.finish_all({ m })
   end
 
   -- Up to n records of one group, taken out of the line; nil when no group has messages to hand out. Messages in flight
@@ -123,6 +175,9 @@ local function fifo_line(s)
           end
           members[#members + 1] = member
           addresses[#addresses + 1] = string.sub(member, -16)
+        end
+        if #members < n then
+          group = nil
         end
         if #members > 0 then
           call_many('ZREM', FIFO, members)
@@ -150,8 +205,7 @@ local function fifo_line(s)
       if name == BLANK then
         return false
       end
-      local first, held = first_of(FIFO, name), first_of(LOCKS, name)
-      if first and (not held or stands_before(name, first, held)) then
+      if is_free(name, first_of(FIFO, name), first_of(LOCKS, name)) then
         break
       end
       call('ZREM', GROUPS, name)
@@ -159,10 +213,19 @@ local function fifo_line(s)
     return true
   end
 
+  -- A group's messages are handed out from its front, so one that has started locks all that are left.
   function line.close_turn()
+    local is_locked = {}
+    for_runs(started, function(name, members)
+      add_locks(name, members)
+      is_locked[name] = true
+    end)
     for _, name in ipairs(served) do
-      offer(name)
+      if not is_locked[name] then
+        offer(name)
+      end
     end
+    served, started = {}, {}
   end
 
   function line.end_fill()

@@ -5,7 +5,8 @@
 --        fill ──► │                  │ ──► leave
 --
 -- join, rejoin and fill take lists of records in order; rejoin puts them at the front (FIFO: at their positions).
--- finish: removed while in flight. unlock: no longer in flight, and rejoin or join follows.
+-- finish: removed while in flight. unlock: no longer in flight, and rejoin or join follows. A FIFO line also has
+-- finish_all, for a list of records.
 -- next(n) takes out up to n records; the caller starts or forgets each before the next call. nil = none is left or,
 -- with is_unfinished, too many stale items were in front. save writes what the line had kept in memory.
 -- head is roughly the message that has waited longest, and whether that is not known because too many stale items were

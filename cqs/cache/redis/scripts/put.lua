@@ -9,8 +9,8 @@ local epoch, window, capacity = ARGV[5], tonumber(ARGV[6]), tonumber(ARGV[7])
 window = capacity > 0 and math.min(window, capacity) or window
 
 use(KEYS[1])
-local s = open()
-local state = s and call('HMGET', STATE, 'epoch', 'top', 'bare')
+local state = call('HMGET', STATE, 'epoch', 'top', 'bare', 'core')
+local s = state[4] and open(state[4])
 if not s or (epoch ~= '' and state[1] ~= epoch) then
   return 'a'
 end

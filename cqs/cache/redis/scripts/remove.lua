@@ -18,10 +18,19 @@ local addresses = { unpack(ARGV, 6) }
 local count = 0
 if s.is_fifo or s.is_pool or s.is_fair or s.delayed > 0 then
   -- include: transitions order
-  for i, m in ipairs(load(addresses)) do
-    if m and call('HEXISTS', META, addresses[i]) == 1 then
-      remove(s, line, m, call('ZSCORE', DUE, addresses[i]))
-      count = count + 1
+  local known, is_seen, are_in_flight = {}, {}, true
+  for _, m in ipairs(load(addresses)) do
+    if m and not is_seen[m.address] then
+      known[#known + 1], is_seen[m.address], are_in_flight = m, true, are_in_flight and m.ends > 0
+    end
+  end
+  count = #known
+  if s.is_fifo and are_in_flight and count > 0 then
+    forget(addresses)
+    line.finish_all(known)
+  else
+    for _, m in ipairs(known) do
+      remove(s, line, m, m.ends == 0 and call('ZSCORE', DUE, m.address))
     end
   end
   line.save()
