@@ -6,6 +6,15 @@
                                  put, wake(nobody waits)    the registration, and the poller sleeps
     registers, sleeps                                       20 s while it is ready
 
+A receive's first look is an exception. On a busy queue it finds messages, and a waiter would attract wake-ups that it
+must pass on. So it only watches for wake-ups that find no waiter, and looks again if there was one:
+
+    receiver                     sender
+    ────────                     ──────
+    watches
+    looks: empty                 put, wake(nobody waits): missed
+    has missed one: registers, and looks again. Otherwise it registers and sleeps, in the same step
+
 One `wake` for n messages wakes n waiters in FIFO order. Each looks again and, if it finds nothing, goes back to sleep.
 A wake-up covers one look that begins after it:
 
@@ -27,7 +36,7 @@ A waiter belongs to one incarnation of a queue (uid). When the queue is deleted,
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, defaultdict
 
 from cqs.cache.ready_shards import ReadyShards
 from cqs.errors import RequestThrottled
@@ -116,6 +125,15 @@ class _QueueWaiters:
         return woken
 
 
+class _Watch:
+    """How many first looks at a queue are in progress, and how many wake-ups have found no waiter meanwhile."""
+
+    __slots__ = ("looks", "missed")
+
+    def __init__(self) -> None:
+        self.looks = self.missed = 0
+
+
 class Reservation:
     """Waiters that a call has reserved, see `cqs.cache.wakeups`. Until it is released, other wake-ups for the queue
     leave that many asleep and are passed on. On release, wake-ups passed on meanwhile wake waiters that the call did
@@ -147,6 +165,7 @@ class Waiters:
     def __init__(self, account_max: int | None = None) -> None:
         """`account_max`: how many receives of one account may wait at the same time."""
         self._queues: dict[int, _QueueWaiters] = {}
+        self._watches: defaultdict[int, _Watch] = defaultdict(_Watch)
         self._by_account: Counter[str] = Counter()
         self._account_max = account_max
         self._is_closed = False
@@ -162,8 +181,8 @@ class Waiters:
         return bool(self._queues)
 
     def queues(self) -> set[int]:
-        """The uids of queues with waiting receives."""
-        return set(self._queues)
+        """The uids of queues with receives that wait or watch."""
+        return {*self._queues, *self._watches}
 
     def is_idle(self) -> bool:
         """Whether no waiter looks for messages or is about to."""
@@ -182,6 +201,24 @@ class Waiters:
         """Whether one of the queue's waiters has found nothing, and sleeps."""
         queue = self._queues.get(queue_uid)
         return queue is not None and any(waiter.is_idle for waiter in queue.asleep)
+
+    def watch(self, queue_uid: int) -> int:
+        """Call before a first look. Returns the mark for `unwatch`, which must follow once."""
+        watch = self._watches[queue_uid]
+        watch.looks += 1
+        return watch.missed
+
+    def unwatch(self, queue_uid: int, mark: int) -> bool:
+        """Whether a waiter that had registered in place of `watch` could have been woken."""
+        watch = self._watches[queue_uid]
+        watch.looks -= 1
+        if not watch.looks:
+            del self._watches[queue_uid]
+        return watch.missed != mark
+
+    def _miss(self, queue_uid: int) -> None:
+        if queue_uid in self._watches:
+            self._watches[queue_uid].missed += 1
 
     def register(self, queue_uid: int, account: str = "") -> Waiter:
         """`account`: the account of the receive. Raises RequestThrottled if too many receives of the account wait
@@ -224,7 +261,10 @@ class Waiters:
     def wake(self, queue_uid: int, count: int, shard: int | None = None) -> int:
         """Wakes up to `count` sleeping waiters of the queue, for messages of this shard; returns how many."""
         queue = self._queues.get(queue_uid)
-        return 0 if queue is None else queue.wake(count, shard)
+        woken = 0 if queue is None else queue.wake(count, shard)
+        if woken < count:
+            self._miss(queue_uid)
+        return woken
 
     def reserve(self, queue_uid: int, count_max: int, shard: int = 0) -> Reservation | None:
         """Reserves up to `count_max` sleepers that no other call has reserved; None if there are none."""
@@ -235,16 +275,17 @@ class Waiters:
     def wake_spare(self, queue_uid: int, count: int, shard: int | None = None) -> int:
         """As `wake`, but skips waiters that a call has reserved."""
         queue = self._queues.get(queue_uid)
-        if queue is None:
-            return 0
-        woken = queue.wake(min(count, queue.spare), shard)
-        if passed_on := min(count - woken, queue.reserved):
+        woken = 0 if queue is None else queue.wake(min(count, queue.spare), shard)
+        if woken < count:
+            self._miss(queue_uid)
+        if queue is not None and (passed_on := min(count - woken, queue.reserved)):
             queue.passed_on[shard] = queue.passed_on.get(shard, 0) + passed_on
         return woken
 
     def wake_all(self, queue_uid: int) -> None:
         """The queue was changed or refilled: all waiters look again."""
         self.wake(queue_uid, self.count(queue_uid))
+        self._miss(queue_uid)
 
     def end_queue(self, queue_uid: int) -> None:
         """The queue is gone: its waiters stop looking."""

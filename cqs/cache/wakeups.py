@@ -60,7 +60,7 @@ class ShardWaiters(Protocol):
         """Wakes up to `count` receives that no call has reserved, longest waiting first; returns how many."""
 
     def wake_all(self, shard: Shard) -> None:
-        """The shard has been replaced: every waiting receive looks again."""
+        """The shard has been replaced, or no longer notifies this node: every waiting receive looks again."""
 
     def wake_first(self, is_meant: Callable[[Shard], bool]) -> None:
         """Wakes the first receive of each shard for which `is_meant` is true, because a notification may have been

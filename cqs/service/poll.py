@@ -15,7 +15,7 @@ from typing import TypeVar
 import msgspec
 
 from cqs import limits
-from cqs.cache.interface import Received, TakeRequest
+from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence import pop_path
 from cqs.coherence.read_path import FromStore
 from cqs.errors import UnsupportedOperation
@@ -67,6 +67,8 @@ class Polled(msgspec.Struct, frozen=True):
     deliveries: list[Delivery]
     is_over_limit: bool = False
     is_from_store: bool = False
+    is_registered: bool = False
+    """Its last take was a waiting one, and found the shard empty."""
 
 
 _PollShard = Callable[[Engine, Queue, ReceiveRequest, TakeRequest], Awaitable[Polled]]
@@ -81,9 +83,9 @@ def poll(
     will_wait: bool = False,
     woken_for: int | None = None,
 ) -> Awaitable[Polled]:
-    """Takes messages without waiting for new ones, all from one shard. `will_wait`: if it finds none, a waiting poll
-    follows. `woken_for`: the shard to ask first."""
-    settings = queue.settings
+    """Takes messages without waiting for new ones, all from one shard. `will_wait`: if it finds none, the receive
+    waits; on a queue of several shards a waiting poll must follow. `woken_for`: the shard to ask first."""
+    settings, is_one_shard = queue.settings, queue.layout is None or queue.layout.readable == 1
     take = TakeRequest(
         count_max=request.count_max,
         visibility_ms=settings.visibility_ms if request.visibility_ms is None else request.visibility_ms,
@@ -92,7 +94,7 @@ def poll(
         in_flight_max=engine.tuning.in_flight_max,
         request_id=request.attempt_id,
         replay_ms=limits.ATTEMPT_WINDOW_MS,
-        is_waiting=request.is_waiting,
+        is_waiting=request.is_waiting or (will_wait and is_one_shard),
         pool_version=queue.pool_version,
     )
     poll_shard: _PollShard = _poll_shard
@@ -102,7 +104,7 @@ def poll(
         engine.coherence.pop_path.check_possible()
         take = msgspec.structs.replace(take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="")
         poll_shard = partial(_pop_shard, is_wanted)
-    if queue.layout is None or queue.layout.readable == 1:
+    if is_one_shard:
         return poll_shard(engine, queue, request, take)
     return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait, woken_for)
 
@@ -157,7 +159,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             if received:
                 return _deliver(engine, queue, request, received, started_ns, is_from_store=False)
         elif not (may_have_more or await read_path.wait_for_more(queue, taken)):
-            return Polled([], is_over_limit=taken.is_over_limit)
+            return _report_nothing(take, taken)
     return Polled([])
 
 
@@ -175,7 +177,7 @@ async def _pop_shard(
             if not taken.received and not taken.is_unfinished:
                 if await coherence.read_path.wait_for_more(queue, taken):
                     continue
-                return Polled([], is_over_limit=taken.is_over_limit)
+                return _report_nothing(take, taken)
             popping = coherence.pop_path.pop(queue, taken.received, began_s, is_wanted, request.receiver_id)
             popped = await _lend_room(request, taken.received, popping)
         if popped is None:
@@ -183,6 +185,11 @@ async def _pop_shard(
         if popped:
             return _deliver(engine, queue, request, popped, started_ns, is_from_store=False)
     return Polled([])
+
+
+def _report_nothing(take: TakeRequest, taken: Taken) -> Polled:
+    is_empty = not (taken.is_over_limit or taken.dead)
+    return Polled([], is_over_limit=taken.is_over_limit, is_registered=take.is_waiting and is_empty)
 
 
 async def _lend_room(request: ReceiveRequest, taken: Sequence[Received], write: Awaitable[T]) -> T:

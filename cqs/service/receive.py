@@ -1,6 +1,6 @@
 """ReceiveMessage: polls (`cqs.service.poll`), and waits for messages if there are none.
 
-Long polling follows `cqs.cache.long_poll`: register, poll, sleep.
+Long polling follows `cqs.cache.long_poll`: watch, poll, register, sleep.
 
 Sizes are unknown before a take. So each poll first gets a permit for messages of the largest size, and a receive that
 is shed has hidden nothing. A sleeping receive holds no permit.
@@ -52,7 +52,17 @@ async def receive(
         if not is_still_wanted():
             return []
         queue = _get_current(engine, queue)
-    polled = Polled([]) if is_empty else await poll(engine, queue, request, is_still_wanted, will_wait=bool(wait_ms))
+    if is_empty:
+        polled = Polled([])
+    elif not wait_ms:
+        polled = await poll(engine, queue, request, is_still_wanted)
+    else:
+        mark = engine.waiters.watch(queue.uid)
+        try:
+            polled = await poll(engine, queue, request, is_still_wanted, will_wait=True)
+        finally:
+            has_missed = engine.waiters.unwatch(queue.uid, mark)
+        is_empty = polled.is_registered and not has_missed and _get_current(engine, queue) == queue
     deliveries = polled.deliveries
     if not deliveries and wait_ms:
         wait_ms = engine.waiters.limit_wait_ms(wait_ms)

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from unittest import mock
 
 import pytest
 import redis
 
 from cqs.cache.redis import keys
 from cqs.errors import QueueDoesNotExist
+from cqs.queue import Queue
 from cqs.service import delete, queues, revisibility, visibility
-from cqs.service.receive import release
+from cqs.service.receive import Delivery, ReceiveRequest, receive, release
 from cqs.sharding.shard import shard_of
 from tests.needs import needs
-from tests.nodes import Node, ended, first_of, nodes_on
+from tests.nodes import PATIENCE_S, WAIT_MS, Node, ended, first_of, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -36,6 +39,20 @@ def publishes(process: RedisProcess) -> int:
         stats = admin.info("commandstats")
         assert isinstance(stats, dict)
         return int(stats.get("cmdstat_publish", {}).get("calls", 0))
+
+
+async def hear_all(node: Node, queue: Queue) -> None:
+    """Waits for what was published so far: the news of a new queue's fill makes receives look again."""
+    await node.server_of(queue).wakeups._ear.link.call(b"PING")
+
+
+async def until_unregistered(process: RedisProcess, queue: Queue, node: Node) -> None:
+    """Waits until the node, the only one that was registered for the queue's wake-ups, no longer is."""
+    name = node.server_of(queue).cache.scripts.node
+    async with asyncio.timeout(PATIENCE_S):
+        with admin_of(process) as admin:
+            while name in admin.hget(keys.state_key(shard_of(queue)), "core"):  # noqa: ASYNC110
+                await asyncio.sleep(0)
 
 
 class TestWhatWakes:
@@ -175,7 +192,89 @@ class TestHowManyAreWoken:
             assert not admin.exists(keys.state_key(shard_of(queue)).replace(b"state", b"ears"))
 
 
+class TestFirstTake:
+    """What happens after Redis has run a receive's first take, and before the receive has the answer."""
+
+    @asynccontextmanager
+    async def held(self, node: Node, queue: Queue) -> AsyncIterator[asyncio.Task[list[Delivery]]]:
+        await hear_all(node, queue)
+        take, has_run, may_return = node.cache.take, asyncio.Event(), asyncio.Event()
+
+        async def slow(*arguments):
+            taken = await take(*arguments)
+            has_run.set()
+            await may_return.wait()
+            return taken
+
+        with mock.patch.object(node.cache, "take", slow):
+            poll = asyncio.create_task(receive(node.engine, queue, ReceiveRequest(1, wait_ms=WAIT_MS), lambda: True))
+            await has_run.wait()
+            yield poll
+        may_return.set()
+
+    @pytest.mark.parametrize("sender", [0, 1], ids=["here", "elsewhere"])
+    async def test_send_is_not_missed(self, three: list[Node], own: RedisProcess, sender: int) -> None:
+        a = three[0]
+        queue = await a.create("orders", *three)
+
+        async with self.held(a, queue) as poll:
+            await three[sender].send(queue, "one")
+            if sender:
+                await until_unregistered(own, queue, a)
+
+        assert await ended(poll) == ["one"]
+
+    async def test_earlier_wake_up_that_is_passed_on_does_not_end_the_registration(
+        self, three: list[Node], own: RedisProcess
+    ) -> None:
+        a, b, _ = three
+        queue = await a.create("orders", *three)
+
+        async with self.held(a, queue) as poll:
+            a.wakeups.forward(shard_of(queue), 1)
+            await until_unregistered(own, queue, a)
+        await b.send(queue, "one")
+
+        assert await ended(poll) == ["one"]
+
+    async def test_purge_is_not_missed(self, three: list[Node]) -> None:
+        a, b, _ = three
+        queue = await a.create("orders", *three)
+
+        async with self.held(a, queue) as poll:
+            await queues.purge(a.engine, queue)
+        b.engine.registry.put(purged := a.engine.registry.find(queue.key))
+        await b.send(purged, "one")
+
+        assert await ended(poll) == ["one"]
+
+    async def test_receive_that_shared_it_and_got_nothing_is_registered(self, three: list[Node]) -> None:
+        a, b, _ = three
+        queue = await a.create("orders", *three)
+        await b.send(queue, "one")
+        request = ReceiveRequest(1, wait_ms=WAIT_MS)
+
+        (left,) = await first_of(*(asyncio.create_task(receive(a.engine, queue, request, lambda: True)) for _ in "12"))
+        await b.send(queue, "two")
+
+        assert await ended(left) == ["two"]
+
+
 class TestCost:
+    @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
+    @pytest.mark.parametrize("sender", [0, 1], ids=["here", "elsewhere"])
+    async def test_woken_long_poll_runs_two_takes(self, three: list[Node], name: str, sender: int) -> None:
+        a = three[0]
+        queue = await a.create(name, *three)
+        await hear_all(a, queue)
+
+        with mock.patch.object(a.cache, "take", wraps=a.cache.take) as take:
+            poll = await a.poll(queue)
+            await three[sender].send(queue, "one")
+            assert await ended(poll) == ["one"]
+
+        assert take.call_count == 2
+
     async def test_nobody_else_waits_nothing_is_published(self, own: RedisProcess) -> None:
         async with nodes_on(own, count=1) as (only,):
             queue = await only.create("orders", only)

@@ -132,13 +132,16 @@ class RedisCache:
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """Concurrent equal takes share a script, and the first is told of dead and expired messages. Not where one take
-        of many differs from several of few: by groups or zones, wake-ups, replays, or messages that stay ready."""
+        of many differs from several of few: by groups or zones, replays, or messages that stay ready. A script that
+        found something has not registered the node, so a waiting take that got none of it is repeated alone."""
         is_grouped = shard.is_fifo or request.pool_version
-        if is_grouped or request.is_waiting or request.request_id or not request.visibility_ms:
+        if is_grouped or request.request_id or not request.visibility_ms:
             return await self._take(shard, request)
         wanted = range(request.count_max)
         taken, start = await self._coalescer.call((shard, request), wanted, partial(self._take_all, shard, request))
         own = taken.received[start : start + request.count_max]
+        if request.is_waiting and start and not own and (taken.received or taken.dead or taken.expired):
+            return await self._take(shard, request)
         return replace(taken, received=own, dead=[], expired=[]) if start else replace(taken, received=own)
 
     def _take_all(self, shard: Shard, request: TakeRequest, wanted: Sequence[int]) -> Awaitable[Taken]:

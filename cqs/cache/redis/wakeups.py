@@ -76,8 +76,18 @@ class RedisWakeups:
 
     async def _ring(self, shard: Shard, count: int) -> Reply:
         """States whether any receive sleeps here at the moment of sending: one that looks later registers this node
-        again."""
+        again. One whose first look is in progress must repeat it:
+
+            receive                      this node                     Redis
+            ───────                      ─────────                     ─────
+                                         a wake-up finds nobody
+            first take ──────────────────────────────────────────────► empty: the node is registered
+                                         "nobody waits here" ────────► it is no longer
+            would sleep, and not be notified
+        """
         is_waiting = self._sleepers is not None and self._sleepers.asleep(shard) > 0
+        if self._sleepers is not None and not is_waiting:
+            self._sleepers.wake_all(shard)
         return await self._scripts.run(_FORWARD, shard, count, int(is_waiting))
 
     def _start(self, call: Awaitable[Reply]) -> None:
