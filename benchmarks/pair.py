@@ -39,6 +39,7 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     store.add_argument("--in-memory", action="store_true", help="without SQLite")
     store.add_argument("--cassandra", action="store_true", help="on Redis and Cassandra, whose CPU is not counted")
     parser.add_argument("--clients", type=int, default=64)
+    parser.add_argument("--queues", type=int, default=1, help="among which the clients are divided (default: 1)")
     parser.add_argument("--batch", type=int, default=1, help="messages per call (default: 1)")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=4, help="length of a window (default: 4)")
@@ -73,7 +74,7 @@ def started(stack: ExitStack, options: argparse.Namespace) -> list[Running]:
 def window(server: Running, options: argparse.Namespace, repetition: int, warm_up_s: float = 1.0) -> Sample:
     """Measures one window. Raises LoadFailed, or AssertionError if calls failed."""
     flags = ["-mode=mixed", "-sign", "-size=1024", f"-clients={options.clients}", f"-batch={options.batch}"]
-    flags += [f"-warmup={warm_up_s}s", f"-duration={options.seconds}s"]
+    flags += [f"-queues={options.queues}", f"-warmup={warm_up_s}s", f"-duration={options.seconds}s"]
     measured = drive(downloads.load_generator(), server, flags)
     assert not measured.load.errors, measured.load.error_texts
     return measured.sample("pair", server, repetition)
