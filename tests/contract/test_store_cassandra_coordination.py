@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from unittest.mock import patch
 
 import pytest
 from cassandra.query import BoundStatement
@@ -11,7 +12,8 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.coordination import MINUTES_MAX, PROBES, CassandraCoordination
-from cqs.store.cassandra.statements import Row, Statement
+from cqs.store.cassandra.driver.connect import WAITING_MAX
+from cqs.store.cassandra.statements import Kind, Row, Statement
 from cqs.store.coordination import Announcement, Node
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra_home import CassandraHome, OnCassandra, ask
@@ -56,6 +58,26 @@ class TestCassandraCoordination(CoordinationContract, OnCassandra):
 
         assert LONG_MS // 1_000 < lead_s <= 2 * LONG_MS // 1_000
         assert 0 < beat_s <= LONG_MS // 1_000
+
+    async def test_a_follower_reads_once_and_starts_no_paxos_round_until_the_lease_is_free(
+        self, here: CassandraCoordination, there: CassandraCoordination, store: CassandraStore, name: str
+    ) -> None:
+        assert await there.lead(name, "leader", LONG_MS)
+
+        with patch.object(store.session, "_once", wraps=store.session._once) as requests:
+            assert not await here.lead(name, "follower", LONG_MS)
+        await there.resign(name, "leader")
+
+        assert [call.args[1] for call in requests.call_args_list] == [Kind.READ]
+        assert await here.lead(name, "follower", LONG_MS)
+
+    async def test_a_leader_renews_while_too_many_requests_wait(
+        self, here: CassandraCoordination, store: CassandraStore, name: str
+    ) -> None:
+        assert await here.lead(name, "leader", LONG_MS)
+
+        with patch.object(store.session, "_count_waiting", return_value=WAITING_MAX):
+            assert await here.lead(name, "leader", LONG_MS)
 
     async def test_it_is_reached_while_any_partition_answers(
         self, here: CassandraCoordination, store: CassandraStore, monkeypatch: pytest.MonkeyPatch

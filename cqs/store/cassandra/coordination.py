@@ -75,6 +75,10 @@ class CassandraCoordination:
         return in_order(self._nodes.all(await self._session.read(cql.READ_NODES, (datacenter or self.datacenter,))))
 
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:
+        """While another holds the lease, this costs one read and no Paxos round. The read can only refuse: a lease is
+        granted by a conditional write alone."""
+        if any(known != holder for (known,) in whole(await self._session.read(cql.READ_LEAD, (name,)))):
+            return False
         ttl_s = _ttl_s(ttl_ms)
 
         async def renew() -> bool:
