@@ -23,6 +23,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 import msgspec
+from structlog.testing import capture_logs
 
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
@@ -36,6 +37,7 @@ from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
 from cqs.clock import SystemClock
 from cqs.coherence.registry import Registry
+from cqs.errors import CqsError
 from cqs.ids import Addresses
 from cqs.message import Message
 from cqs.queue import Queue
@@ -56,9 +58,9 @@ class Dropping(MemoryCache):
 
     count = 0
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def put(self, shard: Shard, entries: Sequence[Entry], *rest) -> Residency:
         self.count += 1
-        return await super().put(shard, [] if self.count % ONE_IN == 0 else entries, epoch)
+        return await super().put(shard, [] if self.count % ONE_IN == 0 else entries, *rest)
 
 
 class PushingFirst(MemoryCache):
@@ -90,11 +92,11 @@ class Oversleeping(MemoryCache):
 class Ungrouped(MemoryCache):
     """Forget the group."""
 
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None) -> Residency:
+    async def put(self, shard: Shard, entries: Sequence[Entry], *rest) -> Residency:
         for entry in entries:
             if entry.group is not None:
                 entry.group += str(entry.address)
-        return await super().put(shard, entries, epoch)
+        return await super().put(shard, entries, *rest)
 
 
 class Disowning(MemoryCache):
@@ -227,7 +229,8 @@ async def serving(
     )
     dispatcher = Dispatcher(engine, OpenAccess(), RequestIds(rng), origins=Origins(), base_urls=BaseUrls())
     app = HttpServer(dispatcher, limits=HttpLimits())
-    with socket.create_server(("127.0.0.1", 0)) as listener:
+    # Logs are captured, since structlog's default takes a second to draw each traceback.
+    with socket.create_server(("127.0.0.1", 0)) as listener, capture_logs() as logs:
         listener.setblocking(False)
         await app.start([listener], stop_s_max=5.0)
         loop = asyncio.ensure_future(revisibility.run(engine))
@@ -237,3 +240,5 @@ async def serving(
             loop.cancel()
             engine.waiters.end_all()
             await app.stop()
+    errors = [line["exc_info"] for line in logs if line["event"] == "request_failed"]
+    assert all(isinstance(error, CqsError) for error in errors), f"a bug that was not planted: {errors[0]!r}"
