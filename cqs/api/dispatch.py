@@ -79,9 +79,13 @@ class RateLimiter:
         self._rate = rate
         self._buckets = TokenBuckets(rate, burst or rate)
 
+    def take(self, caller: Caller) -> int:
+        """Counts the call and returns 0, or returns how many ms it is early."""
+        return self._buckets.take(caller.key_id or caller.account, self._clock.now_ms())
+
     def check(self, caller: Caller) -> None:
         """Counts the call. Raises RequestThrottled, which says when to retry."""
-        wait_ms = self._buckets.take(caller.key_id or caller.account, self._clock.now_ms())
+        wait_ms = self.take(caller)
         if wait_ms:
             raise RequestThrottled(
                 f"Rate exceeded: more than {self._rate} requests a second with one access key.", -(-wait_ms // 1_000)
@@ -123,16 +127,18 @@ class Dispatcher:
     ) -> None:
         """`rate_limiter` None = no rate limit; `catch_up` is awaited by a call that finds the access keys outdated;
         `is_strict`: only AWS's actions are served."""
-        self._engine = engine
-        self._access = access
-        self._request_ids = request_ids
-        self._origins = origins
+        self.engine = engine
+        self.access = access
+        self.request_ids = request_ids
+        self.origins = origins
         self._base_urls = base_urls
         self._proxies = proxies or Proxies()
-        self._rate_limiter = rate_limiter
+        self.rate_limiter = rate_limiter
         self.admission = admission or Admission()
         self._catch_up = catch_up
         self._is_logging_requests = is_logging_requests
+        self.is_pipelined = engine.tuning.is_local and engine.tuning.is_coalescing_on and not is_logging_requests
+        """Whether `cqs.api.pipeline` may serve calls in its place."""
         self._record = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
         self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
@@ -146,34 +152,34 @@ class Dispatcher:
         head = index_headers(request.headers) if request.head is None else request.head
         started_ns = perf_counter_ns()
         codec = self._negotiate(request, head)
-        request_id = self._request_ids.next()
+        request_id = self.request_ids.next()
         action = code = ""
         context: Context | None = None
         permit: Permit | None = None
         try:
-            self._origins.check(head, request.method)
+            self.origins.check(head, request.method)
             if request.method == b"OPTIONS":
-                reply = Reply(204, [(REQUEST_ID, request_id.encode()), *self._origins.preflight_headers(head)], b"")
+                reply = Reply(204, [(REQUEST_ID, request_id.encode()), *self.origins.preflight_headers(head)], b"")
             elif request.method not in (b"POST", b"GET"):
                 raise MethodNotAllowed
             else:
                 try:
-                    caller = self._access.authenticate(request, head, codec.service)
+                    caller = self.access.authenticate(request, head, codec.service)
                 except KeysOutdated:
                     await self._catch_up()
-                    caller = self._access.authenticate(request, head, codec.service)
+                    caller = self.access.authenticate(request, head, codec.service)
                 except MissingAuthenticationToken:
                     if request.method != b"GET" or codec.find_action(request, head) != _UNSIGNED_ACTION:
                         raise
                     caller = _ANONYMOUS
-                if self._rate_limiter is not None:
-                    self._rate_limiter.check(caller)
+                if self.rate_limiter is not None:
+                    self.rate_limiter.check(caller)
                 operation, given = await codec.read(request, head)
                 action = operation.name
                 if caller is _ANONYMOUS and action != _UNSIGNED_ACTION:  # The request named two actions.
                     raise MissingAuthenticationToken
                 if codec.service == "sqs":  # SNS checks the role together with the topic, and STS needs none.
-                    self._access.authorize_call(caller, action)
+                    self.access.authorize_call(caller, action)
                 if action not in URGENT:
                     permit, size = self.admission.weigh(caller.account, action, given, len(request.body))
                     if size and not permit.try_acquire(size):
@@ -184,8 +190,8 @@ class Dispatcher:
                             await self.admission.wait(permit, size, len(request.body))
                             _, given = await codec.read(request, head)
                 context = Context(
-                    self._engine,
-                    self._access,
+                    self.engine,
+                    self.access,
                     self._base_urls,
                     action,
                     caller,
@@ -212,14 +218,15 @@ class Dispatcher:
             _log_request(request, reply, request_id, context)
         return self._with_cors(reply, head) if b"origin" in head else reply
 
-    def reject(self, error: SqsError, request: Request) -> Reply:
-        """The reply to a request that the HTTP server rejects without reading it to its end."""
-        head = index_headers(request.headers)
-        request_id = self._request_ids.next()
+    def reject(self, error: Exception, request: Request, request_id: str = "", took_ns: int = 0) -> Reply:
+        """The reply to a request that failed outside `dispatch`: the HTTP server did not read it to its end, or the
+        pipeline's commit failed."""
+        head = index_headers(request.headers) if request.head is None else request.head
+        request_id = request_id or self.request_ids.next()
         codec = self._negotiate(request, head)
         action = codec.find_action(request, head)
         code, reply = self._error_reply(codec, error, request_id, action)
-        self._record(action, code, 0)
+        self._record(action, code, took_ns)
         return self._with_cors(reply, head)
 
     def _hold_answer(self, context: Context, size: int) -> None:
@@ -263,7 +270,7 @@ class Dispatcher:
         return entry.query_code, reply
 
     def _with_cors(self, reply: Reply, head: Head) -> Reply:
-        return msgspec.structs.replace(reply, headers=reply.headers + self._origins.cors_headers(head))
+        return msgspec.structs.replace(reply, headers=reply.headers + self.origins.cors_headers(head))
 
 
 def _is_json(head: Head) -> bool:

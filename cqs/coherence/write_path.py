@@ -17,6 +17,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
+from typing import cast
 
 import msgspec
 
@@ -45,7 +46,7 @@ from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Claim, Store, Wanted
+from cqs.store.interface import Claim, LocalStore, Store, Wanted
 
 _STORED = "Stored, but a later step could not be confirmed."
 
@@ -103,6 +104,24 @@ class WritePath:
             self._record_in_doubt(queue, [message.address for message in messages])
             raise
         await self._publish(queue, messages, epoch)
+
+    def is_active(self, queue: Queue) -> bool:
+        """Whether an append that begins in this step needs no preparation."""
+        return shard_of(queue) in self.idle.written
+
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        """As `append`, in one commit of a `LocalStore`, for active queues."""
+        epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in parts]
+        try:
+            await cast(LocalStore, self.store).append_all(parts)
+        except (OutcomeUnknown, asyncio.CancelledError):
+            for queue, messages in parts:
+                self._record_in_doubt(queue, [message.address for message in messages])
+            raise
+        for queue, messages in parts:
+            self.listener.sent(queue, messages)
+        for (queue, messages), epoch in zip(parts, epochs, strict=True):
+            await self.put_in_cache(queue, self.entries.build_new(queue, messages), epoch)
 
     async def append_deduplicated(
         self, queue: Queue, messages: Sequence[Message], requests: Sequence[Wanted], window_ms: int
@@ -278,6 +297,18 @@ class WritePath:
             except StoreUnavailable as error:
                 raise OutcomeUnknown(f"Deleted, but the other nodes could not be told. {error}") from error
         return current
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        """As `delete`, in one commit of a `LocalStore`, for standard queues."""
+        try:
+            await cast(LocalStore, self.store).delete_all(parts)
+        except (OutcomeUnknown, asyncio.CancelledError):
+            for queue, addresses in parts:
+                self.listener.doubtful(queue, addresses)
+            raise
+        for queue, addresses in parts:
+            await self.remove_from_cache(queue, addresses)
+            self.listener.deleted(queue, addresses)
 
     async def fence(self, queue: Queue, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """Checks these leases, and makes the valid ones last for `hold_ms` at least. Where the cache does not know a

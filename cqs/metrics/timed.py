@@ -58,7 +58,7 @@ def timed(inner: T, contract: type, times: LayerTimes) -> T:
 
 
 def _timed(call: _Call, by_call: dict[str, CallTimes], name: str, metric: Metric) -> _Call:
-    times = by_call[name] = CallTimes(metric)
+    times = by_call.setdefault(name.removesuffix("_all"), CallTimes(metric))  # `append_all` counts as `append`
     observe = times.duration.observe
 
     async def measured(*args: object, **named: object) -> object:

@@ -51,7 +51,7 @@ from cqs.runtime.sockets import is_local
 from cqs.runtime.webhook_client import WebhookClient
 from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
-from cqs.store.interface import Store
+from cqs.store.interface import LocalStore, Store
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
@@ -174,13 +174,13 @@ async def engine_of(
     if tracing is not None:
         cache, store = tracing.cache(cache), tracing.store(store)
         listeners = [*listeners, tracing.listener]
-    cache = timed(cache, QueueCache, metrics.cache)
+    cache, tuning = timed(cache, QueueCache, metrics.cache), _build_tuning(config)
     return Engine(
         clock=clock,
         rng=rng,
         addresses=Addresses(clock, rng),
         cache=cache if cluster.homes is None else HomeCache(cache, cluster.homes),
-        store=timed(store, Store, metrics.store),
+        store=timed(store, LocalStore if tuning.is_local else Store, metrics.store),
         wakeups=servers.wakeups,
         registry=registry,
         waiters=waiters,
@@ -189,7 +189,7 @@ async def engine_of(
         metrics=metrics,
         cluster=cluster,
         workers=fellows or SingleWorker(),
-        tuning=_build_tuning(config),
+        tuning=tuning,
     )
 
 
@@ -216,6 +216,7 @@ def _build_tuning(config: Config) -> Tuning:
         is_leases_on=config.storage.is_leases,
         is_strict=behaviour.is_strict,
         is_coalescing_on=config.monitoring.traces == "off",
+        is_local=not (config.backends.cassandra or config.backends.redis),
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
         webhook_hosts=build_webhook_hosts(config),
         certificate_base_url=config.notifications.signing_cert_base_url,

@@ -50,6 +50,24 @@ async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> 
     return errors[start : start + len(handles)]
 
 
+def find_address(engine: Engine, queue: Queue, handle: str) -> int | None:
+    """The message that the handle deletes in a joinable queue (`cqs.service.send`); None: only `delete` can tell."""
+    receipt = engine.receipts.read(handle, queue.uid)
+    if receipt is None or receipt.queue_uid != queue.uid or receipt.receive_number == POPPED:
+        return None
+    return receipt.address
+
+
+async def delete_all(engine: Engine, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+    """As `delete`, for addresses from `find_address`, in one commit of a local store. Raises StoreUnavailable,
+    OutcomeUnknown."""
+    started_ns = perf_counter_ns()
+    await engine.coherence.write_path.delete_all(parts)
+    took_ns = perf_counter_ns() - started_ns
+    for queue, _ in parts:
+        engine.metrics.queues.meet(queue).delete_times.observe(took_ns)
+
+
 async def _route(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[SqsError | None]:
     read, uid = engine.receipts.read, queue.uid
     receipts = [read(handle, uid) for handle in handles]

@@ -53,6 +53,8 @@ class Tuning:
     """Tags and message attributes whose names begin with `cqs` mean nothing, as on AWS."""
     is_coalescing_on: bool = True
     """Concurrent sends, and deletes, of a shard are done as one. Off with tracing: a span belongs to one call."""
+    is_local: bool = False
+    """The store is a `LocalStore`, and the cache is in this process."""
     scaling: Periods = field(default_factory=Periods)
     webhook_hosts: AllowedHosts = field(default_factory=AllowedHosts)
     certificate_base_url: str = ""

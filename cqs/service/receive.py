@@ -57,11 +57,11 @@ async def receive(
     elif not wait_ms:
         polled = await poll(engine, queue, request, is_still_wanted)
     else:
-        mark = engine.waiters.watch(queue.uid)
+        missed = engine.waiters.watch(queue.uid)
         try:
             polled = await poll(engine, queue, request, is_still_wanted, will_wait=True)
         finally:
-            has_missed = engine.waiters.unwatch(queue.uid, mark)
+            has_missed = engine.waiters.unwatch(queue.uid, missed)
         is_empty = polled.is_registered and not has_missed and _get_current(engine, queue) == queue
     deliveries = polled.deliveries
     if not deliveries and wait_ms:

@@ -115,6 +115,30 @@ async def store_unchecked(engine: Engine, queue: Queue, inputs: Sequence[Message
     return [one for one in await _route(engine, queue, inputs, sender_id, "") if isinstance(one, Sent)]
 
 
+def is_joinable(engine: Engine, queue: Queue) -> bool:
+    """Whether `send_all` and `delete_all` may write to it in this step: a plain standard queue in recent use."""
+    is_plain = not queue.settings.is_fifo and queue.pool is None and queue.layout is None
+    return is_plain and engine.coherence.write_path.is_active(queue)
+
+
+async def send_all(engine: Engine, parts: Sequence[tuple[Queue, str, Sequence[MessageInput]]]) -> list[Sent]:
+    """As `send`, in one commit of a local store. Each part has a joinable queue, a sender's id and messages that have
+    passed `message_rules.check`. Results in order. Raises StoreUnavailable, OutcomeUnknown."""
+    started_ns, now_ms, write_path = perf_counter_ns(), engine.clock.now_ms(), engine.coherence.write_path
+    appends = []
+    for queue, sender_id, inputs in parts:
+        addresses = write_path.allocate_addresses(queue, len(inputs))
+        appends.append((queue, _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)))
+    await write_path.append_all(appends)
+    took_ns, stored = perf_counter_ns() - started_ns, list[Message]()
+    for queue, messages in appends:
+        stored += messages
+        times = engine.metrics.queues.meet(queue).send_times
+        for _ in messages:
+            times.observe(took_ns)
+    return _build_results(stored, [message.address for message in stored], [0] * len(stored))
+
+
 def check_ids(queue: Queue, group: str | None, dedup_id: str | None) -> None:
     """Checks a message of a batch to a FIFO queue. Raises InvalidParameterValue, which fails the whole call, if an id
     that the queue needs is missing."""

@@ -275,6 +275,16 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
         is none."""
 
 
+class LocalStore(Store, Protocol):
+    """A store of one node, where one commit can hold the writes of many queues. They succeed or fail together."""
+
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        """As `append`, for standard queues."""
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        """As `delete`."""
+
+
 class StoreHost(msgspec.Struct, frozen=True, kw_only=True):
     """A host of a Cassandra cluster, as this node's driver knows it."""
 

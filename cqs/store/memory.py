@@ -83,6 +83,14 @@ class MemoryStore:
         if queue.settings.is_fifo:
             self._claims.confirm([message.address for message in messages])
 
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        for queue, messages in parts:
+            await self.append(queue, messages)
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        for queue, addresses in parts:
+            await self.delete(queue, addresses)
+
     def _insert(self, queue: Queue, messages: Sequence[Message]) -> None:
         held = self._messages.setdefault(queue.storage_id, {})
         for message in messages:

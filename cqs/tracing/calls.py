@@ -45,7 +45,7 @@ class TracedDispatcher(Dispatcher):
             return reply
 
     def _record_call(self, action: str, code: str, took_ns: int) -> None:
-        self._engine.metrics.calls.record(action, code, took_ns)
+        self.engine.metrics.calls.record(action, code, took_ns)
         span = get_current_span()
         if span.is_recording():
             span.update_name(f"{SERVICE.get()} {action or 'unreadable'}")

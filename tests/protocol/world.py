@@ -28,6 +28,7 @@ from cqs.api.http.server import HttpServer
 from cqs.api.request import Headers, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.queue import Queue
+from cqs.service.engine import Tuning
 from tests.engine import Bench, make_bench
 
 HOST = "localhost:9324"
@@ -136,7 +137,7 @@ async def read_answer(reader: asyncio.StreamReader) -> Answer:
 async def make_world(
     *, waits: bool = False, bench: Bench | None = None, is_strict: bool = False, origins: Origins | None = None
 ) -> World:
-    bench = bench or await make_bench()
+    bench = bench or await make_bench(tuning=Tuning(is_local=True))
     standard = await bench.create("orders")
     fifo = await bench.create("orders.fifo")
     if not waits:

@@ -42,7 +42,7 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
         if queue.settings.is_fifo:
             send.check_ids(queue, entry.message_group_id, entry.message_deduplication_id)
         try:
-            drafts.append(parse_message(context, queue, entry, trace_header))
+            drafts.append(parse_message(context.engine, queue, entry, trace_header))
             parsed.append(entry)
         except SqsError as error:
             failed.append(parameters.failed_entry(entry.id, error))

@@ -33,6 +33,7 @@ from cqs.message import Message as StoredMessage
 from cqs.message import format_sequence
 from cqs.queue import Queue
 from cqs.service import delete, receive, send, visibility
+from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import Delivery, ReceiveRequest
 
@@ -54,8 +55,12 @@ SYSTEM_ATTRIBUTES = frozenset(
 async def send_message(context: Context, request: SendMessageRequest) -> SendMessageResult:
     """Raises what `cqs.service.send.send` raises."""
     queue = await context.queue(request.queue_url)
-    message = parse_message(context, queue, request, find_trace_header(context.head))
+    message = parse_message(context.engine, queue, request, find_trace_header(context.head))
     sent = await send.send(context.engine, queue, message, context.caller.sender_id, context.name_producer(queue))
+    return to_send_result(request, sent)
+
+
+def to_send_result(request: SendMessageRequest, sent: send.Sent) -> SendMessageResult:
     return (DUPLICATE_RESULT if sent.is_duplicate else SendMessageResult)(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
@@ -108,7 +113,7 @@ async def delete_message(context: Context, request: DeleteMessageRequest) -> Non
 
 
 def parse_message(
-    context: Context, queue: Queue, request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None
+    engine: Engine, queue: Queue, request: SendMessageRequest | SendMessageBatchRequestEntry, trace_header: str | None
 ) -> MessageInput:
     """`trace_header` is for a message without one of its own. Raises InvalidParameterValue for errors in the wire
     format; the service checks the rest."""
@@ -117,7 +122,7 @@ def parse_message(
         attributes=parse_attributes(request.message_attributes) if request.message_attributes else (),
         delay_ms=None
         if request.delay_seconds is None
-        else parameters.delay_ms(request.delay_seconds, send.get_delay_s_max(context.engine, queue)),
+        else parameters.delay_ms(request.delay_seconds, send.get_delay_s_max(engine, queue)),
         trace_header=parse_trace_header(request.message_system_attributes)
         if request.message_system_attributes
         else trace_header,

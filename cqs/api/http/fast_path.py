@@ -1,7 +1,7 @@
 """The fast path: serves simple SQS POSTs without aiohttp.
 
-    socket ─► FastConnection ── simple? ──► dispatch ─► one write        simple: see `cqs.api.http.head_parser`;
-                   │                                                     one request at a time
+    socket ─► FastConnection ── simple? ──► pipeline or dispatch ─► one write     simple: `cqs.api.http.head_parser`;
+                   │                                                              one request at a time
                    └ anything else, every byte of it ─► aiohttp
 
 A connection is handed over to aiohttp at most once, for good, and only when no response is outstanding. Requests that
@@ -25,6 +25,7 @@ from cqs.api.http.head_parser import SimpleHead, parse_simple_head
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.responses import Outbox, ReplyWriter
+from cqs.api.pipeline import Pipeline
 from cqs.api.request import SLICE_BYTES, Reply, Request
 from cqs.util.aio import with_timeout
 from cqs.util.eager import Run, run_eagerly
@@ -53,6 +54,7 @@ class FastPath:
         self.fallback = fallback
         self.writer = ReplyWriter()
         self.outbox = Outbox(asyncio.get_running_loop())
+        self.pipeline = Pipeline(dispatcher, asyncio.get_running_loop())
         self.is_stopping = False
         self._open: set[FastConnection] = set()
         self._emptied = asyncio.Event()
@@ -103,12 +105,12 @@ class FastConnection(asyncio.Protocol):
         "_permit",
         "_pipelined",
         "_reservation",
-        "_run",
         "_size",
         "_transport",
         "_waiting",
         "address",
         "is_secure",
+        "run",
         "since_s",
     )  # fmt: skip
 
@@ -116,7 +118,7 @@ class FastConnection(asyncio.Protocol):
         self._fast_path = fast_path
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
-        self._run: Run | None = None
+        self.run: Run | None = None
         self._gone: Callable[[], None] | None = None
         self._reservation: Reservation | None = None
         self._pipelined: Reservation | None = None
@@ -205,8 +207,8 @@ class FastConnection(asyncio.Protocol):
 
     def cancel(self) -> None:
         """Cancels the request and aborts the connection."""
-        if self._is_busy and self._run is not None:
-            self._run.cancel()
+        if self._is_busy and self.run is not None:
+            self.run.cancel()
         if self._transport is not None:
             self._transport.abort()
 
@@ -260,19 +262,23 @@ class FastConnection(asyncio.Protocol):
         self._has_served = self._is_busy = True
         if self._reservation is not None:
             self._reservation.pin()
-        self._run = run_eagerly(self._dispatch(request), self._loop)
+        if not self._fast_path.pipeline.offer(self, request):
+            self.dispatch(request)
+
+    def dispatch(self, request: Request) -> None:
+        self.run = run_eagerly(self._dispatch(request), self._loop)
 
     async def _dispatch(self, request: Request) -> None:
         reply = await self._fast_path.dispatcher.dispatch(request)
         if len(reply.body) <= SLICE_BYTES:
-            self._fast_path.outbox.put(self._reply, reply)
+            self._fast_path.outbox.put(self.answer, reply)
             return
         try:
             await self._write_slices(reply)
         finally:
             if self._permit is not None:
                 self._permit.resize(0)
-        self._reply(reply, is_written=True)
+        self.answer(reply, is_written=True)
 
     async def _write_slices(self, reply: Reply) -> None:
         """Returns when the transport has the last slice, or the client is gone."""
@@ -289,7 +295,7 @@ class FastConnection(asyncio.Protocol):
             else:
                 self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
 
-    def _reply(self, reply: Reply, is_written: bool = False) -> None:
+    def answer(self, reply: Reply, is_written: bool = False) -> None:
         if self._transport is not None and not is_written:
             self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
         if reply.undelivered is not None and not self.is_client_there():

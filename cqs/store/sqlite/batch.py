@@ -50,7 +50,12 @@ class Plan:
 
     def _append(self, place: int, job: Append, tombstones: Tombstones) -> None:
         try:
-            encoded = [rows.encode(job.storage_id, m) for m in job.messages if m.address not in tombstones]
+            encoded = [
+                rows.encode(storage_id, message)
+                for storage_id, messages in job.parts
+                for message in messages
+                if message.address not in tombstones
+            ]
         except (UnicodeEncodeError, OverflowError) as error:
             failure = StoreUnavailable(f"A message can't be stored: {error}.")
             failure.__cause__ = error

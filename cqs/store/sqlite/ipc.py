@@ -3,7 +3,7 @@
     to the writer      marshal of [job, …]
     back               marshal of (wal pages, is the reserve spent, why it fails, None or pickle of [result, …])
 
-                       job = (APPEND, storage id, [fields of a message, …], [claim, …])
+                       job = (APPEND, [(storage id, [fields of a message, …]), …], [claim, …])
                              (DELETE, [address, …])   (LEASES, [fields of a lease, …])   (OTHER, pickle)
 
 Both ends are the same program on the same Python, one the child of the other, so nothing here is versioned or checked.
@@ -64,8 +64,11 @@ def unpack_reply(data: bytes) -> Reply:
 def _flat(job: Job) -> tuple[Any, ...]:
     if isinstance(job, Append):
         claims = [(key, astuple(held)) for key, held in job.claims]
-        messages = [_fields(message) if message.attributes else astuple(message) for message in job.messages]
-        return _APPEND, job.storage_id, messages, claims
+        parts = [
+            (storage_id, [_fields(message) if message.attributes else astuple(message) for message in messages])
+            for storage_id, messages in job.parts
+        ]
+        return _APPEND, parts, claims
     if isinstance(job, Delete):
         return _DELETE, list(job.addresses)
     if isinstance(job, Leases):
@@ -82,10 +85,8 @@ def _fields(message: Message) -> tuple[Any, ...]:
 def _job(flat: tuple[Any, ...]) -> Job:
     kind = flat[0]
     if kind == _APPEND:
-        _, storage_id, messages, claims = flat
-        return Append(
-            storage_id, [_message(fields) for fields in messages], [(key, Held(*held)) for key, held in claims]
-        )
+        parts = [(storage_id, list(map(_message, messages))) for storage_id, messages in flat[1]]
+        return Append(parts, [(key, Held(*held)) for key, held in flat[2]])
     if kind == _DELETE:
         return Delete(flat[1])
     if kind == _LEASES:

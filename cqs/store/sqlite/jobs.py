@@ -21,8 +21,8 @@ WORK_PAGES = 4
 
 
 class Append(msgspec.Struct, frozen=True):
-    storage_id: int
-    messages: Sequence[Message]
+    parts: Sequence[tuple[int, Sequence[Message]]]
+    """Messages by storage id."""
     claims: Sequence[tuple[Key, Held]] = ()
 
 

@@ -9,6 +9,7 @@ import asyncio
 import sqlite3
 from collections.abc import AsyncIterator, Sequence
 from functools import partial
+from itertools import starmap
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -34,7 +35,7 @@ _ROW_WEIGHT = 512
 
 
 class SqliteStore:
-    """A `Store` in a data directory. Belongs to one event loop; can be opened once."""
+    """A `LocalStore` in a data directory. Belongs to one event loop; can be opened once."""
 
     rows = 1
     reads_confirm = True
@@ -123,17 +124,26 @@ class SqliteStore:
         return await self.executors.read(reader.highest_address)
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
+        if not queue.settings.is_fifo:
+            await self.append_all([(queue, messages)])
+            return
+        weight = self._prepare_append(queue.storage_id, messages)
+        await self._append_claimed(queue.storage_id, messages, [message.address for message in messages], weight)
+
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         commits = self.executors.commits
-        storage_id, self._nonempty = queue.storage_id, None
+        job = Append([(queue.storage_id, messages) for queue, messages in parts])
+        await commits.submit(job, sum(starmap(self._prepare_append, job.parts)))
+
+    def _prepare_append(self, storage_id: int, messages: Sequence[Message]) -> int:
+        """Forgets what the pass at start found of the queue. Returns the weight of the messages."""
+        self._nonempty = None
         if self._parts:
             self._parts.pop(storage_id, None)
         weight = _ROW_WEIGHT * len(messages)
         for message in messages:
             weight += message.weight
-        if not queue.settings.is_fifo:
-            await commits.submit(Append(storage_id, messages), weight)
-            return
-        await self._append_claimed(storage_id, messages, [message.address for message in messages], weight)
+        return weight
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self._append_claimed(queue.storage_id, (), addresses, _ROW_WEIGHT * len(addresses))
@@ -142,7 +152,8 @@ class SqliteStore:
         self, storage_id: int, messages: Sequence[Message], addresses: Sequence[int], weight: int
     ) -> None:
         try:
-            await self.executors.commits.submit(Append(storage_id, messages, self._claims.pending(addresses)), weight)
+            job = Append([(storage_id, messages)], self._claims.pending(addresses))
+            await self.executors.commits.submit(job, weight)
         except BaseException:
             self._claims.doubt(addresses)
             raise
@@ -167,10 +178,15 @@ class SqliteStore:
         return await self.executors.read(lambda db: sql.present(db, "claims", storage_id, addresses))
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        commits = self.executors.commits
+        await self.delete_all([(queue, addresses)])
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        commits, addresses = self.executors.commits, list[int]()
+        for queue, part in parts:
+            addresses += part
+            if self._parts:
+                self._parts.pop(queue.storage_id, None)
         self._leases_soon.discard(addresses)
-        if self._parts:
-            self._parts.pop(queue.storage_id, None)
         await commits.submit(Delete(addresses), _ROW_WEIGHT * len(addresses))
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:

@@ -174,9 +174,25 @@ async def test_a_failure_that_nobody_thought_of_is_the_jobs_and_the_writer_lives
     store: SqliteStore, queue: Queue, make: Maker
 ) -> None:
     with pytest.raises(StoreUnavailable, match="unexpectedly"):
-        await store.executors.commits.submit(Append(queue.storage_id, [make.message(sent_ms="never")]))
+        await store.executors.commits.submit(Append([(queue.storage_id, [make.message(sent_ms="never")])]))
 
     await store.append(queue, [make.message()])
+
+
+async def test_the_writes_of_several_queues_are_one_job(store: SqliteStore, queue: Queue, make: Maker) -> None:
+    other = await store.create(make.queue("other"))
+    first, second = [make.message(), make.message()], [make.message()]
+    await store.swept()
+    jobs = store.commits.jobs
+
+    await store.append_all([(queue, first), (other, second)])
+    assert await store.read(queue, addresses_of(first + second)) == first
+    assert await store.read(other, addresses_of(first + second)) == second
+
+    await store.delete_all([(queue, addresses_of(first[:1])), (other, addresses_of(second))])
+    assert await store.read(queue, addresses_of(first)) == first[1:]
+    assert await store.read(other, addresses_of(second)) == []
+    assert store.commits.jobs == jobs + 2
 
 
 async def test_a_writer_that_can_not_be_started_is_told(home: SqliteHome, monkeypatch: pytest.MonkeyPatch) -> None:

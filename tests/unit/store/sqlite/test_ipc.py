@@ -42,8 +42,8 @@ def there_and_back(*jobs: Job) -> list[Job]:
 @pytest.mark.parametrize(
     "job",
     [
-        Append(5, [PLAIN, FULL], [((5, "scope", "id"), Held(1 << 100, 7, 8))]),
-        Append(5, [msgspec.structs.replace(PLAIN, body="lone \ud800")], []),
+        Append([(5, [PLAIN, FULL]), (6, [PLAIN])], [((5, "scope", "id"), Held(1 << 100, 7, 8))]),
+        Append([(5, [msgspec.structs.replace(PLAIN, body="lone \ud800")])], []),
         Delete([1, 1 << 121]),
         Leases([Lease(1 << 121, 2, 3, 4, 5)]),
         Relocate(1, QueueName("a", "q"), 2, [Move(3, FULL)]),
@@ -57,7 +57,7 @@ def test_a_job_comes_back_as_it_was(job: Job) -> None:
 
 
 def test_jobs_keep_their_order() -> None:
-    jobs: list[Job] = [Delete([1]), Append(1, [PLAIN], []), Delete([2]), Trim(1)]
+    jobs: list[Job] = [Delete([1]), Append([(1, [PLAIN])], []), Delete([2]), Trim(1)]
 
     assert there_and_back(*jobs) == jobs
 
@@ -70,11 +70,11 @@ def test_work_goes_by_the_name_of_its_function() -> None:
 
 
 def test_every_field_of_a_message_has_its_place() -> None:
-    (job,) = there_and_back(Append(1, [FULL], []))
+    (job,) = there_and_back(Append([(1, [FULL])], []))
 
     assert isinstance(job, Append)
     for name in Message.__struct_fields__:
-        assert attrgetter(name)(job.messages[0]) == attrgetter(name)(FULL), name
+        assert attrgetter(name)(job.parts[0][1][0]) == attrgetter(name)(FULL), name
 
 
 @pytest.mark.parametrize(
