@@ -195,7 +195,9 @@ REQUEST_SECONDS = _seconds(
 CACHE_SECONDS = _seconds("cache_duration", "Duration of successful calls to the cache.", "call", bounds=_CACHE_BOUNDS)
 CACHE_ERRORS = _declare("cqs_cache_errors_total", Kind.COUNTER, "Failed calls to the cache.", labels=("call",))
 STORE_SECONDS = _seconds(
-    "store_duration", "Duration of successful calls to the store, including the wait for the commit.", "call",
+    "store_duration",
+    "Duration of successful calls to the store, including the wait for the commit. Concurrent requests may share one.",
+    "call",
     bounds=_STORE_BOUNDS,
 )  # fmt: skip
 STORE_ERRORS = _declare("cqs_store_errors_total", Kind.COUNTER, "Failed calls to the store.", labels=("call",))

@@ -74,6 +74,7 @@ class GoneBeforeTheAnswer:
 
     def __init__(self, world: World) -> None:
         self._dispatcher = world.dispatcher
+        self.engine, self.is_pipelined = world.dispatcher.engine, False
         self.has_found = asyncio.Event()
         self.may_answer = asyncio.Event()
 

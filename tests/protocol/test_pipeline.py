@@ -9,6 +9,7 @@ from unittest import mock
 
 import msgspec
 import pytest
+from structlog.testing import capture_logs
 
 from cqs.api import pipeline
 from cqs.api.admission import CALLS_BYTES
@@ -178,7 +179,9 @@ async def test_a_failed_commit_fails_all_its_calls(error, doubts):
     site.appends.side_effect = site.deletes.side_effect = error
     calls = [site.send("q0"), site.send("q1"), site.offer("DeleteMessage", "q2", ReceiptHandle=held.handle)]
 
-    assert await list_codes(calls) == ["ServiceUnavailable"] * 3
+    with capture_logs() as logs:
+        assert await list_codes(calls) == ["ServiceUnavailable"] * 3
+    assert {line["request_id"] for line in logs} == {headers_of(one.reply)["x-amzn-requestid"] for one in calls}
     assert len(site.list_events("doubtful")) == doubts + bool(doubts)
     assert len(site.bench.engine.coherence.dirty) == doubts
     assert (await site.bench.counts(site.queues[2])).in_flight == 1
