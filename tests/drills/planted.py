@@ -32,7 +32,7 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.server import HttpServer
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
-from cqs.cache.interface import Entry, Residency, Revealed, Taken, TakeRequest
+from cqs.cache.interface import Entry, QueueCache, Residency, Revealed, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
 from cqs.clock import SystemClock
@@ -140,8 +140,16 @@ class AcknowledgingEarly(MemoryStore):
         if len(self._pending) > 1:
             await super().append(*self._pending.pop(0))
 
-    def crash(self) -> None:
+    async def crash(self, cache: QueueCache) -> None:
+        """Waits until nobody has received what is unwritten: otherwise its loss would harm nobody."""
+        while not await self._is_unreceived(cache):  # noqa: ASYNC110
+            await asyncio.sleep(0)
         self._pending.clear()
+
+    async def _is_unreceived(self, cache: QueueCache) -> bool:
+        queue, messages = self._pending[-1]
+        (entry,) = await cache.lookup(shard_of(queue), [messages[-1].address])
+        return entry is not None and not entry.receive_count
 
 
 class DeletingInMemory(MemoryStore):
@@ -197,9 +205,10 @@ class PlantedServer:
         """Loses the cache and what the store had not written, like a crash."""
         store = self._engine.store
         if isinstance(store, AcknowledgingEarly):
-            store.crash()
+            await store.crash(self._engine.cache)
         for queue in self._engine.registry.list_shards():
             await self._engine.cache.drop(shard_of(queue))
+        for queue in self._engine.registry.list_shards():
             await self._engine.coherence.filler.fill(queue)
 
     async def rows_left(self) -> dict[str, int]:
