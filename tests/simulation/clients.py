@@ -152,8 +152,9 @@ class Clients:
     async def _send(self, inputs: list[MessageInput], sends: list[Send]) -> bool:
         producer = str(self._rng.randrange(PRODUCERS)) if self._shards > 1 else ""
         work = partial(send.send_batch, inputs=inputs, sender_id="", producer=producer)
+        needs_whole_pool = any(pool_rules.read_key(one.attributes) is not None for one in inputs)
         try:
-            results = await self._call(sends[0], "send", work, sends)
+            results = await self._call(sends[0], "send", work, sends, needs_whole_pool)
         except CqsError:
             return False
         for one, result in zip(sends, results, strict=True):
@@ -341,8 +342,9 @@ class Clients:
                 return await (await self._pick_node(is_anywhere=True)).request(work, TIMEOUT_S)
             await self._pause(1.0)
 
-    async def _call(self, call: Call, what: str, work, about=()):
-        """Runs `work(engine, queue)` on some node, and notes which in `call`."""
+    async def _call(self, call: Call, what: str, work, about=(), needs_whole_pool=False):
+        """Runs `work(engine, queue)` on some node, and notes which in `call`. A Redis that is too small is a fault for
+        a call that `needs_whole_pool`, and for no other (docs/pools.md)."""
 
         async def find_and_work(engine):
             return await work(engine, await engine.coherence.registry_sync.find(QueueName(ACCOUNT, call.queue)))
@@ -357,7 +359,9 @@ class Clients:
             if isinstance(error, QueueDoesNotExist) and self._history.partitions:
                 await self._create_again()  # The other data centre has deleted it.
             trace.add("client", f"{what} failed", subject, f"{type(error).__name__} {error}")
-            if what not in OPERATIONS and not (isinstance(call, Delete | Change) and isinstance(error, REFUSALS)):
+            is_expired = isinstance(call, Delete | Change) and isinstance(error, REFUSALS)
+            is_too_large = needs_whole_pool and self._world.plan.capacity and "does not fit into Redis" in str(error)
+            if what not in OPERATIONS and not is_expired and not is_too_large:
                 self._history.failures.append(replace(call, began=began, ended=self._loop.ms))
             raise
         trace.add("client", f"{what} done", subject)
