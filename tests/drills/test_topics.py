@@ -65,6 +65,7 @@ async def test_every_listener_gets_its_messages_though_a_node_and_redis_are_kill
 
 
 @needs("redis-server", "java", "mvn")
+@pytest.mark.timeout(2 * TIMEOUT_S)  # It starts Cassandra four times, on cores that it shares with other rings.
 async def test_every_listener_gets_its_messages_though_a_node_and_a_replica_are_killed(seed, rings):
     rng = random.Random(seed)
     place = Place(Kind.RING, rng, nodes=2, ring=rings.of(Kind.RING), flags=JOURNAL)
