@@ -56,6 +56,10 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
         is_purge = saved.generation != current.generation
         if await write_logged(engine, current, saved, partial(_save, engine, saved), is_destructive=is_purge):
             engine.registry.put(saved)
+            if is_purge:
+                # From now on a delete here looks only in the new generation. Without this, a node that has yet to
+                # hear of the purge would deliver the same message again from the old one.
+                await engine.coherence.registry_sync.drop_cached(msgspec.structs.replace(current, layout=saved.layout))
             if saved.readable_count > current.readable_count:  # Receives must register on the new shards.
                 engine.waiters.wake_all(saved.uid)
             await engine.coherence.registry_sync.announce_changed(saved)

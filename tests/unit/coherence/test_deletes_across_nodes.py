@@ -178,3 +178,27 @@ async def test_a_visibility_change_through_a_node_that_has_not_heard_of_a_purge_
     assert await a.bodies(purged) == []
     (lease,) = await a.engine.store.leases(purged, [one.received.address])
     assert lease is not None and lease.hidden_until_ms == one.received.received_ms + 10 * SECOND_MS
+
+
+async def test_a_delete_through_the_purging_node_holds_while_its_announcement_is_slow(monkeypatch) -> None:
+    _, a, b, queue = await two_nodes()
+    await b.send(queue, "the first put has no body")
+    await b.receive(queue)
+    await b.send(queue, "one")
+    (one,) = await b.receive(queue, visibility_ms=0)
+    is_announcing, may_announce = asyncio.Event(), asyncio.Event()
+
+    async def announce_slowly(_: Queue) -> None:
+        is_announcing.set()
+        await may_announce.wait()
+
+    monkeypatch.setattr(a.engine.coherence.registry_sync, "announce_changed", announce_slowly)
+    purging = asyncio.ensure_future(queues.purge(a.engine, queue))
+    await is_announcing.wait()
+
+    await delete(a.engine, a.engine.registry.get(queue.key), one.handle)
+    bodies = await b.bodies(queue)
+    may_announce.set()
+    await purging
+
+    assert bodies == []

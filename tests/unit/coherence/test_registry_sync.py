@@ -321,7 +321,7 @@ async def test_send_past_the_cache_to_a_queue_that_another_node_has_just_purged_
 
 async def test_purge_that_could_not_drop_the_shard_returns_when_all_nodes_have_heard_of_it() -> None:
     town, a, b, queue = await two_nodes()
-    town.cache.fail("drop", CacheUnavailable("lost"))
+    town.cache.fail("drop", CacheUnavailable("lost"), times=2)
     waited: list[int] = []
 
     async def pause(duration_ms: int) -> None:
@@ -337,7 +337,7 @@ async def test_purge_that_could_not_drop_the_shard_returns_when_all_nodes_have_h
 
 async def test_a_node_that_was_stopped_acknowledges_nothing_behind_a_purge_that_could_not_drop_the_shard() -> None:
     town, a, b, queue = await two_nodes()
-    town.cache.fail("drop", CacheUnavailable("lost"))
+    town.cache.fail("drop", CacheUnavailable("lost"), times=2)
 
     await sleeping(a.engine, town.pause_of("a"), queues.purge(a.engine, queue))
     with pytest.raises(ServiceUnavailable, match="purged"):
