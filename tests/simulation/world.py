@@ -149,6 +149,7 @@ class World:
             left = [one.body for replica in self.keyspace.replicas.values() for one in replica.list_messages()]
             problems = {
                 "not delivered in time": left,
+                "no node comes back": not self.list_serving(self.traffic),
                 "a send never succeeds": not all(task.done() for task in producers),
                 "a mark keeps stopping the FIFO queue": self._is_fifo_marked(),
                 "a node never learns of a change of a queue": self._is_any_outdated(),
