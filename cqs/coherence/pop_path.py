@@ -79,8 +79,10 @@ class PopPath:
 
     async def take(self, queue: Queue, request: TakeRequest) -> Taken | FromStore:
         """As the read path's, but the store never serves. A node without its lease takes nothing: releasing the
-        messages would wake its waiting receives, which would take them again."""
-        if not self._is_leased():
+        messages would wake its waiting receives, which would take them again. Neither does a node that has just
+        failed to renew it: the lease may end during the delete, and the messages would be lost."""
+        router = self.cluster.router
+        if router is not None and (router.is_store_failing or not router.is_leased):
             return FromStore([])
         return await self.read_path.take(queue, request, is_cache_only=True)
 

@@ -177,6 +177,17 @@ async def test_node_without_its_lease_does_not_trust_a_place_that_still_answers(
     assert await pop(a, queue) == ["n"]
 
 
+async def test_node_that_failed_to_renew_its_lease_begins_no_pop():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m", "n")
+    a.engine.cluster.router.is_store_failing = True
+
+    assert await pop(a, queue) == []
+    assert await pop(b, queue, 1) == ["m"]
+    await town.beat()
+    assert await pop(a, queue) == ["n"]
+
+
 @pytest.mark.parametrize("fault", ["absent", "dirty", "unreachable"])
 async def test_store_never_serves_a_pop(fault):
     town, a, _, queue = await two_nodes()
