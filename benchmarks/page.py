@@ -36,7 +36,8 @@ _TEXT = """\
 
 Figures are medians of rounds in which the servers take turns on one virtual machine, beside the load generator; a
 ratio is the median of the rounds' ratios. Rounds can differ twofold: **compare only within a run, and take ratios from
-0.8 to 1.25 as level**. The machine is slow; on another with two cores, every server was about four times as fast.
+0.8 to 1.25 as level**. These machines are slow; on another with two cores, every server was about four times as fast
+as on the Xeon.
 
 {machines}
 
@@ -48,10 +49,10 @@ with commands and commits. Some workloads come from [the papers](architecture.md
 ## One server
 
 Each message is sent, received and deleted: 1 KiB, one queue, one message per call, unless stated. CQS syncs to disk
-before it responds. ElasticMQ 1.7.1 and goaws 0.4.5 work in memory, `elasticmq-h2` on disk. Despite a warm-up,
-ElasticMQ is up to five times slower in the first one or two of the five rounds, which favours CQS a little. Ratios are
-CQS ÷ the other server; **bold where CQS did worse**, blank if not measured. "Sends at 2,000" times only the
-sends; its receivers fall behind, except on goaws.
+before it responds. ElasticMQ 1.7.1 and goaws 0.4.5 work in memory, `elasticmq-h2` on disk. In the run `core`,
+ElasticMQ was first warmed up for three minutes. In the others it was up to five times slower in the first one or two of
+the five rounds, which favours CQS a little. Ratios are CQS ÷ the other server; **bold where CQS did worse**, blank if
+not measured. "Sends at 2,000" times only the sends; its receivers may fall behind.
 
 {comparison}
 
@@ -217,7 +218,7 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
     runs = {path.stem: results.load([path])[0] for path in files}
     return _TEXT.format(
         machines=_machines(runs),
-        comparison=comparison(runs, against),
+        comparison=comparison({name: run for name, run in runs.items() if name != "all"}, against),
         configurations=_throughputs(runs.get("all"), without=("elasticmq", "goaws")),
         memory=_memory(runs.values()),
         backlog=_stored("backlog"),
