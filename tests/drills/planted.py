@@ -250,4 +250,5 @@ async def serving(
             engine.waiters.end_all()
             await app.stop()
     errors = [line["exc_info"] for line in logs if line["event"] == "request_failed"]
-    assert all(isinstance(error, CqsError) for error in errors), f"a bug that was not planted: {errors[0]!r}"
+    for error in errors:
+        assert isinstance(error, CqsError), f"a bug that was not planted: {error!r}"
