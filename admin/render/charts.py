@@ -35,11 +35,9 @@ LINES = {
     "rates": (Line("sent", "sent", 0), Line("received", "received", 3), Line("deleted", "deleted", 1)),
     "depth": (Line("visible", "ready", 0), Line("in_flight", "in flight", 2), Line("delayed", "delayed", 3)),
     "age": (Line("oldest_s", "oldest", 2),),
-    "empty": (
-        Line("empty_receives", "empty receives", 3),
-        Line("from_store", "from the store", 2),
-        Line("dead_lettered", "dead letters", 4),
-    ),
+    "empty": (Line("empty_receives", "empty receives", 3),),
+    "dead": (Line("dead_lettered", "dead letters", 4),),
+    "store": (Line("from_store", "from the store", 2),),
     "calls": (Line("calls", "calls", 0), Line("errors", "errors", 4)),
     "waiting": (Line("waiting", "waiting receives", 3),),
     "times": (

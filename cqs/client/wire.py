@@ -135,7 +135,7 @@ def build_refusal(settings: Settings, message: str, code: str, status: int) -> C
 
 def build_failure(settings: Settings, error: OSError, *, was_sent: bool) -> CallFailed:
     """The failure of a call that got no response."""
-    failure = CallFailed(f"no answer from {settings.endpoint}: {_explain(error)}")
+    failure = CallFailed(f"no answer from {settings.endpoint}: {_explain(error, settings.endpoint)}")
     failure.is_in_doubt = was_sent
     failure.is_transient = was_sent or not isinstance(error, ssl.SSLError) or isinstance(error, ssl.SSLEOFError)
     return failure
@@ -157,7 +157,7 @@ def _find_hint(code: str, keys: Keys | None) -> str:
     return ""
 
 
-def _explain(error: OSError) -> str:
+def _explain(error: OSError, endpoint: str) -> str:
     match error:
         case ssl.SSLCertVerificationError():
             return f"{error.verify_message}; AWS_CA_BUNDLE may name a file with its authority"
@@ -167,7 +167,8 @@ def _explain(error: OSError) -> str:
             refused = os.strerror(errno.ECONNREFUSED)
             return f"{refused}; `cqs serve` starts a server, --endpoint or AWS_ENDPOINT_URL_SQS names another"
         case ConnectionResetError() | BrokenPipeError():
-            return "it closed the connection; perhaps it speaks HTTPS (https://…)"
+            hint = "; if every call ends so, perhaps it expects https://" if endpoint.startswith("http://") else ""
+            return f"it closed the connection, as a server does when it stops or restarts; try again{hint}"
         case TimeoutError():
             return "timed out"
     return error.strerror or str(error) or type(error).__name__

@@ -58,11 +58,11 @@ class FormUpload:
         except RequestEntityTooLarge as error:
             raise TooLarge.than(self._bytes_max) from error
         except RequestTimeout as error:
-            raise BadInput("The form took too long to arrive.") from error
+            raise BadInput("The form took too long to arrive, so nothing was done. Submit it again.") from error
         except RequestShed as error:
             raise ServiceUnavailable(str(error)) from error
         except BadRequest as error:
-            raise BadInput("The form broke off.") from error
+            raise BadInput("The form did not arrive completely, so nothing was done. Submit it again.") from error
 
     def release(self) -> None:
         """Idempotent."""

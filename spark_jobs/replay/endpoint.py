@@ -108,6 +108,8 @@ def _explain(error: CallFailed, doing: str, connection: Connection) -> str:
         return f"is down or unreachable: {reason}"
     if isinstance(error, NotSqs) and error.status in (502, 503, 504):
         return f"is down or unreachable behind its proxy: {reason}"
+    if isinstance(cause, ConnectionResetError):
+        return f"does not answer: {reason}"
     if not error.code:
         return f"is no SQS server: {reason}"
     if error.is_transient or not (error.status in (401, 403) or _KEYS_REFUSED.search(error.code)):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import AsyncIterator
 
 import pytest
@@ -142,3 +143,21 @@ async def test_a_queue_without_metrics_of_its_own_has_gaps_not_zeros(kind: str) 
     await desk.client.close()
 
     assert set(points.values()) == {None}
+
+
+@pytest.mark.parametrize(
+    ("title", "line"),
+    [
+        ("Empty receives", "empty receives"),
+        ("Moved to the dead-letter queue", "dead letters"),
+        ("Received from the store", "from the store"),
+    ],
+)
+async def test_a_chart_shows_only_what_its_title_names(desk: Desk, title: str, line: str) -> None:
+    await desk.bench.create("orders")
+    await Sampler(desk.bench.engine).sample()
+    page = await desk.get(f"/q/{ACCOUNT}/orders")
+
+    (kind,) = re.findall(rf'id="chart-{title.lower().replace(" ", "-")}"[^>]*kind=(\w+)', page.text)
+
+    assert await newest(desk, f"/q/{ACCOUNT}/orders/chart?kind={kind}") == {line: 0}

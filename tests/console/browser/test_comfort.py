@@ -79,7 +79,7 @@ def test_a_page_with_a_form_does_not_refresh_itself(eye: Eye) -> None:
 def test_charts_are_drawn(eye: Eye) -> None:
     page = eye.open(f"/q/{ACCOUNT}/orders")
 
-    expect(page.locator(".chart canvas")).to_have_count(8)
+    expect(page.locator(".chart canvas")).to_have_count(10)
     expect(page.locator(".chart .legend").first).to_contain_text("sent")
     for name in ("median", "99-percent"):
         expect(page.locator(f"#chart-server-time-{name} .legend")).to_contain_text("receive")

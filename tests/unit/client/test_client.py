@@ -18,6 +18,7 @@ from botocore.credentials import Credentials
 from cqs.cli import main
 from cqs.client import CallFailed, Client
 from cqs.client.signer import Keys, sign_headers
+from cqs.client.wire import build_failure
 from cqs.commands.endpoint import client_of, endpoint_of
 from cqs.errors import ConfigError
 from tests.unit.client.scripted import ScriptedServer, refuse
@@ -152,6 +153,17 @@ def test_who_speaks_to_a_port_that_has_or_lacks_tls_is_told(scheme: str, answer:
         with pytest.raises(CallFailed, match=f"perhaps .*{told}"):
             client.call("ListQueues")
         refusing.join()
+
+
+@pytest.mark.parametrize(
+    ("scheme", "hint"), [("http", "; if every call ends so, perhaps it expects https://"), ("https", "")]
+)
+def test_a_closed_connection_is_put_down_to_a_restart_first(scheme: str, hint: str) -> None:
+    client = Client(f"{scheme}://127.0.0.1:9324", environ={})
+
+    failure = build_failure(client._settings, ConnectionResetError(), was_sent=True)
+
+    assert str(failure).endswith(f"closed the connection, as a server does when it stops or restarts; try again{hint}")
 
 
 def free_port() -> int:

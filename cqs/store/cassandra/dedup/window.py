@@ -217,7 +217,10 @@ class Claims:
             try:
                 await self._session.decide([write])
             except CqsError as error:
-                raise StoreUnavailable(f"A claim could not be given up. {error}") from error
+                raise StoreUnavailable(
+                    "An earlier send with this deduplication id failed, and the id could not be freed for another "
+                    f"attempt. Send the message again. The cause: {error}"
+                ) from error
 
     def _forget(self, pending: _Pending) -> None:
         self._appending.discard(pending.address)
