@@ -93,7 +93,9 @@ async def _middleware(request: web.Request, handler: responses.Handler) -> web.S
         response = await responses.failure(request, error, _http_status(error))
     except Exception:
         _log.exception("console_failed", path=request.path[:200])
-        response = await responses.failure(request, CqsError("The console had an internal error."), 500)
+        response = await responses.failure(
+            request, CqsError("The console had an internal error. The server's log has the details."), 500
+        )
     headers.secure(response)
     return response
 

@@ -16,7 +16,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, and what `queues.create` raises; an existing queue of that name is an error."""
     account = form.word("account", context.account)
     if not may_own(context.viewer, account):
-        raise BadInput("Account: twelve digits of an account that you may use are needed.")
+        raise BadInput("Account: enter the twelve digits of an account that you may use.")
     is_fifo = form.is_on("is_fifo")
     name = form.word("name")
     if is_fifo and not name.endswith(FIFO_SUFFIX):

@@ -36,7 +36,7 @@ async def create(context: RequestContext, form: Form) -> ActionResult:
         name += FIFO_SUFFIX
     key = TopicName(context.account, name)
     if not may_own(context.viewer, key.account):
-        raise BadInput("Account: twelve digits of an account that you may use are needed.")
+        raise BadInput("Account: enter the twelve digits of an account that you may use.")
     ticks = {"FifoTopic": "is_fifo", "ContentBasedDeduplication": "is_content_dedup"}
     rules.check_name(name, is_fifo=form.is_on("is_fifo"))
     if await topics.find(engine, key) is not None:

@@ -18,7 +18,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     """Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
     account = form.word("account", context.viewer.account)
     if not may_own(context.viewer, account):
-        raise BadInput("Account: twelve digits of an account that you may manage are needed.")
+        raise BadInput("Account: enter the twelve digits of an account that you may manage.")
     name, role = form.word("name"), Role(form.chosen("role", "Role", _ROLES, Role.OPERATOR.value))
     password = form.text("password")
     _check_first(context, role, account, password)

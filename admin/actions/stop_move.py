@@ -21,7 +21,9 @@ async def task(context: RequestContext, form: Form) -> ActionResult:
     context.queue_named(found.source, "CancelMessageMoveTask")
     moved = await move_tasks.cancel(engine, handle)
     path = context.links.to("/moves/task", handle=handle)
-    return ActionResult(f"Stopping. {counted(moved, 'was', 'were')} moved so far.", path, target=found.source_arn)
+    return ActionResult(
+        f"Stopping. {counted(moved, 'message was', 'messages were')} moved so far.", path, target=found.source_arn
+    )
 
 
 async def job(context: RequestContext, form: Form) -> ActionResult:

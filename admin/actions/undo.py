@@ -26,7 +26,7 @@ _PENDING, _UNDO = "pending", "undo"
 """The questions that workers ask each other, with a number."""
 _TOO_LATE = "Too late: this was already done or cancelled, or somebody has changed it since."
 _NOT_HERE = f"{_TOO_LATE} Or it is pending on another node; only that node's console can undo it."
-_INTERNAL_ERROR = "The console had an internal error."
+_INTERNAL_ERROR = "The console had an internal error. The server's log has the details."
 _DROPPED = "The server stopped before it was done."
 
 

@@ -93,7 +93,7 @@ Receive = Callable[[web.BaseRequest, int], Upload]
 async def read_form(request: web.BaseRequest, upload: Upload, bytes_max: int) -> Form:
     """The parsed form. Raises TooLarge, BadInput, ServiceUnavailable."""
     if request.content_type != "application/x-www-form-urlencoded":
-        raise BadInput("A form is needed.")
+        raise BadInput("This request is not a form. Send it as application/x-www-form-urlencoded.")
     if (request.content_length or 0) > bytes_max:
         raise TooLarge.than(bytes_max)
     return parse_form(await upload.read())

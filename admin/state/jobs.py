@@ -105,7 +105,10 @@ class Jobs:
         except CqsError as error:
             job.status, job.problem = JobStatus.FAILED, str(error)
         except Exception:
-            job.status, job.problem = JobStatus.FAILED, "The console had an internal error."
+            job.status, job.problem = (
+                JobStatus.FAILED,
+                "The console had an internal error. The server's log has the details.",
+            )
             _log.exception("console_job_failed", job=job.title)
         job.ended_ms = self._clock.now_ms()
 

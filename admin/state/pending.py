@@ -172,7 +172,7 @@ class PendingChanges:
         except CqsError as error:
             pending.problem = str(error)
         except Exception:
-            pending.problem = "The console had an internal error."
+            pending.problem = "The console had an internal error. The server's log has the details."
             _log.exception("console_change_failed", change=pending.text)
         if pending.problem:
             self._pending[pending.number] = pending

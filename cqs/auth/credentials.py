@@ -143,6 +143,9 @@ class Credentials:
             secret = self._cipher.decrypt(key.sealed, key.key_id)
         except DecryptionFailed as error:
             _log.error("access_key_undecryptable", key_id=key.key_id, reason=str(error))
-            raise ServiceUnavailable("This access key can't be checked by this server.") from error
+            raise ServiceUnavailable(
+                "This server can't decrypt the secret of this access key. Its operator should check the "
+                "setting master_key."
+            ) from error
         caller = Caller(account=user.account, user=user.name, user_id=user.user_id, role=user.role, key_id=key.key_id)
         return Credential(key_id=key.key_id, secret=secret, caller=caller)

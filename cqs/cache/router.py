@@ -105,7 +105,9 @@ class Router:
         if place.shard.term > self._settled:
             raise CacheUnavailable(f"The queue is moving to Redis {place.name}.")
         if self._now_s() >= self._until_s and (shard.is_fifo or not self.is_store_failing):
-            raise CacheUnavailable("This node has not read the list of Redis servers lately.")
+            raise CacheUnavailable(
+                "This node can't use Redis until it has read the list of Redis servers from the store again."
+            )
         return place
 
     @contextlib.asynccontextmanager

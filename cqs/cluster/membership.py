@@ -138,7 +138,10 @@ class Membership:
         if not self.ahead_ms:
             return ""
         side = "ahead of" if self.ahead_ms > 0 else "behind"
-        return f"This node's clock is {abs(self.ahead_ms) / 1_000:.0f} s {side} the store's: it accepts no messages."
+        return (
+            f"This node's clock is {abs(self.ahead_ms) / 1_000:.0f} s {side} the store's: it accepts no messages. "
+            "Synchronize the clocks (chrony or ntpd)."
+        )
 
     def name_problem(self) -> str:
         """What is wrong with this node's name, as a sentence; "" = nothing."""

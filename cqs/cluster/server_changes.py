@@ -70,7 +70,7 @@ async def add_server(cluster: Cluster, address: str) -> None:
     def list_as_out(servers: ServerList) -> ListedServer:
         if server.name in servers.listed:
             is_out = servers.listed[server.name].state is ServerState.OUT
-            hint = " It is taken in once every node has reached it for a while." if is_out else ""
+            hint = " It is put into use once every node has reached it for a while." if is_out else ""
             raise InvalidParameterValue(f"Redis {server.name} is already listed.{hint}")
         if len(servers.listed) >= SERVERS_MAX:
             raise InvalidParameterValue(f"At most {SERVERS_MAX} Redis servers can be listed.")
@@ -107,7 +107,9 @@ async def remove_server(cluster: Cluster, address: str) -> None:
     def remove(servers: ServerList) -> ListedServer:
         removed, inside = _remove(cluster, servers, name), servers.select(ServerState.IN)
         if name in inside and all(_name_unreaching(cluster, router, other) for other in inside if other != name):
-            raise InvalidParameterValue(f"Redis {name} is the last server that is in and that every node reaches.")
+            raise InvalidParameterValue(
+                f"Redis {name} is the last server in use that every node reaches. Add or repair another first."
+            )
         return removed
 
     await _change(cluster, remove)
@@ -186,7 +188,7 @@ def _find(servers: ServerList, name: str) -> ListedServer:
 
 def _remove(cluster: Cluster, servers: ServerList, name: str) -> ListedServer:
     if list(servers.select(ServerState.IN)) == [name]:
-        raise InvalidParameterValue(f"Redis {name} is the last server that is in. Add another first.")
+        raise InvalidParameterValue(f"Redis {name} is the last server in use. Add another first.")
     return _with_state(cluster, _find(servers, name), ServerState.REMOVED)
 
 

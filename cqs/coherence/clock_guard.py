@@ -43,7 +43,7 @@ class ClockGuard:
         stored_ms, now_ms = await self._store.read_time_ms(), self._clock.now_ms()
         self._offset_ms = self._measure_offset_ms(now_ms)
         if stored_ms and now_ms - stored_ms > GAP_MS:
-            self._doubt(now_ms - stored_ms, "the server was stopped for so long")
+            self._doubt(now_ms - stored_ms, "the server was really stopped for that long")
         await self.save()
 
     def read_ms(self) -> tuple[int, int]:

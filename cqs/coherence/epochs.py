@@ -105,4 +105,4 @@ class Epochs:
             entries = await self.entries.load(queue, [one.address for one in entries])
             if not entries:
                 return state.residency
-        raise CacheUnavailable(f"The shard of {queue.name} keeps being dropped.")
+        raise CacheUnavailable(f"The cache of {queue.name} was emptied again and again during this call. Try again.")

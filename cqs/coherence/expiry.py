@@ -148,7 +148,10 @@ class Expiry:
                 f"{math.ceil(self.guard.left_s / 60)} min, and return if it is set back."
             )
         if any(hold.lacks_target for hold in self._held.values()):
-            troubles.append("Expired messages wait because a dead-letter queue is missing. The log names their queue.")
+            troubles.append(
+                "Expired messages wait because a dead-letter queue is missing. The log names their queue: "
+                "create its dead-letter queue, or change its RedrivePolicy."
+            )
         return troubles
 
     async def remove_pending(self) -> None:

@@ -108,7 +108,11 @@ class Handoff:
             await self.cache.drop(shard_of(queue))
         except CacheUnavailable:
             return False
-        _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason="a partitioned node changed much of it")
+        _log.warning(
+            "shard_dropped_to_be_filled",
+            queue=queue.name,
+            reason="a node that could not reach the cache changed many of the queue's messages",
+        )
         self.filler.start(queue)
         return True
 

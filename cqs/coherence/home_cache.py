@@ -102,7 +102,7 @@ class HomeCache:
             return await self._cache.hide(shard, ticket, until_ms)
         _refuse_fifo(shard)
         await self._mark(shard)
-        raise CacheUnavailable("The queue's home is elsewhere.")
+        raise CacheUnavailable("Another data centre serves this queue.")
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         if not await self._is_here(shard):
@@ -166,7 +166,7 @@ class HomeCache:
         if await self._is_here(shard):
             return await self._cache.postpone(shard, ticket, until_ms, is_counted)
         await self._mark(shard)
-        raise CacheUnavailable("The queue's home is elsewhere.")
+        raise CacheUnavailable("Another data centre serves this queue.")
 
     async def list_backlogs(
         self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
@@ -182,7 +182,7 @@ class HomeCache:
         try:
             return await self._homes.is_here(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:
-            raise CacheUnavailable(f"The queue's home is not known: {error}") from error
+            raise CacheUnavailable(f"It is not known which data centre serves this queue: {error}") from error
 
     async def _may_be_filled(self, shard: Shard) -> bool:
         """Each node times a new home's grace from when it heard of the move, so a neighbour may serve a standard shard
@@ -193,14 +193,16 @@ class HomeCache:
         """Tells the home of a change that this cache did not get. Raises CacheUnavailable if that fails, or if a FIFO
         shard's home is this data centre."""
         if shard.is_fifo and self._homes.is_known_here(shard):
-            raise CacheUnavailable("The queue's home is in doubt.")
+            raise CacheUnavailable("It is not certain that this data centre still serves this queue. Try again.")
         await self._mark(shard)
 
     async def _mark(self, shard: Shard) -> None:
         try:
             await self._homes.mark(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:
-            raise CacheUnavailable(f"The queue's home could not be notified: {error}") from error
+            raise CacheUnavailable(
+                f"The data centre that serves this queue could not be told of the change: {error}"
+            ) from error
 
 
 def _refuse_fifo(shard: Shard) -> None:

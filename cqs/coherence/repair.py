@@ -151,7 +151,9 @@ class Repair:
         """
         held = [to_changed_lease(entry, entry.visible_ms) for entry in entries if entry.state is State.IN_FLIGHT]
         if self.epochs.validate(observed) != observed.epoch:
-            raise CacheUnavailable("The store was read too long ago.")
+            raise CacheUnavailable(
+                "The cache was not repaired, because what was read from the store may be out of date."
+            )
         window = self.windows.choose_size(queue, bool(entries[0].group))
         residency = await self.cache.put(shard, entries, observed.epoch, window)
         self.waiters.wake(queue.uid, len(entries), queue.shard)

@@ -48,7 +48,9 @@ from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.store.interface import Claim, LocalStore, Store, Wanted
 
-_STORED = "Stored, but a later step could not be confirmed."
+_STORED = (
+    "The message was stored, but it is not certain that it can be received. Sending it again may cause a duplicate."
+)
 
 
 class QueuePurged(Exception):
@@ -286,7 +288,10 @@ class WritePath:
         try:
             removed = await self.remove_from_cache(queue, addresses)
             if removed != len(addresses):
-                with after_a_write("Deleted, unless the queue was purged a moment ago."):
+                with after_a_write(
+                    "The delete was stored, but the queue could not be checked for a purge at the same time. "
+                    "It is safe to delete again."
+                ):
                     current = await self.registry_sync.reread(queue)
         finally:
             if current.storage_id == queue.storage_id:
@@ -295,7 +300,10 @@ class WritePath:
             try:
                 await self.marks.publish(shard_of(queue))
             except StoreUnavailable as error:
-                raise OutcomeUnknown(f"Deleted, but the other nodes could not be told. {error}") from error
+                raise OutcomeUnknown(
+                    "The message was deleted, but the other nodes could not be told and may still deliver "
+                    f"it. Delete it again. {error}"
+                ) from error
         return current
 
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
@@ -372,7 +380,10 @@ class WritePath:
             is_behind = entry is None or (entry.receive_number, entry.visible_ms) < (number, until_ms)
             is_lost = is_behind and until_ms > self.clock.now_ms()
             if is_lost and await self.fallback.hide(queue, Ticket(address, number), until_ms) is Outcome.STALE:
-                raise OutcomeUnknown("The cache was lost while the visibility timeout was changed.")
+                raise OutcomeUnknown(
+                    "The cache was lost while the visibility timeout was changed, so the change may not have "
+                    "taken effect. Try again."
+                )
 
     async def _look_up(self, queue: Queue, addresses: Sequence[int]) -> Sequence[Entry | None]:
         """An unreachable cache knows none of them."""

@@ -164,7 +164,11 @@ class Consumer:
             try:
                 await asyncio.wait_for(settled.wait(), ACKNOWLEDGE_S_MAX)
             except TimeoutError:
-                _log.warning("jobs_not_acknowledged", jobs=sum(source.unacknowledged for source in sources))
+                _log.warning(
+                    "jobs_not_acknowledged",
+                    jobs=sum(source.unacknowledged for source in sources),
+                    hint="the server did not confirm their outcomes before the worker stopped, so they may run again",
+                )
             for task in loops:
                 task.cancel()
 

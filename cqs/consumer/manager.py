@@ -149,7 +149,13 @@ class Manager:
         if self._running or self._ended or any(one.unacknowledged and not one.is_failing for one in self._sources):
             return
         lease = self._alone = self._suspects.pop(0)
-        _log.warning("job_runs_alone", task=lease.handler.name, job=lease.job.id, attempt=lease.job.attempt)
+        _log.warning(
+            "job_runs_alone",
+            task=lease.handler.name,
+            job=lease.job.id,
+            attempt=lease.job.attempt,
+            hint="earlier deliveries ended without an outcome, so this job may be crashing its workers",
+        )
         with self._lock:
             self._waiting[lease] = time.monotonic()
         self.on_waiting()
@@ -173,7 +179,12 @@ class Manager:
     def lose(self, handle: str) -> None:
         if (lease := self._leases.pop(handle, None)) is None:
             return
-        _log.warning("lease_lost", task=lease.handler.name, job=lease.job.id)
+        _log.warning(
+            "lease_lost",
+            task=lease.handler.name,
+            job=lease.job.id,
+            hint="the job is not reserved for this worker any more, and another worker may run it",
+        )
         self._metrics.get_jobs(lease.handler.name, "lost").inc()
         with self._lock:
             was_taken = self._waiting.pop(lease, None) is None
@@ -297,7 +308,12 @@ class Manager:
             return None
         job = body.build_job(message["MessageId"], zone, attempt)
         if (handler := self._handlers.get(body.task)) is None:
-            _log.warning("task_unknown", task=body.task[:200], job=job.id)
+            _log.warning(
+                "task_unknown",
+                task=body.task[:200],
+                job=job.id,
+                hint="this worker's App has no such task; the job goes back to the pool for a worker that has it",
+            )
             source.end(handle, "", *UNKNOWN)
             return None
         if handler.is_expired(body, time.time() * 1_000):

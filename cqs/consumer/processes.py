@@ -181,7 +181,7 @@ class Processes:
                 raise answer
             if answer != READY:
                 failure = _KilledAtStart if process.was_killed else CannotStart
-                raise failure(f"a child process ended at its start, with {process.death}")
+                raise failure(f"a child process ended while it was starting, with {process.death}")
             self._idle.append(process)
             self._report_capacity()
             if not started.done():

@@ -49,5 +49,10 @@ def is_obsolete(job: Job, schedule: Schedule | None) -> bool:
         return False
     if datetime.now(UTC) < job.scheduled_at + DEPLOYMENT:
         raise Snooze(_SNOOZE_S)
-    _log.warning("tick_obsolete", task=job.task, tick=job.scheduled_at.isoformat())
+    _log.warning(
+        "tick_obsolete",
+        task=job.task,
+        tick=job.scheduled_at.isoformat(),
+        hint="this run is skipped, because the task's schedule has changed since it was enqueued",
+    )
     return True

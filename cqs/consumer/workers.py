@@ -57,7 +57,12 @@ class Workers:
         """Waits for the running jobs; those that take longer are interrupted and given back."""
         await self._wait(grace_s)
         for lease in self._running:
-            _log.warning("job_interrupted", task=lease.handler.name, job=lease.job.id)
+            _log.warning(
+                "job_interrupted",
+                task=lease.handler.name,
+                job=lease.job.id,
+                hint="the worker is stopping and its grace period is over; the job goes back to the pool",
+            )
             self._manager.end(lease, GIVEN_BACK)
             self.interrupt(lease)
         await self._wait(CANCEL_S_MAX)
@@ -99,7 +104,12 @@ class Workers:
         if len(self._abandoned) >= ABANDONED_MAX:
             self._on_stuck()
             return
-        _log.warning("job_abandoned", task=lease.handler.name, job=lease.job.id)
+        _log.warning(
+            "job_abandoned",
+            task=lease.handler.name,
+            job=lease.job.id,
+            hint="the handler did not stop when it was interrupted; look for a blocking call without a timeout",
+        )
         self._abandoned[lease] = self._running.pop(lease)
         of_task = {one for one in self._abandoned if one.handler is lease.handler}
         if len(of_task) == lease.handler.concurrency:

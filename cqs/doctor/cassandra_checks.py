@@ -83,13 +83,17 @@ def _datacenter(part: str, options: Options, found: ProbeResult) -> Iterator[Fin
         yield warning(
             part,
             f"there are several data centres ({', '.join(known)}) and cassandra_datacenter names none",
-            "set it to the one that this node is in, so that no other answers its calls",
+            "set it to the one that this node is in, so that its calls never go to another data centre",
         )
 
 
 def _keyspace(part: str, options: Options, found: ProbeResult) -> Iterator[Finding]:
     if found.schema_problem:
-        yield error(part, found.schema_problem, "cqs schema apply --replicas DC=3, or the version of CQS that made it")
+        yield error(
+            part,
+            found.schema_problem,
+            "cqs schema apply --replicas DC=3, or use the version of CQS that made the keyspace",
+        )
     if found.unread:
         yield error(part, found.unread, _to_read(options, found))
     if not found.has_topics:
@@ -127,7 +131,7 @@ def _to_read(options: Options, found: ProbeResult) -> str:
         return "start the nodes that do not answer (nodetool status)"
     if "permission" in found.unread:
         return f"GRANT ALL PERMISSIONS ON KEYSPACE {options.keyspace} to the user"
-    return "check whether enough nodes are up for its copies (nodetool status)"
+    return "check that most of the nodes that hold the keyspace are up (nodetool status)"
 
 
 def _copies(part: str, count: int, nodes: int, known: Sequence[NodeProbe]) -> Iterator[Finding]:
@@ -135,12 +139,14 @@ def _copies(part: str, count: int, nodes: int, known: Sequence[NodeProbe]) -> It
         wanted = counted(count, "copy is", "copies are")
         there = counted(nodes, "node")
         yield error(
-            part, f"{wanted} wanted and there {plural(nodes, 'is', 'are')} {there}", "add nodes, or lower its copies"
+            part,
+            f"{wanted} wanted and there {plural(nodes, 'is', 'are')} {there}",
+            "add nodes, or lower the keyspace's replication factor",
         )
     if count < COPIES_MIN:
         lost = "a lost node loses messages" if count == 1 else "a lost node stops all writes"
         yield warning(
             part,
             f"{counted(count, 'copy', 'copies')}: {lost}",
-            "three nodes and three copies (ALTER KEYSPACE, then nodetool repair --full before API nodes run)",
+            "use three nodes and three copies (ALTER KEYSPACE, then nodetool repair --full before API nodes run)",
         )

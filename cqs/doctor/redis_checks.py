@@ -82,7 +82,9 @@ def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding
     if isinstance(failure, ConnectionLost):
         reason = f"can't be reached: {reason}"
     if reason.startswith("can't be reached"):
-        return error(part, f"it {reason}", "start it, or correct its address; check the network between")
+        return error(
+            part, f"it {reason}", "start it, or correct its address; check the network between it and this machine"
+        )
     return error(part, f"it refuses the connection: {reason}", "check its log, and correct its address in `redis`")
 
 

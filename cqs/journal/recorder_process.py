@@ -142,6 +142,6 @@ class RecorderProcess:
         if missing or not self._is_goodbye_said:
             _log.error("journal_recorder_died", exit_code=code, missing=missing)
         if self._opening is not None and not self._opening.done():
-            self._opening.set_result(f"its process ended ({code})")
+            self._opening.set_result(f"its process ended with exit code {code}")
         if self._ending is not None:
             self._ending.set_result(None)

@@ -139,5 +139,8 @@ def find_clock_skew(membership: Membership) -> Iterator[Degradation]:
         off_ms = membership.clocks.off_ms(node.name)
         if abs(off_ms) > CLOCK_SKEW_MS_MAX:
             side = "ahead of" if off_ms > 0 else "behind"
-            text = f"The clock of node {node.name} is at least {abs(off_ms) // 1_000} s {side} this one's."
+            text = (
+                f"The clock of node {node.name} is at least {abs(off_ms) // 1_000} s {side} this one's. "
+                "Synchronize the clocks (chrony or ntpd)."
+            )
             yield Degradation(f"clock of {node.name}", text)

@@ -71,7 +71,9 @@ class PrivateRedis:
         except (OSError, subprocess.SubprocessError) as error:
             _log.error("private_redis_not_started", reason=str(error))
         else:
-            _log.error("private_redis_ended", code=code, now="another one was started, empty")
+            _log.error(
+                "private_redis_ended", code=code, now="another Redis server was started, and is filled from the store"
+            )
 
     def watched(self) -> PrivateRedis:
         """Returns itself, with a task in the running event loop that looks after it until it is stopped."""

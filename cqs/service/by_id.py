@@ -167,7 +167,9 @@ async def change(
         except CqsError as error:
             if index == len(missed):
                 raise
-            done = f"Of {counted(len(message_ids), 'message')}, {index - len(missed)} had been changed before this"
+            done = (
+                f"Of {counted(len(message_ids), 'message')}, {index - len(missed)} had been changed before this error"
+            )
             raise OutcomeUnknown(f"{done}: {error}") from error
     return missed
 

@@ -73,7 +73,9 @@ async def _add_intent(store: GlobalStore, intent: QueueChange) -> None:
     try:
         await store.add_change(intent)
     except OutcomeUnknown as error:
-        raise StoreUnavailable(f"{intent.key.name} was not changed, since the change could not be logged.") from error
+        raise StoreUnavailable(
+            f"{intent.key.name} was not changed, because the store did not confirm the record of the change. Try again."
+        ) from error
 
 
 def _drop_common_tenants(queue: Queue | None, other: Queue | None) -> Queue | None:

@@ -133,7 +133,10 @@ async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) 
         with suppress(QueueDoesNotExist, TargetGone):
             await engine.coherence.dead_letters.move_stored(queue, target, failures)
             return results
-    missing = QueueDoesNotExist(f"The dead-letter queue {redrive.target_arn} is missing. The message stays.")
+    missing = QueueDoesNotExist(
+        f"The dead-letter queue {redrive.target_arn} is missing, so the message stays in its queue. Create "
+        "the dead-letter queue, or change the RedrivePolicy."
+    )
     return [missing if one is Result.DONE else one for one in results]
 
 

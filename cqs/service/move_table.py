@@ -91,7 +91,10 @@ class MoveTable:
         if source in busy:
             raise InvalidParameterValue(RUNNING_ALREADY)
         if sum(other.account == source.account for other in busy) >= limits.MOVE_TASKS_ACTIVE_MAX:
-            raise OverLimit(f"There are {limits.MOVE_TASKS_ACTIVE_MAX} active message move tasks, the maximum.")
+            raise OverLimit(
+                f"There are {limits.MOVE_TASKS_ACTIVE_MAX} active message move tasks, the maximum. Wait for "
+                "one to end, or cancel one."
+            )
         self._starting[source] = None
         try:
             yield

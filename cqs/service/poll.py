@@ -100,7 +100,10 @@ def poll(
     poll_shard: _PollShard = _poll_shard
     if request.is_pop or queue.is_single_delivery:
         if request.needs_lease:
-            raise UnsupportedOperation(f"{queue.name} has single delivery, but this receive requires a lease.")
+            raise UnsupportedOperation(
+                f"{queue.name} has single delivery, but this receive requires a lease. Use a queue without "
+                "single delivery."
+            )
         engine.coherence.pop_path.check_possible()
         take = msgspec.structs.replace(take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="")
         poll_shard = partial(_pop_shard, is_wanted)

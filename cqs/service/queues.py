@@ -188,7 +188,7 @@ def read_page_token(token: str) -> str:
 
 
 def _invalid_token(token: str) -> InvalidParameterValue:
-    return InvalidParameterValue.of(token, "NextToken", "It is not a token of this service.")
+    return InvalidParameterValue.of(token, "NextToken", "Must be the NextToken of an earlier response, unchanged.")
 
 
 def _to_page(found: list[Queue], limit: int | None) -> tuple[list[Queue], str]:

@@ -150,7 +150,7 @@ async def test_a_move_is_stopped(desk: Desk, dead: Queue) -> None:
 
     page = await desk.post("/moves/task/stop", {"handle": handle})
 
-    assert "Stopping. 0 were moved so far." in page.words
+    assert "Stopping. 0 messages were moved so far." in page.words
 
 
 @pytest.mark.parametrize(

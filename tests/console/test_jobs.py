@@ -46,4 +46,4 @@ async def test_jobs_are_bounded_and_a_fault_is_told_without_its_stack() -> None:
     gate.set()
     await jobs.end()
 
-    assert {job.problem for job in started} == {"The console had an internal error."}
+    assert {job.problem for job in started} == {"The console had an internal error. The server's log has the details."}

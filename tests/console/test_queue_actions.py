@@ -92,7 +92,7 @@ async def test_a_queue_is_created_with_everything(desk: Desk) -> None:
         ("policy", '{"Statement": {"Effect": "Perhaps"}}', "Effect must be Allow or Deny"),
         ("tags", "aws:x = 1", "reserved"),
         ("tags", "a = 1\na = 2", "is given twice"),
-        ("account", "123", "Account: twelve digits"),
+        ("account", "123", "Account: enter the twelve digits"),
     ],
 )
 async def test_a_wrong_value_is_named_and_the_rest_stays_typed(desk: Desk, field: str, value: str, told: str) -> None:

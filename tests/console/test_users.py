@@ -56,7 +56,7 @@ async def test_the_first_user_with_a_password_must_be_able_to_let_others_in(desk
         ({"name": "alice"}, "There is a user 'alice' already"),
         ({"name": "new", "password": "short"}, "A password must have 8 to 256 characters"),
         ({"name": "new", "role": "king"}, "Role: it must be one of"),
-        ({"name": "new", "account": "12"}, "Account: twelve digits"),
+        ({"name": "new", "account": "12"}, "Account: enter the twelve digits"),
     ],
 )
 async def test_a_wrong_value_is_told(root: Desk, fields: dict[str, str], told: str) -> None:

@@ -147,7 +147,7 @@ class TestDeadServers:
                 with pytest.raises(CacheUnavailable):
                     await cache.state(SHARD)
 
-            with pytest.raises(CacheUnavailable, match="is not called while"):
+            with pytest.raises(CacheUnavailable, match="so calls to it are paused"):
                 await cache.state(SHARD)
 
             own.start()

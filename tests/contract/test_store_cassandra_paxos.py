@@ -93,7 +93,7 @@ class TestAcceptedAndNotCommitted(OnCassandra):
         with no_commits(store):
             with pytest.raises(OutcomeUnknown):
                 await store.save(purged(queue))
-            with pytest.raises(StoreUnavailable, match="not decided yet"):
+            with pytest.raises(StoreUnavailable, match="not known yet whether an earlier"):
                 await store.find(queue.key)
 
         assert await store.find(queue.key) == purged(queue)

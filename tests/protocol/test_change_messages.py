@@ -76,7 +76,7 @@ async def test_messages_that_can_be_sent_anew_no_more_half_way_are_told_with_tho
     world.bench.store.fail("append", ServiceUnavailable("Full. Send again."), after=2)
     late = await ids(world, State.DELAYED.value)
 
-    with pytest.raises(OutcomeUnknown, match="Of 3 messages, 2 had been changed before this: Full"):
+    with pytest.raises(OutcomeUnknown, match="Of 3 messages, 2 had been changed before this error: Full"):
         await by_id.change(world.bench.engine, world.standard, late, by_id.Change.HASTEN, "me")
 
     assert await ids(world, State.DELAYED.value) == late[2:]

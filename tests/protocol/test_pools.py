@@ -296,7 +296,7 @@ async def test_wrong_attribute_fails_only_its_entry_and_means_nothing_elsewhere(
         ("SetTenant", {"Tenant": "a/b"}, "before the first /"),
         ("SetTenant", {"Tenant": "a", "Weight": 0}, "between 1 and 100"),
         ("ListZones", {"Prefix": "a\0"}, "ASCII"),
-        ("ListTenants", {"NextToken": "x"}, "not a token"),
+        ("ListTenants", {"NextToken": "x"}, "Must be the NextToken of an earlier response"),
         ("ListTenants", {"QueueUrl": "orders"}, "not a pool"),
         ("PurgeZone", {}, "either Zone or Tenant"),
         ("ChangeLeases", {"Entries": []}, "1 to 100"),

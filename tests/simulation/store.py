@@ -175,7 +175,7 @@ class SimulatedStore:
         leaving = [move for move in moves if move.old_address in there]
         if leaving:
             await self.append(target, [move.message for move in leaving])
-        with after_a_write("Only a part was done."):
+        with after_a_write("The first step of this write was done, but the rest was not confirmed."):
             arrived = await self.read(target, [move.message.address for move in moves])
             check_target(await self.find(target.key), target)
             if leaving:

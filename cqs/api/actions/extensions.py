@@ -190,7 +190,9 @@ def parse_token(token: str | None, is_by_zone: bool = False) -> int | None:
         return None
     address = (int(token, 16) if _CURSOR.fullmatch(token) else None) if is_by_zone else ids.parse(token)
     if address is None:
-        raise InvalidParameterValue.of(token[:100], "NextToken", "It is not a token of this service.")
+        raise InvalidParameterValue.of(
+            token[:100], "NextToken", "Must be the NextToken of an earlier response, unchanged."
+        )
     return address
 
 

@@ -178,7 +178,9 @@ def _parse_page(request: shapes.ListTenantsRequest) -> tuple[str | None, int]:
         raise InvalidParameterValue.of(limit, "MaxResults", f"Must be between 1 and {zones.PAGE_MAX}, if provided.")
     token = request.next_token
     if token and not (token.startswith(_TOKEN_PREFIX) and token.isascii() and token.isprintable()):
-        raise InvalidParameterValue.of(token[:100], "NextToken", "It is not a token of this service.")
+        raise InvalidParameterValue.of(
+            token[:100], "NextToken", "Must be the NextToken of an earlier response, unchanged."
+        )
     return token.removeprefix(_TOKEN_PREFIX) if token else None, limit
 
 

@@ -103,7 +103,7 @@ class Acceptor:
     def _on_connected(self, task: asyncio.Task[object]) -> None:
         self._pending.discard(task)
         if not task.cancelled() and task.exception() is not None:
-            _log.warning("a connection could not be taken: %s", task.exception())
+            _log.warning("a connection was accepted but could not be set up: %s", task.exception())
 
     def _pause(self, seconds: float) -> None:
         self._loop.remove_reader(self._listening)

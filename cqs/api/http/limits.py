@@ -93,7 +93,10 @@ def _find_header_violation(head: dict[bytes, bytes], is_http_11: bool, limits: H
         return BadRequest("The header field host is missing.")
     coding = head.get(b"transfer-encoding")
     if coding is not None and (not is_http_11 or coding.strip().lower() != b"chunked" or b"content-length" in head):
-        return BadRequest("The length of the body is not clear.")
+        return BadRequest(
+            "The length of the body is not clear. Send either Content-Length or, with HTTP/1.1, "
+            "Transfer-Encoding: chunked."
+        )
     if _ENCODED.search(head.get(b"content-encoding", b"")):
         return UnsupportedContentEncoding()
     length = head.get(b"content-length")

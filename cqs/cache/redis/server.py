@@ -136,7 +136,9 @@ class RedisServer:
         if self.required and self._is_elsewhere:
             raise CacheUnavailable(f"Redis {self.address}: {_ELSEWHERE}")
         if not gate.may_call(_now_ms()):
-            raise CacheUnavailable(f"Redis {self.address} is not called while its breaker is open: {self.link.reason}")
+            raise CacheUnavailable(
+                f"Redis {self.address} failed a moment ago, so calls to it are paused: {self.link.reason}"
+            )
         try:
             reply = await self.link.run(script, keys, arguments)
         except Refused:

@@ -71,7 +71,7 @@ class Relay:
 
     def install(self, app: App) -> None:
         if self._app not in (None, app):
-            raise ValueError("this outbox belongs to another App")
+            raise ValueError("this outbox belongs to another App; give each App an outbox of its own")
         self._app = app
         app.add_service(self)
 

@@ -76,5 +76,5 @@ class Sender:
             while self._relay.send_due():
                 time.sleep(GATHER_S)
         except Exception:
-            _log.warning("jobs stay in the outbox for now", exc_info=True)
+            _log.warning("jobs could not be sent; they stay in the outbox and are sent later", exc_info=True)
             time.sleep(WAITS_S[-1])

@@ -94,7 +94,10 @@ async def _publish_in_order(
         try:
             published = await _fan_out(engine, compiled, notifications, matches, claims, origin)
             if fresh:
-                with after_a_write("Delivered, but the deduplication id could not be recorded."):
+                with after_a_write(
+                    "The message was delivered, but the deduplication id could not be recorded. Publishing "
+                    "it again may cause a duplicate."
+                ):
                     await store.confirm(window, fresh)
         except BaseException:
             with suppress(CqsError):  # The claims are then in doubt, and the repeat decides about them.

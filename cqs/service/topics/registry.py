@@ -127,7 +127,7 @@ class TopicRegistry:
                     if new is not None:
                         self._cached[key] = CompiledTopic(new)
                     return new
-        raise StoreUnavailable(f"Topic {key.name} is changed through too many nodes at once.")
+        raise StoreUnavailable(f"Topic {key.name} is being changed through too many nodes at once. Try again.")
 
     async def _load(self, key: TopicName) -> CompiledTopic | None:
         cached = self._cached.get(key)

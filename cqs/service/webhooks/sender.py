@@ -249,7 +249,10 @@ class Sender:
         if not may_call(self._outlet.mode, topic, subscription):
             return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
         if self._engine.clock.now_ms() - message.sent_ms > AGE_DAYS_MAX * 86_400_000:
-            return _Failure(f"Its turn did not come within {AGE_DAYS_MAX} days.", may_pass=False)
+            return _Failure(
+                f"The message waited for more than {AGE_DAYS_MAX} days without being delivered to the receiver.",
+                may_pass=False,
+            )
         url, headers = urls.split_login(subscription)
         is_confirmation = heading.form is Form.CONFIRMATION
         headers |= {

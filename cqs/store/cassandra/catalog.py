@@ -63,7 +63,10 @@ class Catalog:
             except CqsError:
                 await self._session.decide(writes, is_here=True)
         except CqsError as error:
-            raise StoreUnavailable(f"An earlier change of {key.name} is not decided yet. {error}") from error
+            raise StoreUnavailable(
+                f"It is not known yet whether an earlier change of {key.name} took effect. Try again. The "
+                f"cause: {error}"
+            ) from error
         if self._in_doubt.get(key) is doubtful:
             del self._in_doubt[key]
 
@@ -113,7 +116,7 @@ class Catalog:
             if is_dropped:
                 await self._note_dropped(queue, now_ms)
                 return known
-        raise StoreUnavailable(f"Queue {queue.name} changes too often to be deleted.")
+        raise StoreUnavailable(f"Queue {queue.name} was not deleted, because others kept changing it. Try again.")
 
     async def _note_dropped(self, queue: Queue, now_ms: int) -> None:
         """Never raises: the queue is gone, and whoever deleted it must be told so; at worst its name can be reused too

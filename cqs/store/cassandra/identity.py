@@ -51,7 +51,7 @@ class CassandraIdentities:
                     users=tuple(self._users.all(_named(users))),
                     keys=tuple(self._keys.all(_named(keys))),
                 )
-        raise StoreUnavailable("Accounts change too fast to be read.")
+        raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
 
     async def _read_all(self, kind: str) -> list[Row]:
         """Name, owner and definition of each."""
@@ -129,7 +129,9 @@ class CassandraIdentities:
         except StoreUnavailable:
             if doubt is None:
                 raise
-        raise doubt or StoreUnavailable("Accounts change too fast. Nothing was changed.")
+        raise doubt or StoreUnavailable(
+            "Others kept changing users or access keys at the same time. Nothing was changed. Try again."
+        )
 
 
 def _named(rows: Iterable[Row]) -> list[Row]:

@@ -73,7 +73,10 @@ class RangeRead:
                 continue
             self._advance(rows, limit, before_at)
             return rows
-        raise TooMuchToRead(f"Row {self._key} holds too many tombstones to be read.")
+        raise TooMuchToRead(
+            f"Cassandra can't read the row {self._key}, which holds too many tombstones (markers of deleted "
+            "data). Check that its compactions keep up (nodetool compactionstats)."
+        )
 
     def _advance(self, rows: list[Row], limit: int, before_at: int) -> None:
         if len(rows) == limit:

@@ -37,7 +37,7 @@ from cqs.store.group_commit import CLOSED
 from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted, check_target
 from cqs.topic import Topic, TopicName
 
-_IN_PART = "Only a part was done."
+_IN_PART = "The first step of this write was done, but the rest was not confirmed."
 
 
 class CassandraStore:
@@ -133,7 +133,9 @@ class CassandraStore:
         self._check_open()
         async with self._confirming(addresses) as confirmed_s:
             if not confirmed_s:  # Without a TTL they would stay for ever.
-                raise StoreUnavailable("The deduplication window ended before its claims were confirmed.")
+                raise StoreUnavailable(
+                    "The call took so long that the deduplication window ended before its ids were recorded."
+                )
             await self.messages.confirm(queue.storage_id, addresses, confirmed_s)
 
     @asynccontextmanager

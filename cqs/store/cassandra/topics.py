@@ -62,7 +62,7 @@ class Topics:
             topic = topic_rows.decode(await self._read_rows(key))
             if topic is None or topic.version == await self.read_version(key):
                 return topic
-        raise StoreUnavailable(f"Topic {key.name} changes too fast to be read.")
+        raise StoreUnavailable(f"Topic {key.name} could not be read, because others kept changing it. Try again.")
 
     async def read_version(self, key: TopicName) -> int:
         await self._prepare()

@@ -177,7 +177,7 @@ async def together(writes: Iterable[Coroutine[object, object, None]]) -> None:
         if not isinstance(error, StoreUnavailable):
             raise error
     if len(errors) < len(results):
-        raise OutcomeUnknown(f"Only a part was written. {errors[0]}") from errors[0]
+        raise OutcomeUnknown(f"Only some of the writes of this call reached Cassandra. {errors[0]}") from errors[0]
     raise errors[0]
 
 

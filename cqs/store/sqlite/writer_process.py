@@ -110,7 +110,7 @@ class WriterProcess:
                 pass_fds=(self._lock,),
             )
         except OSError as error:
-            raise StoreUnavailable(f"The store's writer can't be started: {error.strerror}.") from error
+            raise StoreUnavailable(f"The process that writes to SQLite can't be started: {error.strerror}.") from error
         return self._child
 
     def _replied(self, frame: bytes) -> None:
@@ -130,10 +130,15 @@ class WriterProcess:
         self._child = None
         _log.error("store_writer_died", exit_code=code, reason=str(self._trouble or ""))
         if self._opening is not None:
-            self._opening.set_exception(self._trouble or StoreUnavailable(f"The store's writer ended ({code})."))
+            self._opening.set_exception(
+                self._trouble or StoreUnavailable(f"The process that writes to SQLite ended with exit code {code}.")
+            )
         elif self._given is not None:
             count, done = self._take_given()
-            unknown = OutcomeUnknown(f"The store's writer ended ({code}); whether it wrote is not known.")
+            unknown = OutcomeUnknown(
+                f"The process that writes to SQLite ended with exit code {code}; whether the write took "
+                "effect is not known."
+            )
             self.failing = str(self._trouble or unknown)
             done([self._trouble or unknown] * count)
 

@@ -35,7 +35,7 @@ async def test_a_writer_that_hangs_in_a_commit_does_not_keep_the_store_from_clos
 
     await store.close()
 
-    with pytest.raises(OutcomeUnknown, match="writer ended"):
+    with pytest.raises(OutcomeUnknown, match="writes to SQLite ended"):
         await sending
     assert not is_alive(hanging)
 

@@ -52,7 +52,7 @@ async def test_what_a_killed_writer_had_is_unknown_and_the_next_commit_has_anoth
     await asyncio.sleep(0)
 
     os.kill(killed, signal.SIGKILL)
-    with pytest.raises(OutcomeUnknown, match="writer ended"):
+    with pytest.raises(OutcomeUnknown, match="writes to SQLite ended"):
         await sending
     await store.append(queue, [third])
 

@@ -160,7 +160,7 @@ async def test_key_sealed_with_an_unknown_master_key_is_no_wrong_signature() -> 
     await stranger.credentials.refresh()
 
     assert find_undecryptable(await store.identities(), Cipher([bytes(32)])) == ["AKIABOB"]
-    with pytest.raises(ServiceUnavailable, match="can't be checked by this server"):
+    with pytest.raises(ServiceUnavailable, match="can't decrypt the secret of this access key"):
         stranger.credentials.find("AKIABOB")
 
 

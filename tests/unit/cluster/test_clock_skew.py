@@ -106,4 +106,6 @@ async def test_a_node_names_the_one_whose_clock_differs(off_ms: int, words: str)
 
     told = [one.text for one in find_clock_skew(here)]
 
-    assert told == ([f"The clock of node there is {words} this one's."] if words else [])
+    assert told == (
+        [f"The clock of node there is {words} this one's. Synchronize the clocks (chrony or ntpd)."] if words else []
+    )

@@ -205,7 +205,7 @@ async def test_servers_are_added_and_removed_under_a_queue(town):
         (add_server, "nothing", "nothing can't be used: can't be reached"),
         (add_server, "far", "far is not reached by every node: not by c"),
         (remove_server, "nothing", "nothing is not listed. These are: x, y"),
-        (remove_server, "x", "x is the last server that is in and that every node reaches"),
+        (remove_server, "x", "x is the last server in use that every node reaches"),
     ],
 )
 async def test_a_refused_change_changes_nothing(town, change, address, reason):
@@ -271,7 +271,7 @@ async def test_the_last_server_stays(town):
     cluster = town.nodes["a"].engine.cluster
     await remove_server(cluster, "x")
 
-    with pytest.raises(InvalidParameterValue, match="y is the last server that is in"):
+    with pytest.raises(InvalidParameterValue, match="y is the last server in use"):
         await remove_server(cluster, "y")
 
 

@@ -73,7 +73,7 @@ def test_a_data_centre_whose_nodes_are_silent_is_still_one() -> None:
     ("nodes", "unread", "words"),
     [
         (silent(2), UNREAD, "start the nodes that do not answer"),
-        (NODES, UNREAD, "check whether enough nodes are up for its copies"),
+        (NODES, UNREAD, "check that most of the nodes that hold the keyspace are up"),
         (NODES, "User eve has no SELECT permission on <table cqs.meta>", "GRANT"),
     ],
 )

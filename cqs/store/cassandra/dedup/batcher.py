@@ -131,7 +131,10 @@ class _Round:
                     call.is_in_doubt |= id(call) in plan.answers
                 unknown += not isinstance(error.__cause__, GivenUp)
                 if unknown == UNKNOWN_MAX:
-                    raise StoreUnavailable(f"No sequence number could be allocated. {error}") from error
+                    raise StoreUnavailable(
+                        "The message was not stored, because Cassandra did not confirm its sequence number. "
+                        f"Send it again. The cause: {error}"
+                    ) from error
                 await self._look(plan)
                 continue
             if is_applied:
@@ -140,7 +143,9 @@ class _Round:
                 return
             refused += 1
             if now_s() - began_s >= ROUND_S_MAX:
-                raise StoreUnavailable("Too many nodes send to this FIFO queue at once; nothing was written.")
+                raise StoreUnavailable(
+                    "Too many nodes send to this FIFO queue at once; nothing was written. Send the message again."
+                )
             self._last[self._queue.shard_uid] = rows.last_sequence(found, self._last.get(self._queue.shard_uid))
             if not found:
                 self._last[self._queue.shard_uid] = None

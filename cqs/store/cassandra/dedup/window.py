@@ -144,7 +144,7 @@ class Claims:
             if pending is None:
                 continue
             if self._clock.now_ms() - pending.claimed_ms > APPEND_MS_MAX:
-                raise StoreUnavailable("The message waited too long to be stored. Nothing was written.")
+                raise StoreUnavailable("The message waited too long to be stored. Nothing was written. Send it again.")
             pending.is_doubtful = False
             pending.append_ended.clear()
             self._appending.add(address)
@@ -158,7 +158,10 @@ class Claims:
         if self._clock.now_ms() - oldest_ms > PENDING_MS - SKEW_MS_MAX:
             certain = await self._takeovers.certain(held[0].queue, [pending.address for pending in held])
             if len(certain) < len(held) or any(map(self._is_over, held)):
-                raise OutcomeUnknown("The message took so long to be stored that its claim may have been taken over.")
+                raise OutcomeUnknown(
+                    "Storing the message took so long that another send with the same deduplication id may "
+                    "have replaced it. Send it again with the same id."
+                )
         for pending in held:
             self._forget(pending)
 
@@ -203,7 +206,8 @@ class Claims:
         ruling = await self._takeovers.rule(pending.queue, pending.address, pending.address)
         if ruling is Ruling.UNDECIDED:
             raise StoreUnavailable(
-                "An earlier send with this deduplication id is not decided yet. Nothing was written."
+                "It is not known yet whether an earlier send with this deduplication id was stored. Nothing "
+                "was written. Send the message again."
             )
         if ruling is Ruling.FENCED:
             await self._give_up(pending)

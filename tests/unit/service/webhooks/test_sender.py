@@ -103,7 +103,11 @@ async def test_a_copy_is_set_aside_before_it_expires(bench):
         await until(lambda: bench.listener.posts)
 
     ((copy, reason),) = (await recover(bench, topic, webhook).peek(None, 10)).copies
-    assert (calls, copy.body, reason) == ([], "tea", "Its turn did not come within 13 days.")
+    assert (calls, copy.body, reason) == (
+        [],
+        "tea",
+        "The message waited for more than 13 days without being delivered to the receiver.",
+    )
 
 
 async def test_signed_mode_calls_no_webhook_of_another_account(bench):
