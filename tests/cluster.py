@@ -26,6 +26,7 @@ from cqs.queue import Queue
 from cqs.sharding.server_list import build_configured
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
+from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
 from cqs.testing.listener import RecordingListener
 from tests.cache_servers import MemoryConnector
@@ -105,7 +106,6 @@ class Town:
             remote_datacenters=[one for one in DATACENTERS if datacenter and one != datacenter],
             is_cache_shared=is_cache_shared,
             router=router,
-            deep_scan=self.store.scan,
         )
         link = self.links[name] = CacheLink(self.cache_of(datacenter))
         bench = await make_bench(
@@ -116,6 +116,7 @@ class Town:
             cache=self.cache_of(datacenter),
             link=RoutedCache(router) if self.servers else link,
             cluster=cluster,
+            scans=StoreScans(deep_scan=self.store.scan),
         )
         self.nodes[name] = bench
         return bench

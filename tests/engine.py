@@ -33,6 +33,7 @@ from cqs.service.engine import Engine, Tuning
 from cqs.service.receive import Delivery, ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.store.memory import MemoryStore
+from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
 from cqs.testing.listener import RecordingListener
 
@@ -202,6 +203,7 @@ async def make_bench(
     cache: FailingCache | None = None,
     link: object = None,
     cluster: Cluster | None = None,
+    scans: StoreScans | None = None,
 ) -> Bench:
     """Builds an engine and fills its cache from the store. `cluster`: makes it one of several nodes that share a store
     and a cache. `link`: what the engine calls in place of `cache`."""
@@ -224,6 +226,7 @@ async def make_bench(
         listener=listener,
         tuning=tuning or Tuning(),
         cluster=cluster or build_standalone(clock),
+        scans=scans or StoreScans(),
     )
     await bootstrap.start(engine)
     return Bench(engine, clock, cache, store, listener, seed)

@@ -6,13 +6,11 @@ between nodes is done.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 import msgspec
 
-from cqs import ids
 from cqs.cache.router import Router
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.announcements import Announcements
@@ -21,36 +19,12 @@ from cqs.cluster.homes import Homes
 from cqs.cluster.leadership import Leadership
 from cqs.cluster.membership import Membership
 from cqs.errors import UnsupportedOperation
-from cqs.message import Message
-from cqs.queue import Queue
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import FEATURES, Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
 from cqs.store.global_store import GlobalStore
-from cqs.store.interface import Stored
 
 _LEADER, _BOOTSTRAP, _MAINTENANCE = "cluster", "opening", "caches"
 """Names of leases in the store; nodes of other versions use them."""
-
-FilterConfirmed = Callable[[Queue, Sequence[int]], Awaitable[set[int]]]
-ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
-
-
-class DeepScan(Protocol):
-    def __call__(self, queue: Queue, /, *, end: int = ids.END) -> AsyncIterator[list[Stored]]: ...
-
-
-async def _scan_nothing(_: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
-    pages: list[list[Stored]] = []
-    for page in pages:
-        yield page
-
-
-async def _confirm_all(_: Queue, addresses: Sequence[int]) -> set[int]:
-    return set(addresses)
-
-
-async def _read_nothing(_: Queue, __: Sequence[int]) -> list[Message]:
-    return []
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +50,6 @@ class Cluster:
     router: Router | None = None
     """None = the cache is in this process."""
     failover: Failover | None = None
-    deep_scan: DeepScan = _scan_nothing
-    """All messages of a queue in the store; when repeated, also those that came in below its low-water marks."""
-    filter_confirmed: FilterConfirmed = _confirm_all
-    """Which of a FIFO queue's messages found in the store may be delivered. One in doubt may not, until it is decided
-    that it counts as sent. Raises StoreUnavailable, OutcomeUnknown."""
-    read_underreplicated: ReadUnderreplicated = _read_nothing
-    """Messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
 
     @property
     def name(self) -> str:
@@ -161,9 +128,6 @@ def build_clustered(
     global_store: GlobalStore | None = None,
     is_cache_shared: bool = True,
     router: Router | None = None,
-    deep_scan: DeepScan = _scan_nothing,
-    filter_confirmed: FilterConfirmed = _confirm_all,
-    read_underreplicated: ReadUnderreplicated = _read_nothing,
 ) -> Cluster:
     """The cluster of a node with peers. `nonce` distinguishes it from its earlier incarnations. `datacenter` is this
     node's; "" = there is only one."""
@@ -184,7 +148,4 @@ def build_clustered(
         is_cache_shared=is_cache_shared,
         router=router,
         failover=Failover(coordination, clock, router) if router else None,
-        deep_scan=deep_scan,
-        filter_confirmed=filter_confirmed,
-        read_underreplicated=read_underreplicated,
     )

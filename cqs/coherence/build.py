@@ -43,6 +43,7 @@ from cqs.ids import Addresses
 from cqs.message import Attribute
 from cqs.metrics.node import NodeMetrics
 from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
 from cqs.util.tasks import Background
 
 
@@ -58,6 +59,7 @@ class Coherence:
         store: Store,
         cache: QueueCache,
         cluster: Cluster,
+        scans: StoreScans,
         registry: Registry,
         waiters: Waiters,
         wakeups: Wakeups,
@@ -100,6 +102,7 @@ class Coherence:
             clock=clock,
             store=store,
             cluster=cluster,
+            scans=scans,
             registry=registry,
             listener=listener,
             background=background,
@@ -113,7 +116,7 @@ class Coherence:
         loader = Loader(
             store=store,
             cache=cache,
-            cluster=cluster,
+            scans=scans,
             registry=registry,
             waiters=waiters,
             activity=self.activity,
@@ -163,6 +166,7 @@ class Coherence:
             clock=clock,
             cache=cache,
             cluster=cluster,
+            scans=scans,
             registry=registry,
             waiters=waiters,
             entries=self.entries,
@@ -186,6 +190,7 @@ class Coherence:
             store=store,
             cache=cache,
             cluster=cluster,
+            scans=scans,
             registry=registry,
             metrics=metrics,
             activity=self.activity,
@@ -220,6 +225,7 @@ class Coherence:
             store=store,
             cache=cache,
             cluster=cluster,
+            scans=scans,
             waiters=waiters,
             listener=listener,
             addresses=addresses,

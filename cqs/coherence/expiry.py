@@ -40,6 +40,7 @@ from cqs.failure import Failure
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
 from cqs.util.tasks import Background
 
 DELETED_AT_ONCE = 500
@@ -68,6 +69,7 @@ class Expiry:
     clock: Clock
     store: Store
     cluster: Cluster
+    scans: StoreScans
     registry: Registry
     listener: EventListener
     background: Background
@@ -240,7 +242,7 @@ class Expiry:
             return False
         try:
             if queue.settings.is_fifo:
-                addresses = sorted(await self.cluster.filter_confirmed(queue, addresses))
+                addresses = sorted(await self.scans.filter_confirmed(queue, addresses))
             await self.move(queue, target, dict.fromkeys(addresses, Failure(REASON)))
             left = await self.store.filter_stored(queue, addresses)
             if damaged := left.difference(await self.entries.filter_intact(queue, sorted(left))):

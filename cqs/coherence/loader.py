@@ -17,7 +17,6 @@ from cqs import ids
 from cqs.cache.interface import Entry, QueueCache, State, Window
 from cqs.cache.long_poll import Waiters
 from cqs.cache.overflow import TOP_UP_LEASE_MS, Deferred, Notes, Overflow
-from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
 from cqs.coherence.expiry import Expiry
@@ -28,6 +27,7 @@ from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
 
 RENEW_S = TOP_UP_LEASE_MS / 3_000
 """A load renews its hold on the shard at least this often."""
@@ -91,7 +91,7 @@ class Loader:
 
     store: Store
     cache: QueueCache
-    cluster: Cluster
+    scans: StoreScans
     registry: Registry
     waiters: Waiters
     activity: Activity
@@ -171,7 +171,7 @@ class Loader:
                 cached = await self.cache.lookup(shard_of(queue), [one.address for one in page])
                 found = [one for one, entry in zip(page, cached, strict=True) if entry is None]
             if queue.settings.is_fifo:
-                confirmed = await self.cluster.filter_confirmed(queue, [one.address for one in found])
+                confirmed = await self.scans.filter_confirmed(queue, [one.address for one in found])
                 found = [one for one in found if one.address in confirmed]
             self.expiry.schedule(queue, expired := [one.address for one in found if one.sent_ms <= oldest_ms])
             load.expired += len(expired)

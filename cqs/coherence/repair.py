@@ -36,6 +36,7 @@ from cqs.coherence.windows import Windows
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
+from cqs.store.scans import StoreScans
 from cqs.util.tasks import report_failure
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
@@ -51,6 +52,7 @@ class Repair:
     clock: Clock
     cache: QueueCache
     cluster: Cluster
+    scans: StoreScans
     registry: Registry
     waiters: Waiters
     entries: Entries
@@ -132,7 +134,7 @@ class Repair:
         wanted = addresses
         if queue.settings.is_fifo:
             intact = await self.entries.filter_intact(queue, addresses)
-            wanted = sorted(await self.cluster.filter_confirmed(queue, intact))
+            wanted = sorted(await self.scans.filter_confirmed(queue, intact))
         stored = {entry.address: entry for entry in await self.entries.load(queue, wanted)}
         gone = [address for address in addresses if address not in stored]
         if stored and not await self._put(queue, shard, list(stored.values()), observed):

@@ -53,6 +53,7 @@ from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
 from cqs.util.tasks import report_failure
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
@@ -76,6 +77,7 @@ class Sweep:
     store: Store
     cache: QueueCache
     cluster: Cluster
+    scans: StoreScans
     registry: Registry
     metrics: NodeMetrics
     activity: Activity
@@ -193,7 +195,7 @@ class Sweep:
     async def _check_absent(self, queue: Queue) -> None:
         """Has the shard filled if the store has messages for it, or else deletes those past their retention. The
         mark has the next passes find what a fill misses, before Redis forgets the shard again."""
-        async for page in self.cluster.deep_scan(queue):
+        async for page in self.scans.deep_scan(queue):
             oldest_ms = await self.expiry.read_earlier_clock_ms() - queue.settings.retention_ms
             if any(stored.sent_ms > oldest_ms for stored in page):
                 await self.activity.mark(queue)
@@ -207,7 +209,7 @@ class Sweep:
     async def _find_missing(self, queue: Queue, end: int) -> list[int]:
         missing: list[int] = []
         count = 0
-        async for page in self.cluster.deep_scan(queue, end=end):
+        async for page in self.scans.deep_scan(queue, end=end):
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             missing += await self._filter_uncached(queue, [one.address for one in page if one.sent_ms > oldest_ms])
             expired = [one.address for one in page if one.sent_ms <= oldest_ms]

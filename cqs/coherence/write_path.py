@@ -47,6 +47,7 @@ from cqs.receipt import Receipt
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.store.interface import Claim, LocalStore, Store, Wanted
+from cqs.store.scans import StoreScans
 
 _STORED = (
     "The message was stored, but it is not certain that it can be received. Sending it again may cause a duplicate."
@@ -70,6 +71,7 @@ class WritePath:
     store: Store
     cache: QueueCache
     cluster: Cluster
+    scans: StoreScans
     waiters: Waiters
     listener: EventListener
     addresses: Addresses
@@ -213,7 +215,7 @@ class WritePath:
         except OutcomeUnknown:
             self._record_in_doubt(queue, addresses)
             stored = await self.entries.filter_intact(queue, addresses)
-            if len(await self.cluster.filter_confirmed(queue, stored)) < len(addresses):
+            if len(await self.scans.filter_confirmed(queue, stored)) < len(addresses):
                 await self.store.release(queue, addresses)
                 raise
             if not self.store.reads_confirm:
@@ -230,7 +232,7 @@ class WritePath:
         epoch = self.epochs.observe(shard_of(queue))
         messages = await self.store.read(queue, addresses)
         if missing := sorted(set(addresses) - {message.address for message in messages}):
-            messages += await self.cluster.read_underreplicated(queue, missing)
+            messages += await self.scans.read_underreplicated(queue, missing)
         if messages and not self.store.reads_confirm:
             await self.activity.mark(queue)
             await self.store.append(queue, messages)

@@ -38,6 +38,7 @@ from cqs.sharding.server_list import build_configured
 from cqs.store.coordination import Node
 from cqs.store.interface import Store, StoreReport
 from cqs.store.memory import MemoryStore
+from cqs.store.scans import StoreScans
 from cqs.store.sqlite.data_dir import list_files
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
@@ -149,9 +150,18 @@ def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, 
         global_store=CassandraGlobalStore(store, clock) if home else None,
         is_cache_shared=cache.is_redis and cache.spawned is None,
         router=cache.router,
-        deep_scan=store.deep_scan,
-        filter_confirmed=store.takeovers.certain,
-        read_underreplicated=store.takeovers.seek,
+    )
+
+
+def build_scans(config: Config, store: Store) -> StoreScans:
+    """The additional scans that the store needs; only Cassandra has any."""
+    if not config.backends.cassandra:
+        return StoreScans()
+    from cqs.store.cassandra import CassandraStore
+
+    assert isinstance(store, CassandraStore)
+    return StoreScans(
+        deep_scan=store.deep_scan, filter_confirmed=store.takeovers.certain, read_underreplicated=store.takeovers.seek
     )
 
 

@@ -169,6 +169,7 @@ async def engine_of(
     registry, waiters = Registry(), Waiters(config.bounds.polls_max)
     servers.wakeups.attach(LocalWaiters(registry, waiters))
     cluster = backends.cluster_of(config, store, servers, clock, rng)
+    scans = backends.build_scans(config, store)
     metrics = _build_node_metrics(config, clock, store, journal, cluster)
     cache = servers.cache
     if tracing is not None:
@@ -188,6 +189,7 @@ async def engine_of(
         listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners]),
         metrics=metrics,
         cluster=cluster,
+        scans=scans,
         workers=fellows or SingleWorker(),
         tuning=tuning,
     )

@@ -25,6 +25,7 @@ from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter
 from cqs.sharding.policy import Periods
 from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
 from cqs.util.allowed_hosts import AllowedHosts
 from cqs.util.coalescer import ITEMS_MAX, Coalescer
 from cqs.util.tasks import Background
@@ -77,6 +78,7 @@ class Engine:
     tuning: Tuning = Tuning()
     wakeups: Wakeups = field(default_factory=LocalWakeups)
     cluster: Cluster = field(default_factory=build_standalone)
+    scans: StoreScans = field(default_factory=StoreScans)
     workers: WorkerRpc = field(default_factory=SingleWorker)
     """The other worker processes of this server."""
     background: Background = field(default_factory=Background)
@@ -98,6 +100,7 @@ class Engine:
             store=self.store,
             cache=self.cache,
             cluster=self.cluster,
+            scans=self.scans,
             registry=self.registry,
             waiters=self.waiters,
             wakeups=self.wakeups,

@@ -155,7 +155,7 @@ def build_write_path(store: CassandraStore) -> SimpleNamespace:
         store=store,
         cross_dc=SimpleNamespace(check_fifo_sender=AsyncMock()),
         entries=SimpleNamespace(filter_intact=store.filter_stored),
-        cluster=SimpleNamespace(filter_confirmed=store.takeovers.certain),
+        scans=SimpleNamespace(filter_confirmed=store.takeovers.certain),
         _record_in_doubt=Mock(),
     )
 

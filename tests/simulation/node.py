@@ -23,6 +23,7 @@ from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
 from cqs.sharding.server_list import build_configured
 from cqs.store.coordination import Node
+from cqs.store.scans import StoreScans
 from tests.simulation.cache import LinkConnector
 from tests.simulation.history import PopListener
 from tests.simulation.loop import Process
@@ -163,8 +164,6 @@ class SimulatedNode:
             remote_datacenters=others,
             global_store=SimulatedGlobalStore(link) if others else None,
             router=router,
-            deep_scan=store.scan,
-            filter_confirmed=store.filter_confirmed,
         )
         return Engine(
             clock=clock,
@@ -178,5 +177,6 @@ class SimulatedNode:
             receipts=Receipts(await store.secret()),
             listener=PopListener(world.history),
             cluster=cluster,
+            scans=StoreScans(deep_scan=store.scan, filter_confirmed=store.filter_confirmed),
             tuning=Tuning(is_purge_wait_on=False, scaling=SCALING, window_size=world.plan.window),
         )

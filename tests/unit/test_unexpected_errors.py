@@ -79,7 +79,7 @@ async def test_other_queues_are_swept(broken):
     await town.beat()
     bad, good = await create_both(bench, broken)
     await bench.cache.drop(shard_of(good))
-    break_call(bench.engine.cluster, "deep_scan", bad)
+    break_call(bench.engine.scans, "deep_scan", bad)
 
     await sleeping(bench.engine, no_pause, bench.engine.coherence.sweep.run_pass())
     await bench.engine.background.drain()

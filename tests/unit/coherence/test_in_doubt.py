@@ -26,7 +26,7 @@ class Ruled:
     def __init__(self, bench: Bench) -> None:
         self.asked: list[int] = []
         self.out: set[int] = set()
-        object.__setattr__(bench.engine.cluster, "filter_confirmed", self.certain)
+        object.__setattr__(bench.engine.scans, "filter_confirmed", self.certain)
 
     async def certain(self, _: Queue, addresses: Sequence[int]) -> set[int]:
         self.asked += addresses
@@ -77,7 +77,7 @@ async def test_a_send_of_unknown_outcome_that_is_found_but_ruled_out_is_not_ackn
     bench.store.fail("append", OutcomeUnknown("cut off"), times=2, is_done=True)
 
     assert await say(bench, queue, "a") == text_of((await stored(bench, queue))[0])
-    object.__setattr__(bench.engine.cluster, "filter_confirmed", _none)
+    object.__setattr__(bench.engine.scans, "filter_confirmed", _none)
     with pytest.raises(OutcomeUnknown):
         await say(bench, queue, "b")
 
@@ -119,7 +119,7 @@ async def test_a_repeat_of_a_message_that_few_replicas_have_puts_it_where_it_is_
         asked.extend(addresses)
         return [message]
 
-    object.__setattr__(b.engine.cluster, "read_underreplicated", found)
+    object.__setattr__(b.engine.scans, "read_underreplicated", found)
     monkeypatch.setattr(b.engine.store, "read", not_found)
     repeat = await say(b, queue, "a")
 

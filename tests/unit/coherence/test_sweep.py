@@ -77,14 +77,14 @@ async def test_what_a_dead_leader_never_put_is_found_within_30_s_among_10_000_id
         await town.store.create(msgspec.structs.replace(queue, name=f"idle-{number}", uid=number + 1))
     b = await town.node("b")
     await town.beat()
-    scan, scanned = b.engine.cluster.deep_scan, []
+    scan, scanned = b.engine.scans.deep_scan, []
 
     def slow(one: Queue, **_) -> AsyncIterator[list[Stored]]:
         scanned.append(one.name)
         town.clock.advance_ms(50)
         return scan(one)
 
-    object.__setattr__(b.engine.cluster, "deep_scan", slow)
+    object.__setattr__(b.engine.scans, "deep_scan", slow)
     assert a.engine.cluster.maintenance.is_held
     del town.nodes["a"]
     await run_for(town, b, b.engine.coherence.sweep.run_passes(), 30_000)
@@ -102,7 +102,7 @@ async def test_a_pass_makes_way_when_a_node_is_gone() -> None:
     del town.nodes["b"]
     began_ms, sweep = town.clock.now_ms(), a.engine.coherence.sweep
     object.__setattr__(
-        a.engine.cluster, "deep_scan", lambda queue, **_: town.store.scan(msgspec.structs.replace(queue, uid=1))
+        a.engine.scans, "deep_scan", lambda queue, **_: town.store.scan(msgspec.structs.replace(queue, uid=1))
     )
 
     await run_for(town, a, sweep.run_pass(), PASS_MS)
@@ -206,7 +206,7 @@ async def test_passes_begin_once_a_minute_or_at_once_when_a_node_is_gone() -> No
     town, a, _ = await one_that_was_never_put()
     await town.node("b")
     await town.beat()
-    began_ms, scan, swept = town.clock.now_ms(), a.engine.cluster.deep_scan, []
+    began_ms, scan, swept = town.clock.now_ms(), a.engine.scans.deep_scan, []
 
     def noted(queue: Queue, **_) -> AsyncIterator[list[Stored]]:
         swept.append((town.clock.now_ms() - began_ms) // 1_000)
@@ -214,7 +214,7 @@ async def test_passes_begin_once_a_minute_or_at_once_when_a_node_is_gone() -> No
             del town.nodes["b"]
         return scan(queue)
 
-    object.__setattr__(a.engine.cluster, "deep_scan", noted)
+    object.__setattr__(a.engine.scans, "deep_scan", noted)
     await run_for(town, a, a.engine.coherence.sweep.run_passes(), 2 * PASS_MS)
 
     assert swept == [0, PASS_MS // 1_000, (PASS_MS + NODE_TTL_MS) // 1_000]
@@ -243,14 +243,14 @@ async def test_passes_that_fail_are_told_once_an_outage() -> None:
 async def test_what_is_deleted_while_its_page_is_looked_at_does_not_come_back() -> None:
     town, a, queue = await one_that_was_never_put()
     sweep = a.engine.coherence.sweep
-    scan = a.engine.cluster.deep_scan
+    scan = a.engine.scans.deep_scan
 
     async def scan_then_deleted(queue: Queue, **_) -> AsyncIterator[list[Stored]]:
         async for page in scan(queue):
             await town.store.delete(queue, [stored.address for stored in page])
             yield page
 
-    object.__setattr__(a.engine.cluster, "deep_scan", scan_then_deleted)
+    object.__setattr__(a.engine.scans, "deep_scan", scan_then_deleted)
     await sleeping(a.engine, no_pause, sweep.run_pass())
 
     assert "lost" not in await a.bodies(queue)

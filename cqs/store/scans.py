@@ -1,0 +1,50 @@
+"""The scans and reads that only a replicated store needs.
+
+In such a store a write can arrive late, or reach only some replicas. A store that one node owns has neither case, so
+the defaults find nothing more and confirm every message.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from cqs import ids
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.store.interface import Stored
+
+FilterConfirmed = Callable[[Queue, Sequence[int]], Awaitable[set[int]]]
+ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
+
+
+class DeepScan(Protocol):
+    def __call__(self, queue: Queue, /, *, end: int = ids.END) -> AsyncIterator[list[Stored]]: ...
+
+
+async def _scan_nothing(_: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
+    pages: list[list[Stored]] = []
+    for page in pages:
+        yield page
+
+
+async def _confirm_all(_: Queue, addresses: Sequence[int]) -> set[int]:
+    return set(addresses)
+
+
+async def _read_nothing(_: Queue, __: Sequence[int]) -> list[Message]:
+    return []
+
+
+@dataclass(frozen=True, slots=True)
+class StoreScans:
+    """How a node finds the messages that an ordinary read of its store misses, and rules out those in doubt."""
+
+    deep_scan: DeepScan = _scan_nothing
+    """All messages of a queue in the store; when repeated, also those that came in below its low-water marks."""
+    filter_confirmed: FilterConfirmed = _confirm_all
+    """Which of a FIFO queue's messages found in the store may be delivered. One in doubt may not, until it is decided
+    that it counts as sent. Raises StoreUnavailable, OutcomeUnknown."""
+    read_underreplicated: ReadUnderreplicated = _read_nothing
+    """Messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
