@@ -34,11 +34,11 @@ test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centr
 simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500; SIMULATE="--help")
 	@$(PY) -m tests.simulation $(or $(SEED),1-100) $(SIMULATE)
 
-docs: $(VENV)/.serve ## write the generated pages docs/configuration.md and docs/metrics.md
-	$(VENV)/bin/cqs config --format markdown > docs/configuration.md
-	$(VENV)/bin/cqs metrics --format markdown > docs/metrics.md
+docs: $(VENV)/.serve ## write the generated pages docs/reference/configuration.md and docs/reference/metrics.md
+	$(VENV)/bin/cqs config --format markdown > docs/reference/configuration.md
+	$(VENV)/bin/cqs metrics --format markdown > docs/reference/metrics.md
 
-drills: $(VENV)/.dev ## run the long fault-injection drills and write docs/drills.md (DRILLS="--help")
+drills: $(VENV)/.dev ## run the long fault-injection drills and write docs/design/drills.md (DRILLS="--help")
 	$(PY) -m tests.drills --long $(DRILLS)
 
 soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audited by Spark (needs java, mvn, redis-server; SOAK="--help")
@@ -47,7 +47,7 @@ soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audite
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
-bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy)
+bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy)
 	for name in pickup zones jobs transactions scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
 	for name in calls backlog overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan

@@ -1,4 +1,4 @@
-"""Writes docs/benchmarks.md: the medians of the raw results in benchmarks/results, and the method."""
+"""Writes docs/design/benchmarks.md: the medians of the raw results in benchmarks/results, and the method."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from benchmarks.figures import (
 from benchmarks.results import Run, Sample
 from benchmarks.scenarios import SCENARIOS
 
-PAGE = downloads.ROOT / "docs" / "benchmarks.md"
+PAGE = downloads.ROOT / "docs/design/benchmarks.md"
 _OURS = "cqs"
 _HINT_RECEIVERS = 16
 
@@ -43,7 +43,7 @@ as on the Xeon.
 
 `make bench` installs what the commands on this page need and measures the core scenarios; `make bench-page bench-spark`
 measures everything, in three hours. They need java, mvn, go, redis-server, postgresql and haproxy. In `.venv`,
-`python -m benchmarks.plan --only RUN` repeats one run. [benchmarks/results](../benchmarks/results) has the raw results,
+`python -m benchmarks.plan --only RUN` repeats one run. [benchmarks/results](../../benchmarks/results) has the raw results,
 with commands and commits. Some workloads come from [the papers](architecture.md#papers) that CQS builds on.
 
 ## One server
@@ -68,7 +68,7 @@ Resident memory with waiting messages (runs `memory`, `memory-million`; `-256m`:
 ### Overload
 
 Senders are scheduled to offer three times the embedded server's peak, in batches of ten, beside 128 consumers. Each row
-is one round, in messages. A sender has one call open at a time, and [waits](operations.md#overload) for its turn or its
+is one round, in messages. A sender has one call open at a time, and [waits](../guides/operations.md#overload) for its turn or its
 refusal, so fewer messages are answered than scheduled.
 
 {overload}
@@ -121,7 +121,7 @@ job. CQS, taskiq and Docket enqueue from 100 tasks; `cqs-serial`, Celery and Dra
 
 {jobs}
 
-[Transactional jobs](transactions.md) through Django, beside Procrastinate 3.10 on the same PostgreSQL 15, which syncs
+[Transactional jobs](../guides/transactions.md) through Django, beside Procrastinate 3.10 on the same PostgreSQL 15, which syncs
 to disk. One process commits a row and a job at a time, and one worker runs the empty jobs; in `cqs-complete` each also
 records its completion in a transaction.
 
@@ -141,14 +141,14 @@ SQLite, one hot queue with a shard for each Redis server, 96 clients, one messag
 The EQS paper's ramp on four such servers, in 90 s: 16 producers join one after another, then leave.
 The autoscaler acts after 2 and 4 s, at 50 messages/s a shard. Median time from send to receive:
 
-![Load, shards and latency over time](images/ramp.svg)
+![Load, shards and latency over time](../images/ramp.svg)
 
 {ramp}
 
 ## Zero hop and pop
 
 The ZDMQ paper's plan on two nodes, Redis and Cassandra, which share the cores with the client's threads; medians. The
-client sends (pushes) and [pops](extensions.md#popmessages) directly at the nodes ([zero hop](clients.md#zero-hop)), or
+client sends (pushes) and [pops](../reference/extensions.md#popmessages) directly at the nodes ([zero hop](../guides/clients.md#zero-hop)), or
 through HAProxy. The paper's push and pop take 2 to 4 ms, in memory and on a machine for each node, which needs 10 MB.
 `node MB` is a node's peak so far above its idle size; `failed` counts errors and empty answers. With 96 threads of 1 MB
 the cluster is overloaded.
@@ -355,7 +355,7 @@ def _hint() -> str:
     )
     better = ", ".join(f"{cell.hint} with {cell.receivers} receivers" for cell in hint_points.beats_auto(found))
     return (
-        f"[The hint](extensions.md#consistency-hint) trades order for throughput while Redis is down. "
+        f"[The hint](../reference/extensions.md#consistency-hint) trades order for throughput while Redis is down. "
         f"{_HINT_RECEIVERS} receivers on {sweep.nodes} nodes, in\nsimulated time (`{sweep.command}`). "
         f"Values that beat `auto` in duplicates and order: {better or 'none'}.\n\n"
     ) + _table(["hint", "duplicates %", "mean displacement", "messages/s"], rows)

@@ -1,4 +1,4 @@
-"""The runs behind docs/benchmarks.md: `make bench-page`, or `python -m benchmarks.plan [--only NAME …]`.
+"""The runs behind docs/design/benchmarks.md: `make bench-page`, or `python -m benchmarks.plan [--only NAME …]`.
 
 Each run is one command with one file of raw results, in which its servers took turns; `all` has all of them. The other
 runs are separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because

@@ -1,5 +1,5 @@
 """CQS, a queue server that speaks the Amazon SQS API. This folder holds the core types, and each layer has its own
-folder (docs/architecture.md).
+folder (docs/design/architecture.md).
 """
 
 __version__ = "0.2.0"

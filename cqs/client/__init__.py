@@ -1,4 +1,4 @@
-"""A client of CQS and Amazon SQS: `AsyncClient`, and its blocking twin `Client` (docs/clients.md).
+"""A client of CQS and Amazon SQS: `AsyncClient`, and its blocking twin `Client` (docs/guides/clients.md).
 
     actions, batching      what to call, and when to repeat it: coroutines that do no I/O themselves
     routing                which node of a cluster to call

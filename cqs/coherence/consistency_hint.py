@@ -26,7 +26,7 @@ AUTO = 0
 """The number that represents `auto`."""
 K_MAX = 1_000
 SPREAD = 4
-"""Positions per rival. More would cost more order than they save collisions: see docs/benchmarks.md."""
+"""Positions per rival. More would cost more order than they save collisions: see docs/design/benchmarks.md."""
 FALL_MS = 50
 
 

@@ -11,7 +11,7 @@ from cqs.config import report
 @click.command(cls=SettingsCommand)
 @with_settings
 @click.option("-o", "--format", "form", type=click.Choice(["text", "json", "markdown"]), default="text",
-              help="markdown: the reference, docs/configuration.md.")  # fmt: skip
+              help="markdown: the reference, docs/reference/configuration.md.")  # fmt: skip
 def command(form: str, **given: object) -> None:
     """Show every setting, its value and where it came from; secrets are masked.
 

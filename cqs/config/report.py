@@ -1,4 +1,4 @@
-"""Prints the settings and their origins, for `cqs config`, and docs/configuration.md from the same declarations (`cqs
+"""Prints the settings and their origins, for `cqs config`, and docs/reference/configuration.md from the same declarations (`cqs
 config --format markdown`)."""
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def as_json(loaded: Loaded[S]) -> str:
 
 
 def as_markdown(schema: type[Schema] = Config) -> str:
-    """The text of docs/configuration.md."""
+    """The text of docs/reference/configuration.md."""
     parts = [_HEAD]
     for name, section in sections(schema):
         parts.append(f"\n## {section.__doc__}\n\n| setting | default | what it does |\n|---|---|---|\n")
@@ -149,7 +149,7 @@ delivery_policy = { healthyRetryPolicy = { numRetries = 10 } }
 As with queues, each start applies what the file says and leaves the rest: a topic, subscription or key that is removed
 from the file stays as it was. With `auth = "enforced"`, a subscribed queue needs a `Policy` that lets the topic send.
 
-A declared [webhook](webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts` does not
+A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts` does not
 allow its host, the server does not start, unless the subscription is `optional`. A new password in its URL replaces the
 old one; `cqs config` and errors show `****` instead.
 """

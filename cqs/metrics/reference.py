@@ -1,4 +1,4 @@
-"""Generates docs/metrics.md from the declarations (`make docs`)."""
+"""Generates docs/reference/metrics.md from the declarations (`make docs`)."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ _HEAD = """\
 
 `GET /metrics` returns the Prometheus or OpenMetrics format, without authentication. Names ending in `_total` are
 counters; unmarked others are gauges. CloudWatch's equivalents are in parentheses. There are
-[alerts](../deploy/prometheus/README.md) and a [dashboard](../deploy/grafana/README.md).
+[alerts](../../deploy/prometheus/README.md) and a [dashboard](../../deploy/grafana/README.md).
 
 At most `queue_series` queues get their own series; the rest count as `queue="_other"`. A deleted queue keeps its series
 for at least ten minutes. With `workers`, one scrape returns all of them: add them with `sum without (worker)`.

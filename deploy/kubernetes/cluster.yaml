@@ -3,7 +3,7 @@
 # cqs-schema once, and again when CHANGELOG.md says so.
 #
 #   openssl rand -base64 32 > master-key
-#   kubectl create secret generic cqs --from-file=master-key --from-file=users.toml     (users: docs/security.md)
+#   kubectl create secret generic cqs --from-file=master-key --from-file=users.toml     (users: docs/guides/security.md)
 #   kubectl run cqs-schema --rm --attach --restart=Never --image=cqs -- schema apply --cassandra cassandra --replicas dc1=3
 #   kubectl apply -f cluster.yaml
 apiVersion: v1

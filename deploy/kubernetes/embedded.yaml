@@ -1,7 +1,7 @@
 # One CQS server with its data on a volume; needs no other service. The image: deploy/compose/Dockerfile.
 #
 #   openssl rand -base64 32 > master-key
-#   kubectl create secret generic cqs --from-file=master-key --from-file=users.toml     (users: docs/security.md)
+#   kubectl create secret generic cqs --from-file=master-key --from-file=users.toml     (users: docs/guides/security.md)
 #   kubectl apply -f embedded.yaml
 apiVersion: v1
 kind: Service

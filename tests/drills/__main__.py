@@ -1,4 +1,4 @@
-"""`python -m tests.drills`: performs drills and writes their figures to docs/drills.md. `make drills` runs the long
+"""`python -m tests.drills`: performs drills and writes their figures to docs/design/drills.md. `make drills` runs the long
 versions.
 
     python -m tests.drills                                  all, short versions

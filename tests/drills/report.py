@@ -1,4 +1,4 @@
-"""The table of drills: `docs/drills.json` holds the last figures of each, `docs/drills.md` shows them."""
+"""The table of drills: `docs/design/drills.json` holds the last figures of each, `docs/design/drills.md` shows them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.drills.drills import DRILLS
 from tests.drills.result import LOST_IN_POPS, Result
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs" / "design"
 _DRILLED = ("cqs", "deploy", "tests/drills")
 _FIGURES = ("acknowledged", "lost", "lost in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
 _INTRODUCTION = """\
@@ -32,12 +32,12 @@ or if duplicates are unexplained or too many. Only deletes that die with their d
 server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
 
 A drill also fails if a node logs an unexpected error, or if messages do not move.
-A fault that CQS [rides out](operations.md#failures) lasts until each node
+A fault that CQS [rides out](../guides/operations.md#failures) lasts until each node
 that should serve has sent, delivered and deleted on each queue three times in a row without an error; it has 60 s for
 that. Without Redis, FIFO queues and pops need only accept sends. After the faults, every node must do the same from the
 cache. Outside a fault and the 15 s after it, every send must be acknowledged, and at most 1 % of the attempts may fail.
 
-No popped message may come twice, so [an interrupted pop can lose its messages](extensions.md#popmessages). That is
+No popped message may come twice, so [an interrupted pop can lose its messages](../reference/extensions.md#popmessages). That is
 allowed only if a pop reached a node and failed, or if a node logged that very message as withheld during a fault or the
 5 s after it. The drill prints their ids; they count as **lost in pops**, not as **lost**.
 
@@ -99,7 +99,7 @@ def commit_here() -> str:
 
 
 def _git(*words: str) -> str:
-    done = subprocess.run(["git", *words], cwd=DOCS.parent, capture_output=True, text=True, check=False)
+    done = subprocess.run(["git", *words], cwd=DOCS.parents[1], capture_output=True, text=True, check=False)
     return done.stdout.strip()
 
 

@@ -117,7 +117,7 @@ def signed_send(server: Served, name: str, lane: str) -> tuple[AWSRequest, bytes
 
 
 def test_captured_request_can_be_sent_again_but_not_changed(server: Served, lane: str) -> None:
-    """As docs/security.md says about replays."""
+    """As docs/guides/security.md says about replays."""
     request, body = signed_send(server, f"captured-{lane}", lane)
 
     assert [sent(server, request, body, lane)[0] for _ in range(2)] == [200, 200]

@@ -13,7 +13,7 @@ from tests.integration.process import ROOT, serving
 pytestmark = pytest.mark.slow
 
 _ENDPOINT = "http://127.0.0.1:9324"
-_PAGES = [page for pattern in ("*.md", "docs/*.md", "examples/*.md", "deploy/*/*.md") for page in ROOT.glob(pattern)]
+_PAGES = [page for pattern in ("*.md", "docs/**/*.md", "examples/*.md", "deploy/*/*.md") for page in ROOT.glob(pattern)]
 
 
 def example() -> str:

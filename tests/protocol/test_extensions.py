@@ -43,7 +43,7 @@ def test_nothing_of_aws_is_replaced_but_the_listing() -> None:
 
 
 def test_every_member_is_described() -> None:
-    page = (ROOT / "docs" / "extensions.md").read_text()
+    page = (ROOT / "docs/reference/extensions.md").read_text()
     known = {operation.name: operation for operation in ALL}
     members = {
         field.encode_name

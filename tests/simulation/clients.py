@@ -344,7 +344,7 @@ class Clients:
 
     async def _call(self, call: Call, what: str, work, about=(), needs_whole_pool=False):
         """Runs `work(engine, queue)` on some node, and notes which in `call`. A Redis that is too small is a fault for
-        a call that `needs_whole_pool`, and for no other (docs/pools.md)."""
+        a call that `needs_whole_pool`, and for no other (docs/guides/pools.md)."""
 
         async def find_and_work(engine):
             return await work(engine, await engine.coherence.registry_sync.find(QueueName(ACCOUNT, call.queue)))

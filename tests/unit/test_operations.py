@@ -16,8 +16,8 @@ from cqs.config.settings import settings
 from cqs.metrics.declarations import ALL
 from tests.unit.sources import ROOT
 
-TEXT = (ROOT / "docs" / "operations.md").read_text()
-CLI_TEXT = (ROOT / "docs" / "cli.md").read_text()
+TEXT = (ROOT / "docs/guides/operations.md").read_text()
+CLI_TEXT = (ROOT / "docs/reference/cli.md").read_text()
 NAMES = {setting.name for setting in settings()}
 COMMANDS = sorted(set(re.findall(r"(?:^|`)(cqs [a-z][^`\n]*)", TEXT + CLI_TEXT, re.MULTILINE)))
 
@@ -65,7 +65,7 @@ def test_metrics_exist() -> None:
 
 
 def test_the_tests_of_the_guarantees_exist() -> None:
-    named = set(re.findall(r"`(test_\w+)`", (ROOT / "docs" / "guarantees.md").read_text()))
+    named = set(re.findall(r"`(test_\w+)`", (ROOT / "docs/design/guarantees.md").read_text()))
     code = "".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
 
     assert len(named) > 15

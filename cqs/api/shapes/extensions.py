@@ -1,4 +1,4 @@
-"""Input and output of the extension actions: JSON protocol only, not part of AWS's API (docs/extensions.md). Times are
+"""Input and output of the extension actions: JSON protocol only, not part of AWS's API (docs/reference/extensions.md). Times are
 Unix times in milliseconds."""
 
 from __future__ import annotations

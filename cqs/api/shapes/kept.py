@@ -1,4 +1,4 @@
-"""Input and output of the extension actions on the copies that a subscribed queue has refused (docs/extensions.md)."""
+"""Input and output of the extension actions on the copies that a subscribed queue has refused (docs/reference/extensions.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Input and output of the extension actions on the list of Redis servers (docs/extensions.md)."""
+"""Input and output of the extension actions on the list of Redis servers (docs/reference/extensions.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Input and output of DescribeShards (docs/extensions.md). Rates are per second, latencies in milliseconds."""
+"""Input and output of DescribeShards (docs/reference/extensions.md). Rates are per second, latencies in milliseconds."""
 
 from __future__ import annotations
 

@@ -193,7 +193,7 @@ def test_options_that_no_server_accepts_are_refused_at_the_enqueue(shop):
 
 @pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
 def test_with_the_documented_hooks_a_rollback_undoes_an_opening_savepoint(shop, engine, sql, client):
-    blocks = (ROOT / "docs/transactions.md").read_text().split("```")
+    blocks = (ROOT / "docs/guides/transactions.md").read_text().split("```")
     (hooks,) = [block.removeprefix("python") for block in blocks if "listens_for" in block]
     engine.dispose()
     exec(hooks, {"engine": engine})

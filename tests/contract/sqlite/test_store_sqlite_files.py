@@ -94,7 +94,7 @@ async def test_the_backup_of_the_docs_is_a_whole_store(
     await store.append(queue, messages)
     copy = SqliteHome(tmp_path / "copy", clock)
     copy.folder.mkdir()
-    (command,) = re.findall(r"^sqlite3 \S+ \"(.+)\"$", (ROOT / "docs/operations.md").read_text(), re.MULTILINE)
+    (command,) = re.findall(r"^sqlite3 \S+ \"(.+)\"$", (ROOT / "docs/guides/operations.md").read_text(), re.MULTILINE)
 
     with closing(sqlite3.connect(home.file)) as connection:
         connection.execute(command.replace("/backup/messages.db", str(copy.file)))

@@ -204,7 +204,7 @@ def test_names_are_unique_and_every_setting_is_explained() -> None:
 
 
 def test_reference_in_docs_is_current() -> None:
-    assert (ROOT / "docs" / "configuration.md").read_text() == report.as_markdown(), "run `make docs`"
+    assert (ROOT / "docs/reference/configuration.md").read_text() == report.as_markdown(), "run `make docs`"
 
 
 def test_example_in_docs_is_a_valid_file(file: Path) -> None:

@@ -1,4 +1,4 @@
-"""docs/metrics.md is generated from the declarations and up to date."""
+"""docs/reference/metrics.md is generated from the declarations and up to date."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.unit.sources import ROOT
 
 
 def test_page_is_current() -> None:
-    assert (ROOT / "docs" / "metrics.md").read_text() == reference.as_markdown(), "run `make docs`"
+    assert (ROOT / "docs/reference/metrics.md").read_text() == reference.as_markdown(), "run `make docs`"
 
 
 def test_page_names_every_metric_once_in_its_tables() -> None:

@@ -1,4 +1,4 @@
-"""What docs/django.md says about a project's own tests."""
+"""What docs/guides/django.md says about a project's own tests."""
 
 import asyncio
 from unittest import mock

@@ -114,7 +114,7 @@ func poll() told {
 	return told{"body": <-heard, "is at once": time.Since(sent) < 15*time.Second}
 }
 
-// Shown again after a second: this SDK may close the connection under a large answer, and ask again (docs/clients.md).
+// Shown again after a second: this SDK may close the connection under a large answer, and ask again (docs/guides/clients.md).
 func large() told {
 	url := created("large", map[string]string{"VisibilityTimeout": "1"})
 	must(client.SendMessage(ctx, &sqs.SendMessageInput{QueueUrl: url, MessageBody: aws.String(strings.Repeat("x", oneMiB))}))
