@@ -23,7 +23,7 @@ from benchmarks.generator import run_load
 from benchmarks.peers import PEERS
 from benchmarks.results import Load
 from benchmarks.running import running, stop_on_signals
-from cqs.coherence import sweep
+from cqs.coherence.recovery import sweep
 from deploy.cluster.cluster import Cluster
 
 KINDS = {"standard": 0, "FIFO": 101}

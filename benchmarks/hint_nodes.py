@@ -16,7 +16,7 @@ from cqs.cache.interface import Entry, Residency, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cluster.cluster import build_clustered
-from cqs.coherence.consistency_hint import Hints
+from cqs.coherence.recovery.consistency_hint import Hints
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.event_listener import NullListener

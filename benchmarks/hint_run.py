@@ -9,7 +9,7 @@ from statistics import fmean
 
 from benchmarks.hint_nodes import CountedHints, make_nodes
 from benchmarks.hint_points import Point
-from cqs.coherence import consistency_hint
+from cqs.coherence.recovery import consistency_hint
 from cqs.queue import Queue, QueueName
 from cqs.service import delete, queues
 from cqs.service.engine import Engine

@@ -43,8 +43,8 @@ as on the Xeon.
 
 `make bench` installs what the commands on this page need and measures the core scenarios; `make bench-page bench-spark`
 measures everything, in three hours. They need java, mvn, go, redis-server, postgresql and haproxy. In `.venv`,
-`python -m benchmarks.plan --only RUN` repeats one run. [benchmarks/results](../../benchmarks/results) has the raw results,
-with commands and commits. Some workloads come from [the papers](architecture.md#papers) that CQS builds on.
+`python -m benchmarks.plan --only RUN` repeats one run. [benchmarks/results](../../benchmarks/results) has the raw
+results, with commands and commits. Some workloads come from [the papers](architecture.md#papers) that CQS builds on.
 
 ## One server
 
@@ -68,8 +68,8 @@ Resident memory with waiting messages (runs `memory`, `memory-million`; `-256m`:
 ### Overload
 
 Senders are scheduled to offer three times the embedded server's peak, in batches of ten, beside 128 consumers. Each row
-is one round, in messages. A sender has one call open at a time, and [waits](../guides/operations.md#overload) for its turn or its
-refusal, so fewer messages are answered than scheduled.
+is one round, in messages. A sender has one call open at a time, and [waits](../guides/operations.md#overload) for its
+turn or its refusal, so fewer messages are answered than scheduled.
 
 {overload}
 
@@ -121,9 +121,9 @@ job. CQS, taskiq and Docket enqueue from 100 tasks; `cqs-serial`, Celery and Dra
 
 {jobs}
 
-[Transactional jobs](../guides/transactions.md) through Django, beside Procrastinate 3.10 on the same PostgreSQL 15, which syncs
-to disk. One process commits a row and a job at a time, and one worker runs the empty jobs; in `cqs-complete` each also
-records its completion in a transaction.
+[Transactional jobs](../guides/transactions.md) through Django, beside Procrastinate 3.10 on the same PostgreSQL 15,
+which syncs to disk. One process commits a row and a job at a time, and one worker runs the empty jobs; in
+`cqs-complete` each also records its completion in a transaction.
 
 {transactions}
 
@@ -148,10 +148,10 @@ The autoscaler acts after 2 and 4 s, at 50 messages/s a shard. Median time from 
 ## Zero hop and pop
 
 The ZDMQ paper's plan on two nodes, Redis and Cassandra, which share the cores with the client's threads; medians. The
-client sends (pushes) and [pops](../reference/extensions.md#popmessages) directly at the nodes ([zero hop](../guides/clients.md#zero-hop)), or
-through HAProxy. The paper's push and pop take 2 to 4 ms, in memory and on a machine for each node, which needs 10 MB.
-`node MB` is a node's peak so far above its idle size; `failed` counts errors and empty answers. With 96 threads of 1 MB
-the cluster is overloaded.
+client sends (pushes) and [pops](../reference/extensions.md#popmessages) directly at the nodes ([zero
+hop](../guides/clients.md#zero-hop)), or through HAProxy. The paper's push and pop take 2 to 4 ms, in memory and on a
+machine for each node, which needs 10 MB. `node MB` is a node's peak so far above its idle size; `failed` counts errors
+and empty answers. With 96 threads of 1 MB the cluster is overloaded.
 
 {zero_hop}
 

@@ -111,7 +111,9 @@ def main(given: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.report", description=__doc__.partition("\n")[0])
     parser.add_argument("files", nargs="*", type=Path, help="raw results (default: those in benchmarks/results)")
     parser.add_argument("--against", default=DEFAULT_AGAINST, help="the reference server of ratios")
-    parser.add_argument("--page", type=Path, default=page.PAGE, help="file of the page (default: docs/design/benchmarks.md)")
+    parser.add_argument(
+        "--page", type=Path, default=page.PAGE, help="file of the page (default: docs/design/benchmarks.md)"
+    )
     parser.add_argument("--print", action="store_true", dest="is_printing", help="print the table, write no page")
     options = parser.parse_args(given)
     if options.is_printing:

@@ -11,7 +11,6 @@ import errno
 import os
 import sys
 from importlib import import_module
-from keyword import iskeyword
 
 import click
 
@@ -21,37 +20,38 @@ from cqs.util.interrupt import INTERRUPTED, loading
 from cqs.util.terminal import escape_text
 
 _COMMANDS = {
-    "serve": "Run the server.",
-    "config": "Show every setting, its value and where it came from.",
-    "doctor": "Check a configuration, this machine and the servers it names.",
-    "env": "Print the environment variables that point AWS clients here.",
-    "user": "Create and change users.",
-    "key": "Create and change access keys.",
-    "schema": "Create the tables in Cassandra.",
-    "ls": "List queues.",
-    "create": "Create a queue.",
-    "send": "Send messages, from arguments or standard input.",
-    "receive": "Receive messages.",
-    "peek": "Show messages without receiving them.",
-    "set": "Show or change the attributes and tags of a queue.",
-    "resend": "Send copies of messages, to the same or another queue.",
-    "change": "Delete, hide or reveal messages by id.",
-    "delete": "Delete received messages, or a queue.",
-    "redrive": "Move messages out of a dead-letter queue.",
-    "purge": "Delete all messages of a queue.",
-    "shards": "Show the shards of a queue, their load, and scaling decisions.",
-    "tenants": "List the tenants or zones of a pool, or set a tenant's limits.",
-    "move-tenant": "Move a tenant to another pool or server.",
-    "topic": "Create topics, subscribe queues to them, and publish.",
-    "export": "Write queues, topics and messages to a file.",
-    "import": "Create queues, topics and messages from such a file.",
-    "work": "Run the jobs of an app.",
-    "drain": "Drain a node before it is stopped.",
-    "redis": "List, add and remove the Redis servers of a cluster.",
-    "stats": "Show statistics of a server or a queue.",
-    "metrics": "List all metrics.",
-    "journal": "List, follow and prune the event journal.",
+    "serve": ("server.serve", "Run the server."),
+    "config": ("server.config", "Show every setting, its value and where it came from."),
+    "doctor": ("server.doctor", "Check a configuration, this machine and the servers it names."),
+    "env": ("server.env", "Print the environment variables that point AWS clients here."),
+    "user": ("identity.user", "Create and change users."),
+    "key": ("identity.key", "Create and change access keys."),
+    "schema": ("cluster.schema", "Create the tables in Cassandra."),
+    "ls": ("queues.ls", "List queues."),
+    "create": ("queues.create", "Create a queue."),
+    "send": ("messages.send", "Send messages, from arguments or standard input."),
+    "receive": ("messages.receive", "Receive messages."),
+    "peek": ("messages.peek", "Show messages without receiving them."),
+    "set": ("queues.set", "Show or change the attributes and tags of a queue."),
+    "resend": ("messages.resend", "Send copies of messages, to the same or another queue."),
+    "change": ("messages.change", "Delete, hide or reveal messages by id."),
+    "delete": ("queues.delete", "Delete received messages, or a queue."),
+    "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
+    "purge": ("queues.purge", "Delete all messages of a queue."),
+    "shards": ("queues.shards", "Show the shards of a queue, their load, and scaling decisions."),
+    "tenants": ("pools.tenants", "List the tenants or zones of a pool, or set a tenant's limits."),
+    "move-tenant": ("transfer.move_tenant", "Move a tenant to another pool or server."),
+    "topic": ("topics.topic", "Create topics, subscribe queues to them, and publish."),
+    "export": ("transfer.export", "Write queues, topics and messages to a file."),
+    "import": ("transfer.import_", "Create queues, topics and messages from such a file."),
+    "work": ("pools.work", "Run the jobs of an app."),
+    "drain": ("cluster.drain", "Drain a node before it is stopped."),
+    "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),
+    "stats": ("server.stats", "Show statistics of a server or a queue."),
+    "metrics": ("server.metrics", "List all metrics."),
+    "journal": ("server.journal", "List, follow and prune the event journal."),
 }
+"""For each command, its module in `cqs.commands` and its line of help."""
 
 
 class _Lazy(click.Group):
@@ -64,14 +64,14 @@ class _Lazy(click.Group):
         if cmd_name not in _COMMANDS:
             return None
         with loading():
-            module = f"{cmd_name}_" if iskeyword(cmd_name) else cmd_name.replace("-", "_")
+            module, _ = _COMMANDS[cmd_name]
             command = import_module(f"cqs.commands.{module}").command
         assert isinstance(command, click.Command)
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):
-            formatter.write_dl(list(_COMMANDS.items()))
+            formatter.write_dl([(name, summary) for name, (_, summary) in _COMMANDS.items()])
 
 
 @click.group(cls=_Lazy, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})

@@ -48,8 +48,12 @@ from cqs.runtime.sockets import open_sockets
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
 from cqs.runtime.webhook_client import WebhookClient
-from cqs.service import autoscaler, move_runner, reconciliation, revisibility, shard_drain
+from cqs.service import revisibility
+from cqs.service.datacenters import reconciliation
 from cqs.service.engine import Engine
+from cqs.service.moves import runner as move_runner
+from cqs.service.shards import autoscaler
+from cqs.service.shards import drain as shard_drain
 from cqs.service.topics import kept
 from cqs.service.webhooks import assignment
 from cqs.service.webhooks.sender import Outlet

@@ -19,8 +19,8 @@ from cqs.cache.routed import RoutedCache
 from cqs.cache.router import Router
 from cqs.cluster.cluster import build_clustered
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence import dirty_marks
-from cqs.coherence.dirty_marks import DirtyMarks
+from cqs.coherence.recovery import dirty_marks
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.node import heartbeat
 from cqs.queue import Queue
 from cqs.sharding.server_list import build_configured

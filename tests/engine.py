@@ -20,7 +20,7 @@ from cqs.cache.interface import Counts
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cluster.cluster import Cluster, build_standalone
-from cqs.coherence.home_cache import HomeCache
+from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cqs.queue import QueueName, Settings
 from cqs.service import queues
-from cqs.service.pool_rules import POOL_TAG
+from cqs.service.pools.rules import POOL_TAG
 from cqs.service.queue_rules import FIFO_SUFFIX
 
 from ..context import ActionResult, RequestContext

@@ -7,9 +7,9 @@ import msgspec
 from cqs.errors import QueueDoesNotExist
 from cqs.pool import Selection, TenantLimits, tenant_of
 from cqs.queue import Queue
-from cqs.service import tenants, zones
 from cqs.service.engine import Engine
-from cqs.service.pool_rules import require_pool
+from cqs.service.pools import tenants, zones
+from cqs.service.pools.rules import require_pool
 
 from ..context import ActionResult, LogItem, RequestContext
 from ..forms.edits import find_edits, read_shown

@@ -18,9 +18,9 @@ from cqs import ids, limits
 from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
 from cqs.queue import Queue
-from cqs.service import move_tasks
 from cqs.service.by_id import Edits, resend
 from cqs.service.engine import Engine
+from cqs.service.moves import tasks as move_tasks
 from cqs.service.peek import SCAN_MAX, Filter, Peeked, find, peek
 
 from ..context import ActionResult, RequestContext

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cqs.errors import ResourceNotFound
-from cqs.service import move_tasks
+from cqs.service.moves import tasks as move_tasks
 
 from ..context import ActionResult, RequestContext
 from ..forms.parse import Form

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from cqs import limits
 from cqs.errors import ResourceNotFound
 from cqs.pool import WEIGHT_MAX, Pool, Selection, TenantLimits, tenant_of
-from cqs.service.pool_rules import LIMIT_MAX
+from cqs.service.pools.rules import LIMIT_MAX
 
 from ..context import RequestContext
 from .parse import Form

@@ -13,7 +13,7 @@ from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue
-from cqs.service import shard_status
+from cqs.service.shards import status as shard_status
 from cqs.store.interface import MoveStatus, StoreHost
 
 from ..context import RequestContext

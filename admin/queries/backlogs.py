@@ -7,15 +7,15 @@ import asyncio
 from cqs.cache.interface import Backlog
 from cqs.pool import Selection
 from cqs.queue import Queue
-from cqs.service import zones
 from cqs.service.engine import Engine
+from cqs.service.pools import zones
 
 RANKED_MAX = 20_000
 
 
 async def find_backlog(engine: Engine, queue: Queue, selection: Selection) -> Backlog:
     """Of the selection's zone, or else of its tenant; all zero if it has no messages. Raises what the lists of
-    `cqs.service.zones` raise."""
+    `cqs.service.pools.zones` raise."""
     name = name_of(selection)
     if selection.zone is not None:
         found, _ = await zones.list_zones(engine, queue, selection, None, 1)

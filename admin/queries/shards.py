@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from cqs.layout import SPREAD, Decision, Layout
 from cqs.queue import Queue
-from cqs.service import shard_status
-from cqs.service.shard_status import Status
+from cqs.service.shards import status as shard_status
+from cqs.service.shards.status import Status
 from cqs.sharding.load import Traffic
 
 from ..context import RequestContext

@@ -13,8 +13,8 @@ from cqs.cache.interface import State
 from cqs.failure import Failure, read_failure
 from cqs.limits import MOVE_RATE_MAX
 from cqs.queue import Queue, name_of_arn
-from cqs.service import move_tasks
 from cqs.service.by_id import Change
+from cqs.service.moves import tasks as move_tasks
 from cqs.service.peek import Filter, Peeked, oldest
 from cqs.store.interface import MoveTask
 

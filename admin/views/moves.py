@@ -8,7 +8,7 @@ import msgspec
 from aiohttp import web
 
 from cqs.errors import ResourceNotFound
-from cqs.service.move_table import ACTIVE
+from cqs.service.moves.table import ACTIVE
 from cqs.store.interface import MoveStatus, MoveTask
 
 from ..context import RequestContext

@@ -11,7 +11,8 @@ from cqs.cache.interface import BROWSED_MAX, ShardState, State
 from cqs.errors import CacheUnavailable
 from cqs.node import statistics
 from cqs.queue import Queue
-from cqs.service import counts, shard_pages
+from cqs.service import counts
+from cqs.service.shards import pages as shard_pages
 from cqs.sharding.shard import shard_of
 
 from ..context import RequestContext

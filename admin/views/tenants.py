@@ -14,7 +14,7 @@ from cqs.cache.interface import Backlog
 from cqs.errors import CqsError
 from cqs.pool import Pool, Selection, tenant_of
 from cqs.queue import Queue
-from cqs.service import zones
+from cqs.service.pools import zones
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown

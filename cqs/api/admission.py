@@ -15,9 +15,9 @@ neither another queue, nor the receives or the purge that would relieve its own.
 from __future__ import annotations
 
 from cqs import limits
-from cqs.api.shapes.shape import Shape
 from cqs.errors import Overloaded
 from cqs.service.peek import PAGE_BYTES_MAX
+from cqs.shapes.shape import Shape
 from cqs.store.interface import READ_AT_ONCE
 from cqs.util.fair_semaphore import FairSemaphore, Permit
 

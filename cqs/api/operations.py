@@ -30,7 +30,7 @@ from cqs.api.actions import (
     tags,
 )
 from cqs.api.actions.sns import kept, publishing, subscriptions, topics
-from cqs.api.shapes.shape import Shape
+from cqs.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
 Act = Callable[[Any, Any], Awaitable[Shape | None]]

@@ -16,9 +16,9 @@ import msgspec
 
 from cqs import limits
 from cqs.api.context import Context
-from cqs.api.shapes.shape import Shape
 from cqs.api.urls import PEER_ACCOUNT
 from cqs.identity import ACCOUNT_ID, Mode
+from cqs.shapes.shape import Shape
 
 _ARN = re.compile(rf"(arn:aws:(?:sqs|sns)):([\w-]{{0,64}}):((?:{PEER_ACCOUNT})?):([\w.:-]{{1,300}})", re.ASCII)
 _QUOTED_ARN = re.compile(r'(?<=")arn:aws:sqs:[^"]{1,300}(?=")')

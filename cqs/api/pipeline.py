@@ -29,9 +29,9 @@ from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.operations import BY_TARGET, Operation
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.request import Reply, Request
-from cqs.api.shapes.shape import Shape
 from cqs.queue import Queue
 from cqs.service import delete, message_rules, send
+from cqs.shapes.shape import Shape
 from cqs.util.eager import Run, run_eagerly
 from cqs.util.fair_semaphore import Permit
 

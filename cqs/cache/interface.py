@@ -1,7 +1,7 @@
 """The contract of the hot state: the ready, delayed and in-flight messages of a queue shard.
 
 `cqs.cache.memory.cache` is the readable specification and the embedded backend; the Redis scripts are tested against
-it. Every backend passes the suite `tests/contract/test_cache_*.py`.
+it. Every backend passes the suite in `tests/contract/cache`.
 
 Each call is ONE atomic step (on Redis a large call is one step per page) and idempotent: `put`, `remove` and `fill` by
 address, `hide` and `give_back` by receive number, `take` by its request id (the answer is kept for `replay_ms` and
@@ -149,7 +149,7 @@ class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     received_ms: int
     hidden_until_ms: int
     is_pop: bool = False
-    """The receive has deleted the message (`cqs.coherence.pop_path`); never set by a cache."""
+    """The receive has deleted the message (`cqs.coherence.paths.pop_path`); never set by a cache."""
 
     @property
     def ticket(self) -> Ticket:

@@ -3,7 +3,7 @@
     addresses ─►   ████████░██░░█████████████│················································
                    window    ▲ deferred      start                                 new sends ▲
 
-A shard with an overflow is partial, any other is whole. `cqs.coherence.top_up` moves messages into the window.
+A shard with an overflow is partial, any other is whole. `cqs.coherence.loading.top_up` moves messages into the window.
 """
 
 from __future__ import annotations

@@ -10,11 +10,11 @@
 
 from typing import TYPE_CHECKING
 
-from cqs.api.shapes.batches import SendMessageBatchRequestEntry
-from cqs.api.shapes.messages import Message, MessageAttributeValue
 from cqs.client.blocking import Client
 from cqs.client.errors import CallFailed
 from cqs.client.signer import Keys
+from cqs.shapes.batches import SendMessageBatchRequestEntry
+from cqs.shapes.messages import Message, MessageAttributeValue
 
 __all__ = [
     "AsyncClient",

@@ -11,7 +11,13 @@ from typing import Any, Concatenate, Literal, ParamSpec, TypeVar
 
 import msgspec
 
-from cqs.api.shapes import (
+from cqs.client.batching import CALLS_MAX, BatchAction, BatchCaller, BatchResult
+from cqs.client.caller import is_repeatable
+from cqs.client.errors import CallFailed
+from cqs.client.wire import encode_members
+from cqs.limits import BATCH_ENTRIES_MAX, LIST_RESULTS_MAX
+from cqs.queue import name_of_arn
+from cqs.shapes import (
     batches,
     cluster,
     extensions,
@@ -24,14 +30,8 @@ from cqs.api.shapes import (
     shards,
     tags,
 )
-from cqs.api.shapes.messages import Message, MessageAttributeValue, ReceiveMessageResult
-from cqs.api.shapes.shape import Output, Shape
-from cqs.client.batching import CALLS_MAX, BatchAction, BatchCaller, BatchResult
-from cqs.client.caller import is_repeatable
-from cqs.client.errors import CallFailed
-from cqs.client.wire import encode_members
-from cqs.limits import BATCH_ENTRIES_MAX, LIST_RESULTS_MAX
-from cqs.queue import name_of_arn
+from cqs.shapes.messages import Message, MessageAttributeValue, ReceiveMessageResult
+from cqs.shapes.shape import Output, Shape
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -10,11 +10,11 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
 
-from cqs.api.shapes.batches import BatchResultErrorEntry
 from cqs.client.caller import Caller
 from cqs.client.errors import CallFailed
 from cqs.client.wire import encode_members
 from cqs.limits import BATCH_SIZE_MAX
+from cqs.shapes.batches import BatchResultErrorEntry
 
 CALLS_MAX = 8
 """Under way at once, for one action and queue."""

@@ -17,12 +17,12 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, TypeVar
 
-from cqs.api.shapes.cluster import DescribeClusterResult
 from cqs.client import sns
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
 from cqs.client.routing import Routes
 from cqs.client.wire import TIMEOUT_S, Response, build_failure, build_request, decode_result
+from cqs.shapes.cluster import DescribeClusterResult
 
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
 _REPEATABLE = (

@@ -26,10 +26,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic
 
-from cqs.api.shapes.cluster import DescribeClusterResult
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
 from cqs.errors import ConfigError
+from cqs.shapes.cluster import DescribeClusterResult
 from cqs.sharding.rendezvous import Ring
 from cqs.util.net import parse_address
 

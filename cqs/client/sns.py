@@ -7,10 +7,10 @@ from typing import Any
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
-from cqs.api.shapes.shape import name_pair
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
 from cqs.client.wire import Response, build_post, build_refusal
+from cqs.shapes.shape import name_pair
 
 _VERSION = "2010-03-31"
 _MAPS = ("Attributes", "MessageAttributes")

@@ -1,18 +1,14 @@
 """Keeps the cache consistent with the store. The store is the source of truth; the cache may fail at any moment.
 
-    write_path, read_path      all that send, receive, delete and visibility use
-    transfer                   moves messages between queues
-    fill, fallback             load a shard from the store; serve receives from the store meanwhile
-    windows, top_up            keep only the head of a deep queue in the cache; load more as it drains
-    loader, sequence_order     what a fill and a top-up share
-    dirty_set, dirty_marks     what the cache did not confirm: on this node; published to all nodes
-    repair, handoff, sweep     correct the cache: after an outage; for a partitioned node; as a last resort
-    activity                   which queues are swept, counted and kept in the cache
-    idle                       on a standalone node, empty queues that are not in use have no shard
-    epochs, entries, expiry    fence late puts; build cache entries and leases; apply retention to the store
-    clock_guard, dead_letters  doubt a clock that jumped; move messages to their dead-letter queue
+    paths/                     all that sends, receives, deletes and moves use
+    loading/                   fills a shard from the store, and tops up the window of a deep one
+    recovery/                  serves from the store while the cache has failed, and corrects the cache afterwards
+    datacenters/               keeps a queue in the cache of only one data centre
     registry, registry_sync    the queues that this node knows, and their changes on other nodes
-    cross_dc, home_cache       several data centres
+    activity, idle             which queues are swept, counted and kept in the cache
+    expiry, clock_guard        apply retention to the store; doubt a clock that jumped
+    entries, deletion          build cache entries and leases; delete from the store
+    local_waiters              this node's waiting receives
 
 Each mechanism is a class that owns its state and belongs to one event loop. `build` connects them.
 """

@@ -10,8 +10,8 @@ knowledge, so a backlog that nobody touches costs no write. A node also learns o
 sweep's marks, and by counting a few idle queues with each sample (`cqs.node.statistics`).
 
 No message depends on a mark, since a receive fills an absent shard. So a send succeeds although its mark failed; the
-full sweep finds what that hides (`cqs.coherence.sweep`). Older nodes set no marks: while one is alive, and for a period
-after, all queues are swept and counted.
+full sweep finds what that hides (`cqs.coherence.recovery.sweep`). Older nodes set no marks: while one is alive, and for
+a period after, all queues are swept and counted.
 """
 
 from __future__ import annotations

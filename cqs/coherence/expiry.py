@@ -30,8 +30,8 @@ from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.clock_guard import ClockGuard
 from cqs.coherence.deletion import delete_from_store
-from cqs.coherence.dirty_marks import DirtyMarks
 from cqs.coherence.entries import Entries
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CqsError

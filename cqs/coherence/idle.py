@@ -27,8 +27,8 @@ from weakref import WeakValueDictionary
 from cqs.cache.interface import RESERVATION_MS, SURVEYED_MAX, Counts, QueueCache, Residency, ShardState, Sight
 from cqs.clock import Clock
 from cqs.coherence.activity import Activity
-from cqs.coherence.dirty_set import DirtySet
-from cqs.coherence.epochs import Epochs
+from cqs.coherence.loading.epochs import Epochs
+from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue

@@ -1,1 +1,2 @@
-"""The subcommands of `cqs`, one per file, each imported only when it runs."""
+"""The subcommands of `cqs`: a folder for each feature and a file for each command, which is imported only when it runs.
+The modules beside the folders are what commands share."""

@@ -1,5 +1,5 @@
-"""Prints the settings and their origins, for `cqs config`, and docs/reference/configuration.md from the same declarations (`cqs
-config --format markdown`)."""
+"""Prints the settings and their origins, for `cqs config`, and docs/reference/configuration.md from the same
+declarations (`cqs config --format markdown`)."""
 
 from __future__ import annotations
 
@@ -149,9 +149,9 @@ delivery_policy = { healthyRetryPolicy = { numRetries = 10 } }
 As with queues, each start applies what the file says and leaves the rest: a topic, subscription or key that is removed
 from the file stays as it was. With `auth = "enforced"`, a subscribed queue needs a `Policy` that lets the topic send.
 
-A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts` does not
-allow its host, the server does not start, unless the subscription is `optional`. A new password in its URL replaces the
-old one; `cqs config` and errors show `****` instead.
+A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts`
+does not allow its host, the server does not start, unless the subscription is `optional`. A new password in its URL
+replaces the old one; `cqs config` and errors show `****` instead.
 """
 
 _FOREIGN = """

@@ -1,4 +1,5 @@
-"""Every metric, declared once: `/metrics`, docs/reference/metrics.md, the dashboard and the alerts use only these names.
+"""Every metric, declared once: `/metrics`, docs/reference/metrics.md, the dashboard and the alerts use only these
+names.
 
 Names follow Prometheus: prefix `cqs_`, base units, `_total` for counters. The help includes CloudWatch's name where
 there is one. A metric with the labels `account` and `queue` has a series for each admitted queue and one, `_other`, for

@@ -12,8 +12,8 @@ import structlog
 
 from cqs.cluster.membership import HEARTBEAT_MS
 from cqs.errors import CqsError
-from cqs.service import move_tasks
 from cqs.service.engine import Engine
+from cqs.service.moves import tasks as move_tasks
 
 UNSETTLED_MS = 250
 _log = structlog.get_logger("cqs.heartbeat")

@@ -32,9 +32,9 @@ from cqs.metrics.node import ring_of
 from cqs.metrics.queues import OTHER
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.queue import Queue, QueueName
-from cqs.service import shard_status
 from cqs.service.counts import add_counts
 from cqs.service.engine import Engine
+from cqs.service.shards import status as shard_status
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 

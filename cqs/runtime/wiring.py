@@ -28,7 +28,7 @@ from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
-from cqs.coherence.home_cache import HomeCache
+from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.config import Config

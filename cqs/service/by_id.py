@@ -32,10 +32,11 @@ from cqs.job_body import remove_past_expiry
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.service import pool_rules, visibility
+from cqs.service import visibility
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.peek import Peeked, find, look_up
+from cqs.service.pools import rules as pool_rules
 from cqs.service.send import Sent, send_copy
 from cqs.util.plural import counted
 

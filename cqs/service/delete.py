@@ -19,7 +19,7 @@ from functools import partial
 from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
-from cqs.coherence.shard_router import call_by_shard
+from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import (
     ReceiptHandleExpired,
     ReceiptHandleIsInvalid,

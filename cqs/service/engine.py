@@ -18,8 +18,8 @@ from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
-from cqs.service.move_table import MoveTable
-from cqs.service.pool_rules import read_sequence
+from cqs.service.moves.table import MoveTable
+from cqs.service.pools.rules import read_sequence
 from cqs.service.topics.registry import TopicRegistry
 from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter

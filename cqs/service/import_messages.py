@@ -13,13 +13,14 @@ from contextlib import nullcontext
 import msgspec
 
 from cqs import digests, failure, limits
-from cqs.coherence.shard_router import split_by_shard
+from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue, Settings
-from cqs.service import message_rules, pool_send
+from cqs.service import message_rules
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
+from cqs.service.pools import send as pool_send
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
 

@@ -2,7 +2,8 @@
 
     choose a shard ──► take ──► received too often? to the dead-letter queue ──► lease ──► receipt handles
 
-A pop deletes the messages instead of leasing them (`cqs.coherence.pop_path`), and moves none to a dead-letter queue.
+A pop deletes the messages instead of leasing them (`cqs.coherence.paths.pop_path`), and moves none to a dead-letter
+queue.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ import msgspec
 
 from cqs import limits
 from cqs.cache.interface import Received, Taken, TakeRequest
-from cqs.coherence import pop_path
-from cqs.coherence.read_path import FromStore
+from cqs.coherence.paths import pop_path
+from cqs.coherence.paths.read_path import FromStore
 from cqs.errors import UnsupportedOperation
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import POPPED, Receipt
-from cqs.service import redrive
 from cqs.service.engine import Engine
+from cqs.service.moves import redrive
 from cqs.util.fair_semaphore import Permit
 
 T = TypeVar("T")

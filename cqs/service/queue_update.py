@@ -21,9 +21,11 @@ import msgspec
 
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import delivery_update, layout_update, pool_update
-from cqs.service.change_log import write_logged
+from cqs.service import delivery_update
+from cqs.service.datacenters.change_log import write_logged
 from cqs.service.engine import Engine
+from cqs.service.pools import update as pool_update
+from cqs.service.shards import layout_update
 
 RACES_MAX = 100
 """Lost races before giving up; more would mean that the store refuses for another reason."""

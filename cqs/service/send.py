@@ -21,7 +21,7 @@ from time import perf_counter_ns
 import msgspec
 
 from cqs import digests, limits
-from cqs.coherence.shard_router import call_by_shard
+from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import (
     BatchRequestTooLong,
     InvalidParameterValue,
@@ -31,9 +31,11 @@ from cqs.errors import (
 from cqs.ids import texts_of
 from cqs.message import Attribute, Message
 from cqs.queue import DedupScope, Queue, Settings
-from cqs.service import message_rules, pool_rules, pool_send
+from cqs.service import message_rules
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
+from cqs.service.pools import rules as pool_rules
+from cqs.service.pools import send as pool_send
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
 

@@ -1,7 +1,7 @@
 """Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
-exceptions are `cqs:consistency-hint` (`cqs.coherence.consistency_hint`), `cqs:expired` (`cqs.coherence.expiry`) and
-those of pools, shards and single delivery (`cqs.service.pool_rules`, `cqs.service.shard_rules`,
-`cqs.service.delivery_update`)."""
+exceptions are `cqs:consistency-hint` (`cqs.coherence.recovery.consistency_hint`), `cqs:expired`
+(`cqs.coherence.expiry`) and those of pools, shards and single delivery (`cqs.service.pools.rules`,
+`cqs.service.shards.rules`, `cqs.service.delivery_update`)."""
 
 from __future__ import annotations
 
@@ -11,12 +11,14 @@ import msgspec
 import structlog
 
 from cqs import limits
-from cqs.coherence import consistency_hint
+from cqs.coherence.recovery import consistency_hint
 from cqs.errors import InvalidParameterValue
 from cqs.queue import DEAD_LETTER, EXPIRED_TAG, Queue
-from cqs.service import delivery_update, pool_rules, shard_rules
+from cqs.service import delivery_update
 from cqs.service.engine import Engine
+from cqs.service.pools import rules as pool_rules
 from cqs.service.queue_update import edit
+from cqs.service.shards import rules as shard_rules
 from cqs.tag_names import describe_unknown_tags
 
 RESERVED_PREFIX = "aws:"

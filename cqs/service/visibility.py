@@ -16,8 +16,8 @@ import msgspec
 
 from cqs import limits
 from cqs.cache.interface import Outcome, Ticket
-from cqs.coherence.shard_router import call_by_shard
-from cqs.coherence.write_path import QueuePurged
+from cqs.coherence.paths.shard_router import call_by_shard
+from cqs.coherence.paths.write_path import QueuePurged
 from cqs.errors import (
     InvalidParameterValue,
     OutcomeUnknown,

@@ -1,5 +1,5 @@
-"""What it takes to reconcile data centres after a partition (`cqs.service.reconciliation`): a log of the changes of
-queues, and calls that involve a quorum of every data centre."""
+"""What it takes to reconcile data centres after a partition (`cqs.service.datacenters.reconciliation`): a log of the
+changes of queues, and calls that involve a quorum of every data centre."""
 
 from __future__ import annotations
 

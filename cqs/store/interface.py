@@ -1,6 +1,6 @@
 """The contract of the durable store: messages (add and remove only), FIFO claims, leases, and the catalogue.
 
-Every backend passes the suite `tests/contract/test_store_*.py`. The effects of calls that returned survive `kill -9` at
+Every backend passes the suite in `tests/contract/store`. The effects of calls that returned survive `kill -9` at
 any instant. Every call raises `StoreUnavailable` when nothing was done, or `OutcomeUnknown` when a write may or may not
 have happened; never a driver's error. All writes are idempotent by address, so a retry is always safe.
 """

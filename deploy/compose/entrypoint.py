@@ -30,7 +30,7 @@ def is_isolated(environ: Mapping[str, str]) -> bool:
 def prepare_server(arguments: list[str], environ: Mapping[str, str]) -> dict[str, str]:
     """The variables to add for `cqs serve` with these arguments. Notes its URL for the health check."""
     from cqs.commands.options import load_settings
-    from cqs.commands.serve import command
+    from cqs.commands.server.serve import command
     from cqs.errors import ConfigError
     from cqs.runtime.sockets import local_url
 

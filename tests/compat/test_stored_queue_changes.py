@@ -6,7 +6,7 @@ from __future__ import annotations
 import json
 
 from cqs import ids
-from cqs.service.queue_merge import list_orphans, merge_definition, merge_storage
+from cqs.service.datacenters.queue_merge import list_orphans, merge_definition, merge_storage
 from cqs.store.cassandra.global_store import _to_key
 from cqs.store.definitions import Definitions
 from cqs.store.global_store import QueueChange

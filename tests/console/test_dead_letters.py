@@ -17,15 +17,15 @@ from cqs.errors import StoreUnavailable
 from cqs.identity import Role
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, Redrive
-from cqs.service import move_runner
 from cqs.service.by_id import resend
 from cqs.service.message_rules import MessageInput
+from cqs.service.moves import runner as move_runner
 from cqs.service.send import send_batch
 from cqs.store.interface import Claim, Wanted
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import there
 from tests.engine import ACCOUNT, until
-from tests.unit.service.dead_letters import bury, one_pair
+from tests.unit.service.moves.dead_letters import bury, one_pair
 
 pytestmark = pytest.mark.slow
 

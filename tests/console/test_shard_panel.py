@@ -11,9 +11,10 @@ from cqs.api.producers import _build_name
 from cqs.identity import Role
 from cqs.layout import SPREAD, Decision, Layout, Step
 from cqs.queue import QueueName
-from cqs.service import queues, shard_status
-from cqs.service.autoscaler import report_load
+from cqs.service import queues
 from cqs.service.queue_update import edit
+from cqs.service.shards import status as shard_status
+from cqs.service.shards.autoscaler import report_load
 from tests.cluster import Town
 from tests.console.desk import make_desk
 from tests.console.message_helpers import ORDERS

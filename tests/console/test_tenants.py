@@ -17,8 +17,9 @@ from cqs.admin.views.tenants import PER_PAGE
 from cqs.identity import Role
 from cqs.pool import TenantLimits
 from cqs.queue import Queue, QueueName
-from cqs.service import queues, tenants, zones
+from cqs.service import queues
 from cqs.service.message_rules import MessageInput
+from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from tests.console.desk import Desk, Seen, make_desk
 from tests.console.hostile import TEXTS, let_through

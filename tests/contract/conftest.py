@@ -11,8 +11,8 @@ import pytest
 from cqs.store.cassandra import Options
 from cqs.testing.clock import ManualClock
 from tests import cassandra_server, redis_server
-from tests.contract.cassandra_home import make_keyspace
-from tests.contract.redis_address import point
+from tests.contract.cassandra.home import make_keyspace
+from tests.contract.redis.address import point
 
 
 @pytest.fixture

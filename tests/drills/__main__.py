@@ -1,5 +1,5 @@
-"""`python -m tests.drills`: performs drills and writes their figures to docs/design/drills.md. `make drills` runs the long
-versions.
+"""`python -m tests.drills`: performs drills and writes their figures to docs/design/drills.md. `make drills` runs the
+long versions.
 
     python -m tests.drills                                  all, short versions
     python -m tests.drills --long --messages 20000          all, long versions with 20,000 messages each

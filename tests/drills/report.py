@@ -37,9 +37,9 @@ that should serve has sent, delivered and deleted on each queue three times in a
 that. Without Redis, FIFO queues and pops need only accept sends. After the faults, every node must do the same from the
 cache. Outside a fault and the 15 s after it, every send must be acknowledged, and at most 1 % of the attempts may fail.
 
-No popped message may come twice, so [an interrupted pop can lose its messages](../reference/extensions.md#popmessages). That is
-allowed only if a pop reached a node and failed, or if a node logged that very message as withheld during a fault or the
-5 s after it. The drill prints their ids; they count as **lost in pops**, not as **lost**.
+No popped message may come twice, so [an interrupted pop can lose its messages](../reference/extensions.md#popmessages).
+That is allowed only if a pop reached a node and failed, or if a node logged that very message as withheld during a
+fault or the 5 s after it. The drill prints their ids; they count as **lost in pops**, not as **lost**.
 
 Each duplicate needs its own cause: a retried send, a delete of unknown outcome, an expired lease, or a lease of a
 standard queue that was under a second old when it met a fault or, during one, another receive. Where leases can be

@@ -1,7 +1,7 @@
 """The manual's steps for repair, replacing a node, backup and restore, on a ring of three.
 
-The commands are read from docs/guides/operations.md. Nothing else may heal a replica: there are no hints, and the API node,
-whose reads would repair, is stopped before a replica that missed writes returns.
+The commands are read from docs/guides/operations.md. Nothing else may heal a replica: there are no hints, and the API
+node, whose reads would repair, is stopped before a replica that missed writes returns.
 """
 
 from __future__ import annotations

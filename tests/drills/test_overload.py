@@ -23,7 +23,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.testing.clock import ManualClock
 from deploy.cluster.cluster import Cluster, Share
 from tests.cassandra_server import Tuning
-from tests.contract.store_home import Maker
+from tests.contract.store.home import Maker
 from tests.needs import needs
 
 pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]

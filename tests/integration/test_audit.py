@@ -98,8 +98,8 @@ def test_example_that_kills_redis_with_messages_in_flight_ends_with_a_proof() ->
 
 
 def submit(folder: Path, entry: str, *arguments: str, settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
-    """Runs the file as docs/guides/audit.md shows it, in `folder`. The default file system is one that only Hadoop can serve:
-    its /shared is `folder`/shared."""
+    """Runs the file as docs/guides/audit.md shows it, in `folder`. The default file system is one that only Hadoop can
+    serve: its /shared is `folder`/shared."""
     archive, home = str(folder / "spark_jobs.zip"), folder / "spark"
     subprocess.run([sys.executable, "-m", "zipfile", "-c", archive, "spark_jobs", "cqs"], cwd=ROOT, check=True)
     home.mkdir()  # Workers write below SPARK_HOME.

@@ -18,7 +18,7 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from tests.cassandra_server import Ring, Tuning, free_ports, options_of
-from tests.contract.cassandra_home import SECONDS_MAX, ask
+from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.crash.raw_client import RawClient
 from tests.drills.link import End, Link
 from tests.integration.certificates import make_certificate

@@ -12,7 +12,7 @@ import pytest
 
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
-from tests.contract.sqlite_home import fill, small_disk
+from tests.contract.sqlite.home import fill, small_disk
 from tests.integration.process import Served, command, lines_until_serving, refused, serving, until
 from tests.needs import needs
 

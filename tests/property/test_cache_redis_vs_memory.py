@@ -23,7 +23,7 @@ from cqs.cache.redis.cache import RedisCache
 from cqs.pool import Pool, Selection, TenantLimits, pack_sequence
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
-from tests.contract import redis_keys
+from tests.contract.redis import keys as redis_keys
 from tests.needs import needs
 from tests.property.cache_twins import Twins
 from tests.redis_server import RedisProcess, server_at

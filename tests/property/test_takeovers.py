@@ -17,7 +17,7 @@ from cqs.store.cassandra.dedup.rows import Found
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.messages import Messages
 from cqs.testing.clock import ManualClock
-from tests.contract.store_home import Maker
+from tests.contract.store.home import Maker
 from tests.property.torn_ring import TornRing
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import msgspec
 import pytest
 
-from cqs.api.shapes.shape import Shape
+from cqs.shapes.shape import Shape
 from tests.protocol.world import FIFO, STANDARD, World, form_request, headers_of, make_world
 
 NAMESPACE = "http://queue.amazonaws.com/doc/2012-11-05/"

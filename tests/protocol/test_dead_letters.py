@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 from cqs.queue import Queue, Redrive
-from cqs.service import move_tasks
+from cqs.service.moves import tasks as move_tasks
 from tests.protocol.world import BASE, World, make_world
-from tests.unit.service.dead_letters import carry_out
+from tests.unit.service.moves.dead_letters import carry_out
 
 TOLD = ["ApproximateReceiveCount", "ApproximateFirstReceiveTimestamp"]
 

@@ -5,10 +5,10 @@ import json
 import msgspec
 import pytest
 
-from cqs.api.shapes.extensions import PeekedMessage
-from cqs.commands.copying import to_import_entry
 from cqs.limits import MESSAGE_SIZE_MAX
-from cqs.service import move_runner
+from cqs.service.moves import runner as move_runner
+from cqs.shapes.extensions import PeekedMessage
+from cqs.transfer.copying import to_import_entry
 from tests.protocol.test_pools import HOUR_MS, Jobs, to_wire
 from tests.protocol.world import make_world
 

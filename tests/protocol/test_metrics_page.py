@@ -12,8 +12,9 @@ from cqs.metrics import declarations as d
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.pool import TenantLimits
 from cqs.queue import QueueName
-from cqs.service import queues, tenants, visibility
+from cqs.service import queues, visibility
 from cqs.service.message_rules import MessageInput
+from cqs.service.pools import tenants
 from cqs.service.send import send_batch
 from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured

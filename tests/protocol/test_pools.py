@@ -7,8 +7,9 @@ import pytest
 
 from cqs.errors import StoreUnavailable
 from cqs.queue import QueueName
-from cqs.service import pool_rules, revisibility
+from cqs.service import revisibility
 from cqs.service.engine import Tuning
+from cqs.service.pools import rules as pool_rules
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
 from tests.engine import ACCOUNT, make_bench, until

@@ -9,7 +9,7 @@ from cqs.sharding.routing import hash_to_shard
 from tests.engine import make_bench
 from tests.protocol.test_pools import Jobs, to_wire
 from tests.protocol.world import make_world
-from tests.unit.service.test_shards import HIGH_THROUGHPUT, create, drain, key_on, receive_all, resize
+from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, create, drain, key_on, receive_all, resize
 
 KEYS = [key_on(shard, 4) for shard in range(4)]
 

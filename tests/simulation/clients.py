@@ -13,10 +13,13 @@ from typing import TYPE_CHECKING
 from cqs.errors import CqsError, InvalidParameterValue, QueueDoesNotExist, ReceiptHandleExpired, ReceiptHandleIsInvalid
 from cqs.message import Attribute
 from cqs.queue import DedupScope, QueueName, Redrive, ThroughputLimit
-from cqs.service import delete, leases, move_tasks, pool_rules, queues, send, tags, visibility
+from cqs.service import delete, queues, send, tags, visibility
 from cqs.service.message_rules import MessageInput
+from cqs.service.moves import tasks as move_tasks
+from cqs.service.pools import leases
+from cqs.service.pools import rules as pool_rules
 from cqs.service.receive import ReceiveRequest, receive
-from cqs.service.shard_rules import SHARDS_TAG
+from cqs.service.shards.rules import SHARDS_TAG
 from tests.simulation.checks import DEAD
 from tests.simulation.history import Call, Change, Delete, Delivery, Pop, Send
 from tests.simulation.loop import START_MS

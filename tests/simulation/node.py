@@ -11,7 +11,7 @@ from cqs.cache.long_poll import Waiters
 from cqs.cache.routed import RoutedCache, RoutedWakeups
 from cqs.cache.router import Router
 from cqs.cluster.cluster import build_clustered
-from cqs.coherence.home_cache import HomeCache
+from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CqsError

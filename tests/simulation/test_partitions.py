@@ -12,8 +12,9 @@ import pytest
 from cqs.errors import CqsError
 from cqs.pool import TenantLimits
 from cqs.queue import QueueName
-from cqs.service import delete, queues, send, tags, tenants
+from cqs.service import delete, queues, send, tags
 from cqs.service.message_rules import MessageInput
+from cqs.service.pools import tenants
 from cqs.service.receive import ReceiveRequest, receive
 from tests.simulation.clients import ACCOUNT
 from tests.simulation.plan import Plan

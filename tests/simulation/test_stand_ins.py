@@ -7,12 +7,12 @@ import random
 import pytest
 
 from cqs.testing.clock import ManualClock
-from tests.contract.cache_suite import CacheContract
-from tests.contract.coordination_suite import CoordinationContract
-from tests.contract.store_catalog_suite import CatalogContract
-from tests.contract.store_dedup_suite import ClaimContract
-from tests.contract.store_leases_suite import LeaseContract, MoveContract
-from tests.contract.store_suite import StoreContract
+from tests.contract.cache.suite import CacheContract
+from tests.contract.store.catalog_suite import CatalogContract
+from tests.contract.store.coordination_suite import CoordinationContract
+from tests.contract.store.dedup_suite import ClaimContract
+from tests.contract.store.leases_suite import LeaseContract, MoveContract
+from tests.contract.store.suite import StoreContract
 from tests.simulation.cache import CacheHost, CacheLink
 from tests.simulation.keyspace import Keyspace
 from tests.simulation.network import Network

@@ -18,7 +18,7 @@ from unittest import mock
 from cqs import ids
 from cqs.errors import CqsError
 from cqs.queue import QueueName
-from cqs.service.shard_rules import read_sla
+from cqs.service.shards.rules import read_sla
 from tests.simulation import faults, progress
 from tests.simulation.cache import CacheHost
 from tests.simulation.checks import Violation, find_violations
@@ -38,7 +38,7 @@ START_S_MAX = 60
 STEPS_SHOWN = 60
 _RARER_POLLS = {"cqs.service.revisibility.PAUSE_MAX_MS": 1_000, "cqs.node.statistics.LAG_PERIOD_S": 60.0}
 """Idle polls would take most of the time."""
-_HASTY_DRAIN = {"cqs.service.shard_drain.GRACE_MS": 0, "cqs.service.shard_drain.STEP_S": 0.3}
+_HASTY_DRAIN = {"cqs.service.shards.drain.GRACE_MS": 0, "cqs.service.shards.drain.STEP_S": 0.3}
 
 
 class World:

@@ -83,7 +83,9 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=int, default=45, help="of load (default: 45)")
     parser.add_argument("--rate", type=int, default=100, help="messages a second (default: 100)")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--plot", type=Path, default=DOCS.parent / "images" / "soak.svg", help="default: docs/images/soak.svg")
+    parser.add_argument(
+        "--plot", type=Path, default=DOCS.parent / "images" / "soak.svg", help="default: docs/images/soak.svg"
+    )
     parser.add_argument("--output", type=Path, default=Path("build/soak"), help="logs and audit (default: build/soak)")
     parser.add_argument("settings", nargs="*", help="after --: arguments of cqs serve")
     options = parser.parse_args()

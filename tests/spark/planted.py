@@ -22,7 +22,7 @@ from cqs.store.cassandra.addresses import split_address, write_timestamp
 from cqs.store.interface import Store
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from tests.contract.cassandra_home import ask
+from tests.contract.cassandra.home import ask
 from tests.spark.golden import Golden
 
 SENT, CONSUMED, PURGED = 60, 20, 5

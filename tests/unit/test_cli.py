@@ -121,7 +121,7 @@ def test_ctrl_c_is_exit_code_130_and_says_nothing_more(
     def interrupted(_: float) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("cqs.commands.journal.time.sleep", interrupted)
+    monkeypatch.setattr("cqs.commands.server.journal.time.sleep", interrupted)
 
     code, error = fail(monkeypatch, capsys, "journal", "--dir", str(tmp_path), "tail", "--follow")
 
@@ -164,7 +164,7 @@ def test_a_file_that_can_t_be_used_is_one_line(
     def refuse(folder: Path) -> None:
         raise PermissionError(13, "Permission denied", str(folder))
 
-    monkeypatch.setattr("cqs.commands.journal.find_files", refuse)
+    monkeypatch.setattr("cqs.commands.server.journal.find_files", refuse)
 
     assert fail(monkeypatch, capsys, "journal", "--dir", str(tmp_path), "list") == (
         1,
@@ -172,7 +172,7 @@ def test_a_file_that_can_t_be_used_is_one_line(
     )
 
 
-_LATE_MODULES = ("cqs.cli", "click", "cqs.commands.serve", "cqs.server", "uvloop")
+_LATE_MODULES = ("cqs.cli", "click", "cqs.commands.server.serve", "cqs.server", "uvloop")
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ _COMPOSITION_ROOT = (
     "cqs.config",
     "cqs.consumer",
     "cqs.client",
+    "cqs.transfer",
 )
 OURS = sources("cqs", "admin", "spark_jobs")
 SERVER = [source for source in OURS if not source.module.startswith(("cqs.testing", "spark_jobs", *_COMPOSITION_ROOT))]
@@ -58,7 +59,7 @@ def test_wire_names_stay_in_the_front_ends() -> None:
     wrong = [
         f"{source.path}:{getattr(node, 'lineno', 0)}: {word}"
         for source in SERVER
-        if not source.module.startswith(("cqs.api", "admin"))
+        if not source.module.startswith(("cqs.api", "cqs.shapes", "admin"))
         for node in source.nodes
         if (word := _word(node)) in _WIRE_NAMES
     ]

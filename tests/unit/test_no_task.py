@@ -8,7 +8,7 @@ from pathlib import Path
 CQS = Path(__file__).parents[2] / "cqs"
 NEEDS_A_TASK = re.compile(r"async with asyncio\.(timeout|timeout_at|TaskGroup)\(")
 IN_TASKS = {
-    "coherence/sweep.py",
+    "coherence/recovery/sweep.py",
     "api/http/body.py",
     "client/asynchronous.py",
     "cluster/worker_rpc.py",
@@ -16,7 +16,7 @@ IN_TASKS = {
     "consumer/source.py",
     "cache/redis/connection.py",
     "server.py",
-    "service/move_runner.py",
+    "service/moves/runner.py",
     "service/webhooks/assignment.py",
     "service/webhooks/sender.py",
     "node/statistics.py",

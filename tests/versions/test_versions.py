@@ -29,10 +29,10 @@ SELECTIONS = {
         "tests/integration/test_workers.py",
         "tests/integration/test_traces.py",
         "tests/consumer/outbox",
-        "tests/contract/test_cache_redis.py",
-        "tests/contract/test_redis_connection.py",
-        "tests/contract/test_store_cassandra.py",
-        "tests/contract/test_store_cassandra_direct_write.py",
+        "tests/contract/redis/test_cache.py",
+        "tests/contract/redis/test_connection.py",
+        "tests/contract/cassandra/test_store.py",
+        "tests/contract/cassandra/test_direct_write.py",
     ],
 }
 

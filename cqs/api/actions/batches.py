@@ -8,7 +8,12 @@ from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header
 from cqs.api.actions.messages import parse_message
 from cqs.api.context import Context
-from cqs.api.shapes.batches import (
+from cqs.errors import MissingParameter, SqsError
+from cqs.message import format_sequence
+from cqs.service import delete, send, visibility
+from cqs.service.message_rules import MessageInput
+from cqs.service.send import Sent
+from cqs.shapes.batches import (
     BatchResultErrorEntry,
     ChangeMessageVisibilityBatchRequest,
     ChangeMessageVisibilityBatchRequestEntry,
@@ -22,12 +27,7 @@ from cqs.api.shapes.batches import (
     SendMessageBatchResult,
     SendMessageBatchResultEntry,
 )
-from cqs.api.shapes.pools import DUPLICATE_ENTRY
-from cqs.errors import MissingParameter, SqsError
-from cqs.message import format_sequence
-from cqs.service import delete, send, visibility
-from cqs.service.message_rules import MessageInput
-from cqs.service.send import Sent
+from cqs.shapes.pools import DUPLICATE_ENTRY
 
 
 async def send_message_batch(context: Context, request: SendMessageBatchRequest) -> SendMessageBatchResult:

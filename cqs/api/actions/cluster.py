@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cqs.api.context import Context
-from cqs.api.shapes.cluster import ClusterNode, DescribeClusterRequest, DescribeClusterResult
 from cqs.cluster import view
+from cqs.shapes.cluster import ClusterNode, DescribeClusterRequest, DescribeClusterResult
 
 
 async def describe_cluster(context: Context, request: DescribeClusterRequest) -> DescribeClusterResult:

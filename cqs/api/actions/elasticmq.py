@@ -8,7 +8,11 @@ import asyncio
 from cqs import limits
 from cqs.api import attributes
 from cqs.api.context import Context
-from cqs.api.shapes.peers import (
+from cqs.cache.interface import Counts
+from cqs.errors import AccessDenied, QueueDoesNotExist
+from cqs.queue import Queue, QueueName
+from cqs.service import counts as counting
+from cqs.shapes.peers import (
     CountedQueue,
     CountQueuesRequest,
     CountQueuesResult,
@@ -16,10 +20,6 @@ from cqs.api.shapes.peers import (
     DescribeQueueResult,
     QueueStatistics,
 )
-from cqs.cache.interface import Counts
-from cqs.errors import AccessDenied, QueueDoesNotExist
-from cqs.queue import Queue, QueueName
-from cqs.service import counts as counting
 
 QUEUES_MAX = 10_000
 _QUEUES_PER_TURN = 500

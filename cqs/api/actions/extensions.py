@@ -11,7 +11,15 @@ from cqs.api.actions.message_attributes import parse_attributes, to_wire
 from cqs.api.actions.messages import system_attributes
 from cqs.api.actions.node_statistics import node_statistics
 from cqs.api.context import Context
-from cqs.api.shapes.extensions import (
+from cqs.cache.interface import State
+from cqs.errors import InvalidParameterValue, MissingParameter
+from cqs.message import format_sequence
+from cqs.node import drain, statistics
+from cqs.queue import Queue
+from cqs.service import by_id, peek
+from cqs.service.peek import Filter, Peeked
+from cqs.service.queues import read_page_token, write_page_token
+from cqs.shapes.extensions import (
     ChangeMessagesRequest,
     ChangeMessagesResult,
     DrainNodeRequest,
@@ -29,15 +37,7 @@ from cqs.api.shapes.extensions import (
     ResendMessageRequest,
     ResendMessageResult,
 )
-from cqs.api.shapes.queues import ListQueuesResult
-from cqs.cache.interface import State
-from cqs.errors import InvalidParameterValue, MissingParameter
-from cqs.message import format_sequence
-from cqs.node import drain, statistics
-from cqs.queue import Queue
-from cqs.service import by_id, peek
-from cqs.service.peek import Filter, Peeked
-from cqs.service.queues import read_page_token, write_page_token
+from cqs.shapes.queues import ListQueuesResult
 
 _STATES = ", ".join(state.value for state in State)
 _CURSOR = re.compile(r"[0-9a-f]{1,400}")

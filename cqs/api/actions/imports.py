@@ -6,11 +6,11 @@ from cqs import limits
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import parse_attributes
 from cqs.api.context import Context
-from cqs.api.shapes.extensions import ImportEntry, ImportMessagesRequest, ImportMessagesResult
 from cqs.errors import BatchRequestTooLong, InvalidParameterValue, SqsError
 from cqs.queue import Queue, name_of_arn
 from cqs.service import import_messages as importing
 from cqs.service.message_rules import MessageInput, size_of
+from cqs.shapes.extensions import ImportEntry, ImportMessagesRequest, ImportMessagesResult
 
 
 async def import_messages(context: Context, request: ImportMessagesRequest) -> ImportMessagesResult:

@@ -8,11 +8,11 @@ from cqs import digests
 from cqs.api.actions.message_attributes import to_wire
 from cqs.api.actions.messages import system_attributes
 from cqs.api.context import Context
-from cqs.api.shapes.messages import Message
-from cqs.api.shapes.peers import ListMessagesRequest, ListMessagesResult
 from cqs.cache.interface import State
 from cqs.service import peek
 from cqs.service.peek import Peeked
+from cqs.shapes.messages import Message
+from cqs.shapes.peers import ListMessagesRequest, ListMessagesResult
 
 HANDLE = "SQS/BACKDOOR/ACCESS"
 """LocalStack's placeholder. No action accepts it."""

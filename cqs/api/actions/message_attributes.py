@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 
 from cqs import limits
 from cqs.api.request import Head
-from cqs.api.shapes.messages import MessageAttributeValue
 from cqs.errors import InvalidParameterValue
 from cqs.message import Attribute
+from cqs.shapes.messages import MessageAttributeValue
 
 TRACE_HEADER = "AWSTraceHeader"
 _ALL = frozenset({"All", "*", ".*"})

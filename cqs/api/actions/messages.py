@@ -16,18 +16,6 @@ from cqs.api.actions.message_attributes import (
     to_wire,
 )
 from cqs.api.context import Context
-from cqs.api.shapes.batches import SendMessageBatchRequestEntry
-from cqs.api.shapes.extensions import PopMessagesRequest
-from cqs.api.shapes.messages import (
-    DeleteMessageRequest,
-    Message,
-    ReceiveMessageRequest,
-    ReceiveMessageResult,
-    SendMessageRequest,
-    SendMessageResult,
-)
-from cqs.api.shapes.pools import DUPLICATE_RESULT
-from cqs.api.shapes.visibility import ChangeMessageVisibilityRequest
 from cqs.limits import REQUIRE_LEASE
 from cqs.message import Message as StoredMessage
 from cqs.message import format_sequence
@@ -36,6 +24,18 @@ from cqs.service import delete, receive, send, visibility
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import Delivery, ReceiveRequest
+from cqs.shapes.batches import SendMessageBatchRequestEntry
+from cqs.shapes.extensions import PopMessagesRequest
+from cqs.shapes.messages import (
+    DeleteMessageRequest,
+    Message,
+    ReceiveMessageRequest,
+    ReceiveMessageResult,
+    SendMessageRequest,
+    SendMessageResult,
+)
+from cqs.shapes.pools import DUPLICATE_RESULT
+from cqs.shapes.visibility import ChangeMessageVisibilityRequest
 
 SYSTEM_ATTRIBUTES = frozenset(
     {

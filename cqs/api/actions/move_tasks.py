@@ -5,7 +5,10 @@ from __future__ import annotations
 from cqs import limits
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
-from cqs.api.shapes.move_tasks import (
+from cqs.errors import InvalidParameterValue, QueueDoesNotExist
+from cqs.queue import Queue
+from cqs.service.moves import tasks as move_tasks
+from cqs.shapes.move_tasks import (
     CancelMessageMoveTaskRequest,
     CancelMessageMoveTaskResult,
     ListMessageMoveTasksRequest,
@@ -14,9 +17,6 @@ from cqs.api.shapes.move_tasks import (
     StartMessageMoveTaskRequest,
     StartMessageMoveTaskResult,
 )
-from cqs.errors import InvalidParameterValue, QueueDoesNotExist
-from cqs.queue import Queue
-from cqs.service import move_tasks
 from cqs.store.interface import MoveStatus, MoveTask
 
 

@@ -5,17 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cqs.api.context import Context
-from cqs.api.shapes.extensions import (
-    ActionStatistics,
-    Chart,
-    GetNodeStatisticsRequest,
-    GetNodeStatisticsResult,
-    Home,
-    QueueStatistics,
-    StoreFile,
-    StoreHost,
-    StorePlaces,
-)
 from cqs.cache.interface import Counts
 from cqs.cluster.home_status import read_home_status
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, StoreUnavailable
@@ -28,6 +17,17 @@ from cqs.node import statistics
 from cqs.queue import Queue
 from cqs.service.counts import fill
 from cqs.service.engine import Engine
+from cqs.shapes.extensions import (
+    ActionStatistics,
+    Chart,
+    GetNodeStatisticsRequest,
+    GetNodeStatisticsResult,
+    Home,
+    QueueStatistics,
+    StoreFile,
+    StoreHost,
+    StorePlaces,
+)
 
 
 async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -> GetNodeStatisticsResult:

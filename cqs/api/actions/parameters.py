@@ -8,7 +8,6 @@ from typing import ClassVar, Protocol
 
 from cqs import limits
 from cqs.api.errors import to_wire_error
-from cqs.api.shapes.batches import BatchResultErrorEntry
 from cqs.errors import (
     BatchEntryIdsNotDistinct,
     EmptyBatchRequest,
@@ -19,6 +18,7 @@ from cqs.errors import (
     SqsError,
     TooManyEntriesInBatchRequest,
 )
+from cqs.shapes.batches import BatchResultErrorEntry
 
 
 class Entry(Protocol):

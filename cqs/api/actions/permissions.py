@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from cqs.api.context import Context
-from cqs.api.shapes.permissions import AddPermissionRequest, RemovePermissionRequest
 from cqs.service import permissions
+from cqs.shapes.permissions import AddPermissionRequest, RemovePermissionRequest
 
 
 async def add_permission(context: Context, request: AddPermissionRequest) -> None:

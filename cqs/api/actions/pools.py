@@ -8,8 +8,6 @@ from typing import TypeVar
 from cqs import ids, limits
 from cqs.api.actions import parameters
 from cqs.api.context import Context
-from cqs.api.shapes import pools as shapes
-from cqs.api.shapes.batches import BatchResultErrorEntry
 from cqs.errors import (
     InvalidParameterValue,
     MissingParameter,
@@ -20,7 +18,11 @@ from cqs.errors import (
 from cqs.failure import Failure
 from cqs.pool import Limits, Selection, TenantLimits, tenant_of
 from cqs.queue import Queue
-from cqs.service import cancel, leases, message_rules, pool_rules, tenants, zones
+from cqs.service import message_rules
+from cqs.service.pools import cancel, leases, tenants, zones
+from cqs.service.pools import rules as pool_rules
+from cqs.shapes import pools as shapes
+from cqs.shapes.batches import BatchResultErrorEntry
 
 ENTRIES_MAX = 100
 _LOST = "The message is gone, or has been received again"

@@ -6,7 +6,12 @@ from __future__ import annotations
 from cqs.api import attributes, peer_names
 from cqs.api.actions import parameters
 from cqs.api.context import Context
-from cqs.api.shapes.queues import (
+from cqs.cache.interface import Counts
+from cqs.errors import MissingParameter
+from cqs.queue import QueueName
+from cqs.service import counts as counting
+from cqs.service import queues
+from cqs.shapes.queues import (
     AttributeValue,
     CreateQueueRequest,
     CreateQueueResult,
@@ -22,11 +27,6 @@ from cqs.api.shapes.queues import (
     PurgeQueueRequest,
     SetQueueAttributesRequest,
 )
-from cqs.cache.interface import Counts
-from cqs.errors import MissingParameter
-from cqs.queue import QueueName
-from cqs.service import counts as counting
-from cqs.service import queues
 
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:

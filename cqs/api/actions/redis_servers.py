@@ -4,14 +4,14 @@ account; the rules and their errors are those of `cqs.cluster.server_changes`.""
 from __future__ import annotations
 
 from cqs.api.context import Context
-from cqs.api.shapes.redis_servers import (
+from cqs.cluster import server_changes
+from cqs.shapes.redis_servers import (
     AddRedisServerRequest,
     ListRedisServersRequest,
     RedisServer,
     RedisServersResult,
     RemoveRedisServerRequest,
 )
-from cqs.cluster import server_changes
 
 
 async def list_redis_servers(context: Context, request: ListRedisServersRequest) -> RedisServersResult:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from cqs.api.context import Context
-from cqs.api.shapes import shards as shapes
 from cqs.layout import SPREAD
-from cqs.service import shard_status
+from cqs.service.shards import status as shard_status
+from cqs.shapes import shards as shapes
 
 
 async def describe_shards(context: Context, request: shapes.DescribeShardsRequest) -> shapes.DescribeShardsResult:

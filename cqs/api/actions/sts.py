@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from cqs.api.context import Context
-from cqs.api.shapes.sts import GetCallerIdentityRequest, GetCallerIdentityResult
+from cqs.shapes.sts import GetCallerIdentityRequest, GetCallerIdentityResult
 
 
 async def get_caller_identity(context: Context, request: GetCallerIdentityRequest) -> GetCallerIdentityResult:

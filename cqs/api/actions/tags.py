@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from cqs.api.context import Context
-from cqs.api.shapes.tags import ListQueueTagsRequest, ListQueueTagsResult, TagQueueRequest, UntagQueueRequest
 from cqs.errors import MissingParameter
 from cqs.service import tags
+from cqs.shapes.tags import ListQueueTagsRequest, ListQueueTagsResult, TagQueueRequest, UntagQueueRequest
 
 
 async def tag_queue(context: Context, request: TagQueueRequest) -> None:

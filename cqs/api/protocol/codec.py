@@ -8,7 +8,7 @@ from typing import Protocol
 from cqs.api.errors import WireError
 from cqs.api.operations import Operation
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.shape import Shape
+from cqs.shapes.shape import Shape
 
 REQUEST_ID = b"x-amzn-RequestId"
 TRUNCATED = (b"X-CQS-Truncated", b"true")

@@ -14,8 +14,8 @@ from cqs.api.protocol.codec import TRUNCATED, Undelivered
 from cqs.api.protocol.query import build_headers
 from cqs.api.protocol.sns import find_word
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.peers import CountQueuesRequest, CountQueuesResult, DescribeQueueRequest
-from cqs.api.shapes.shape import Shape
+from cqs.shapes.peers import CountQueuesRequest, CountQueuesResult, DescribeQueueRequest
+from cqs.shapes.shape import Shape
 
 _PATH = "/statistics/queues"
 

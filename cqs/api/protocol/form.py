@@ -21,8 +21,8 @@ from typing import Any, Union, get_args, get_origin
 import msgspec
 
 from cqs.api.errors import MalformedInput, MalformedQueryString
-from cqs.api.shapes.shape import Shape, name_pair
 from cqs.errors import InvalidParameterValue, MissingParameter
+from cqs.shapes.shape import Shape, name_pair
 
 FIELDS_MAX = 2_000
 """More than a legal request can have: ten entries with ten attributes take 360, fifty tags take 100."""

@@ -16,8 +16,8 @@ from cqs.api.errors import SerializationError, UnknownOperation, WireError
 from cqs.api.operations import BY_TARGET, Operation
 from cqs.api.protocol.codec import REQUEST_ID, Undelivered
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.shape import Shape
 from cqs.errors import MissingParameter
+from cqs.shapes.shape import Shape
 
 CONTENT_TYPE = b"application/x-amz-json-1.0"
 

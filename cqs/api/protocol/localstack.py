@@ -21,10 +21,10 @@ from cqs.api.protocol.form import parse_form
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.query import build_headers, read_parameters
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.messages import Message, ReceiveMessageRequest
-from cqs.api.shapes.peers import ListMessagesRequest, ListMessagesResult
-from cqs.api.shapes.shape import Shape
 from cqs.errors import UnsupportedOperation
+from cqs.shapes.messages import Message, ReceiveMessageRequest
+from cqs.shapes.peers import ListMessagesRequest, ListMessagesResult
+from cqs.shapes.shape import Shape
 
 _PATH = b"/_aws/sqs/messages"
 _ACTION = "ReceiveMessage"

@@ -12,8 +12,8 @@ from cqs.api.operations import BY_NAME, Operation
 from cqs.api.protocol import form, query_json, xml
 from cqs.api.protocol.codec import REQUEST_ID, Undelivered
 from cqs.api.request import Head, Headers, Reply, Request
-from cqs.api.shapes.shape import Shape
 from cqs.errors import QueueDoesNotExist
+from cqs.shapes.shape import Shape
 
 _FORM = b"application/x-www-form-urlencoded"
 _ACTION = re.compile(rb"(?:^|&)Action=([A-Za-z]{1,80})(?:&|$)")

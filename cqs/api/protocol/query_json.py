@@ -15,7 +15,7 @@ from collections.abc import Mapping
 import msgspec
 
 from cqs.api.errors import WireError
-from cqs.api.shapes.shape import MAP_KEYS, Shape
+from cqs.shapes.shape import MAP_KEYS, Shape
 
 CONTENT_TYPE = b"application/json"
 _LOWER = {"Messages": "messages", "QueueUrls": "queueUrls"}

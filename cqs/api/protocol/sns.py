@@ -15,8 +15,8 @@ from cqs.api.protocol import form, xml
 from cqs.api.protocol.codec import Undelivered
 from cqs.api.protocol.query import build_headers, read_parameters
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.shape import Shape
 from cqs.errors import InvalidParameter, MissingParameter
+from cqs.shapes.shape import Shape
 
 VERSION = "2010-03-31"
 _WORD = re.compile(rb"[A-Za-z0-9-]{0,80}")

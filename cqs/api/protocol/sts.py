@@ -9,7 +9,7 @@ from cqs.api.protocol.codec import Undelivered
 from cqs.api.protocol.query import build_headers, read_parameters
 from cqs.api.protocol.sns import find_word
 from cqs.api.request import Head, Reply, Request
-from cqs.api.shapes.shape import Shape
+from cqs.shapes.shape import Shape
 
 VERSION = "2011-06-15"
 NAMESPACE = f"https://sts.amazonaws.com/doc/{VERSION}/"

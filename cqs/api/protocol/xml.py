@@ -20,7 +20,7 @@ import msgspec
 
 from cqs import limits
 from cqs.api.errors import WireError
-from cqs.api.shapes.shape import Shape, name_pair
+from cqs.shapes.shape import Shape, name_pair
 
 CONTENT_TYPE = b"text/xml"
 NAMESPACE = "http://queue.amazonaws.com/doc/2012-11-05/"

@@ -12,7 +12,7 @@ Under steady sends every top-up would leave some behind. So skipped entries are 
 when a top-up reaches the end of the store.
 
 Two kinds of puts are never skipped: a FIFO message that precedes one in the window, and any other message that has been
-received, since the shard decides whose lease counts (`cqs.coherence.fallback`).
+received, since the shard decides whose lease counts (`cqs.coherence.recovery.fallback`).
 """
 
 from __future__ import annotations

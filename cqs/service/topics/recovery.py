@@ -17,7 +17,7 @@ from typing import NamedTuple
 from cqs import limits
 from cqs.auth.topics import authorize_copies
 from cqs.cache.interface import State
-from cqs.coherence.shard_router import split_by_shard
+from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ServiceUnavailable, SqsError
 from cqs.identity import Caller, Mode
 from cqs.message import Message

@@ -10,8 +10,8 @@ import pytest
 from cqs.queue import Queue
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from tests.contract.sqlite_home import SqliteHome
-from tests.contract.store_home import Maker
+from tests.contract.sqlite.home import SqliteHome
+from tests.contract.store.home import Maker
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from cqs.queue import Queue
 from cqs.store.sqlite import health, writer_process
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from tests.contract.sqlite_home import SqliteHome, is_alive, pid_of
-from tests.contract.store_home import Maker
+from tests.contract.sqlite.home import SqliteHome, is_alive, pid_of
+from tests.contract.store.home import Maker
 
 
 @pytest.fixture

@@ -22,8 +22,8 @@ from cqs.store.sqlite.data_dir import LOCK_NAME, DataDirectory
 from cqs.store.sqlite.jobs import Append, Work
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from tests.contract.sqlite_home import SqliteHome, is_alive, kill, pid_of
-from tests.contract.store_home import Maker, addresses_of, held, lease_of
+from tests.contract.sqlite.home import SqliteHome, is_alive, kill, pid_of
+from tests.contract.store.home import Maker, addresses_of, held, lease_of
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from tests.engine import until
 from tests.spark import streams
 from tests.spark.golden import store_rows
 from tests.unit.journal.publishing import Publishing, arn_of
-from tests.unit.service.dead_letters import bury
+from tests.unit.service.moves.dead_letters import bury
 from tests.unit.service.topics.publishing import create_topic, recover
 from tests.unit.service.webhooks.posting import Calls, add_webhook, find_backlog, settle
 

@@ -22,7 +22,7 @@ from spark_jobs.stores.options import store_settings, to_keyspace
 from spark_jobs.stores.sqlite import NoStore, read_sqlite
 from tests import cassandra_server
 from tests.cassandra_server import options_of
-from tests.contract.cassandra_home import make_keyspace
+from tests.contract.cassandra.home import make_keyspace
 from tests.needs import needs
 from tests.spark import planted
 from tests.spark.planted import InCassandra, InSqlite

@@ -17,7 +17,7 @@ import pytest
 
 from cqs.api import operations
 from cqs.api.errors import TABLE
-from cqs.api.shapes.shape import MAP_KEYS, Shape
+from cqs.shapes.shape import MAP_KEYS, Shape
 from tests.unit.sources import ROOT
 
 QUERY = json.loads((ROOT / "tests/data" / "sqs_query_model.json").read_text())

@@ -6,7 +6,7 @@ import pytest
 
 from cqs.api import operations
 from cqs.api.errors import SNS_TABLE, TABLE
-from cqs.api.shapes.shape import name_pair
+from cqs.shapes.shape import name_pair
 from tests.unit.api.sns_wire import MODEL
 from tests.unit.api.test_shapes import differences, fields_of, shapes_within
 

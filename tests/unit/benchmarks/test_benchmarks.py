@@ -15,7 +15,7 @@ from benchmarks.paper import PAPER, SYNCS, paper_table, scenario_of
 from benchmarks.plan import PLAN
 from benchmarks.results import Calls, Latency, Load, Run, Sample
 from benchmarks.scenarios import SCENARIOS, SETS
-from cqs.coherence import sweep
+from cqs.coherence.recovery import sweep
 
 
 def sample(server: str, repetition: int, rate: float, *, scenario: str = "mixed", mode: str = "mixed") -> Sample:

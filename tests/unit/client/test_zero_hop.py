@@ -20,8 +20,8 @@ from cqs.api.urls import BaseUrls
 from cqs.cli import cli
 from cqs.client import AsyncClient, CallFailed, Client, caller, routing
 from cqs.client.options import Settings
-from cqs.commands import work
 from cqs.commands.endpoint import client_of
+from cqs.commands.pools import work
 from cqs.consumer import App
 from cqs.errors import ConfigError
 from cqs.node import drain

@@ -18,7 +18,7 @@ from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCoordination, Node
 from tests.engine import make_bench
 from tests.routed_town import RoutedTown, router_of
-from tests.unit.service.test_shards import key_on
+from tests.unit.service.shards.test_shards import key_on
 
 
 @pytest.fixture

@@ -12,12 +12,13 @@ from cqs.cluster.leadership import LEASE_MS
 from cqs.cluster.membership import AHEAD_MS_MAX, HEARTBEAT_MS, NODE_TTL_MS
 from cqs.errors import CacheUnavailable, CannotStart, ServiceUnavailable
 from cqs.node import heartbeat
-from cqs.service import move_runner, move_tasks
+from cqs.service.moves import runner as move_runner
+from cqs.service.moves import tasks as move_tasks
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import MoveStatus
 from tests.cluster import Town
 from tests.engine import Bench, until
-from tests.unit.service.dead_letters import with_dead_letters
+from tests.unit.service.moves.dead_letters import with_dead_letters
 
 
 def put_clock(town: Town, bench: Bench, ahead_ms: int) -> None:

@@ -10,8 +10,9 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.client import CallFailed, Client
-from cqs.commands import copying, peek, topic_calls
+from cqs.commands.messages import peek
 from cqs.errors import CqsError, StoreUnavailable
+from cqs.transfer import copying, topic_calls
 from cqs.util import files
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell

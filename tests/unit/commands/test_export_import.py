@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from cqs.commands.copying import peek_all
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import QueueName
+from cqs.transfer.copying import peek_all
 from tests.protocol.extension_world import told
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import make_world
 from tests.unit.commands.test_server_commands import Shell
-from tests.unit.service.test_shards import HIGH_THROUGHPUT, key_on, receive_all
+from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, key_on, receive_all
 
 VERSION_1 = Path(__file__).parents[2] / "compat" / "exports" / "version-1.jsonl"
 LINES = VERSION_1.read_text().splitlines(keepends=True)

@@ -14,7 +14,7 @@ from click.testing import CliRunner, Result
 
 from cqs.cli import cli
 from cqs.clock import SystemClock
-from cqs.commands import identity_command
+from cqs.commands.identity import identity_command
 from cqs.config import load
 from cqs.errors import CannotStart, ConfigError, IdentityError
 from cqs.runtime.identities import load_identities, open_accounts

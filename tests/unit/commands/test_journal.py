@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from cqs.cli import cli
-from cqs.commands import journal as command
+from cqs.commands.server import journal as command
 from cqs.errors import CannotStart
 from cqs.events import EventName, Line
 from cqs.journal.files import find_files, finish_leftovers

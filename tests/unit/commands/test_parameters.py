@@ -13,7 +13,7 @@ from cqs.commands import progress
 from cqs.util.terminal import escape_json
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell, ids
-from tests.unit.service.dead_letters import one_pair
+from tests.unit.service.moves.dead_letters import one_pair
 
 HERE = "arn:aws:sqs:us-east-1:000000000000"
 HOSTILE = "red\u009b31m \u202egnp.exe \x7f \U000e0041 Müller"
@@ -150,7 +150,7 @@ async def test_waiting_for_a_redrive_shows_progress(shell: Shell, monkeypatch: p
         raise KeyboardInterrupt
 
     await one_pair(shell.node.bench, "a", "b", suffix="-1")
-    monkeypatch.setattr("cqs.commands.redrive.time.sleep", interrupt)
+    monkeypatch.setattr("cqs.commands.messages.redrive.time.sleep", interrupt)
 
     result = await shell.run("redrive", "dead-1", "--wait")
 

@@ -13,13 +13,13 @@ from click.testing import CliRunner, Result
 
 from cqs.cli import cli
 from cqs.client import CallFailed
-from cqs.commands import receive, redrive
+from cqs.commands.messages import receive, redrive
 from cqs.commands.server_command import table
 from cqs.store.interface import StoreHost, StoreReport
 from tests.datacenters import unserved
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import STANDARD, make_world
-from tests.unit.service.dead_letters import one_pair, running
+from tests.unit.service.moves.dead_letters import one_pair, running
 
 NOBODY = "00000000-0000-4000-8000-000000000000"
 
@@ -379,7 +379,7 @@ async def test_watching_ends_with_ctrl_c_and_130(shell: Shell, monkeypatch: pyte
         if len(turns) == 3:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr("cqs.commands.stats.time.sleep", interrupt)
+    monkeypatch.setattr("cqs.commands.server.stats.time.sleep", interrupt)
 
     result = await shell.run("stats", "--watch", "--every", "0.5")
 

@@ -6,7 +6,7 @@ from cqs.api.auth.access import OpenAccess
 from cqs.client import AsyncClient
 from cqs.cluster.cluster import Cluster
 from cqs.errors import AccessDenied
-from cqs.service.autoscaler import Autoscaler, report_load
+from cqs.service.shards.autoscaler import Autoscaler, report_load
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell
 

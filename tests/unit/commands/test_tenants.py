@@ -9,9 +9,9 @@ from contextlib import closing
 import pytest
 
 from cqs.client import Client
-from cqs.commands import copying, move_tenant
 from cqs.commands.endpoint import client_of
 from cqs.errors import CqsError
+from cqs.transfer import copying, tenant_move
 from tests.compat.pool_sample import HOUR_MS, build_attributes
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell
@@ -168,7 +168,7 @@ async def test_move_waits_for_messages_in_flight_and_takes_new_sends(here, monke
         await source.send("acme/new", "late")
         assert await source.receive() is None
 
-    monkeypatch.setattr(move_tenant, "sleep", lambda _: asyncio.run_coroutine_threadsafe(work(), loop).result())
+    monkeypatch.setattr(tenant_move, "sleep", lambda _: asyncio.run_coroutine_threadsafe(work(), loop).result())
     await here.text("move-tenant", "jobs", "acme", "--to", "large")
 
     found = {one["Body"]: one.get("VisibleAt") for one in await target.peek()}
@@ -261,7 +261,7 @@ async def test_tenants_move_between_pools_with_different_numbers_of_shards(here)
 
 
 async def test_fullest_tenant_is_found_on_any_page(here, monkeypatch):
-    monkeypatch.setattr("cqs.commands.pools.PAGE", 1)
+    monkeypatch.setattr("cqs.transfer.pool_calls.PAGE", 1)
     pool = await Pool.create(here)
     for zone in "abcdd":
         await pool.send(zone, "x")

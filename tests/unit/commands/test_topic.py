@@ -10,8 +10,8 @@ import pytest
 from cqs import limits
 from cqs.api import dispatch
 from cqs.client import CallFailed, Client
-from cqs.commands.topic_calls import is_without_topics
 from cqs.errors import CqsError, RequestThrottled, UnsupportedOperation
+from cqs.transfer.topic_calls import is_without_topics
 from tests.protocol.measured import measured
 from tests.unit.client.scripted import ScriptedServer, refuse
 from tests.unit.commands.test_server_commands import Shell

@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from cqs.cli import cli
-from cqs.commands import journal as command
+from cqs.commands.server import journal as command
 from cqs.errors import CannotStart
 from cqs.events import COLUMNS, EventName, Head, Line
 from cqs.ids import text_of

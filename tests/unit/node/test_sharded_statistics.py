@@ -11,7 +11,7 @@ from tests.cluster import Town
 from tests.datacenters import move_to
 from tests.engine import make_bench
 from tests.unit.node.test_statistics import ready
-from tests.unit.service.test_shards import create, key_on, send_to_each
+from tests.unit.service.shards.test_shards import create, key_on, send_to_each
 
 
 async def test_a_queue_is_sampled_although_its_first_shard_is_idle():

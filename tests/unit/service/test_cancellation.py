@@ -10,12 +10,13 @@ import pytest
 
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, StoreUnavailable
 from cqs.queue import Queue
-from cqs.service import delete, move_tasks, queues, visibility
+from cqs.service import delete, queues, visibility
 from cqs.service.engine import Engine
-from cqs.service.move_runner import step
+from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.runner import step
 from tests.cluster import two_nodes
 from tests.engine import make_bench, no_pause, sleeping
-from tests.unit.service.dead_letters import one_pair
+from tests.unit.service.moves.dead_letters import one_pair
 
 HOUR_MS = 3_600_000
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 from cqs.cache.interface import Residency, Sight
 from cqs.cache.router import Router
-from cqs.coherence.fill import FAILURES_MAX
+from cqs.coherence.loading.fill import FAILURES_MAX
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.node.statistics import survey
 from cqs.queue import Queue

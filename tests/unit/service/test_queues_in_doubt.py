@@ -7,9 +7,10 @@ import pytest
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import QueueName
-from cqs.service import move_tasks, queues
+from cqs.service import queues
+from cqs.service.moves import tasks as move_tasks
 from tests.engine import ACCOUNT, make_bench, until
-from tests.unit.service.dead_letters import newest, one_pair, running
+from tests.unit.service.moves.dead_letters import newest, one_pair, running
 
 ORDERS = QueueName(ACCOUNT, "orders")
 LOST = OutcomeUnknown("lost answer")

@@ -6,10 +6,10 @@ from __future__ import annotations
 import pytest
 
 from cqs import limits
-from cqs.service import move_tasks
+from cqs.service.moves import tasks as move_tasks
 from cqs.store.interface import MOVE_TASKS_KEPT
 from tests.engine import make_bench
-from tests.unit.service.dead_letters import carry_out, newest, one_pair
+from tests.unit.service.moves.dead_letters import carry_out, newest, one_pair
 
 HOUR_MS = 3_600_000
 

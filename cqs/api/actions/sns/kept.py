@@ -9,11 +9,11 @@ from cqs import ids
 from cqs.api.actions.extensions import parse_token
 from cqs.api.actions.message_attributes import to_wire
 from cqs.api.context import Context
-from cqs.api.shapes import kept as shapes
 from cqs.errors import InvalidParameter, InvalidParameterValue, ResourceNotFound
 from cqs.service.peek import COUNT_DEFAULT
 from cqs.service.topics import rules, topics
 from cqs.service.topics.recovery import Recovery
+from cqs.shapes import kept as shapes
 
 
 async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesRequest) -> shapes.PeekKeptCopiesResult:

@@ -11,11 +11,11 @@ from cqs.api.actions.message_attributes import find_trace_header, parse_value
 from cqs.api.actions.sns.lookup import find_topic
 from cqs.api.context import Context
 from cqs.api.producers import name_producer
-from cqs.api.shapes import topics as shapes
 from cqs.errors import EmptyBatchRequest, InvalidParameter, TooManyEntriesInBatchRequest
 from cqs.message import format_sequence
 from cqs.service.topics import publish as service
 from cqs.service.topics.registry import CompiledTopic
+from cqs.shapes import topics as shapes
 from cqs.topic import Notification, Published
 
 

@@ -8,12 +8,12 @@ from contextlib import suppress
 
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
-from cqs.api.shapes import topics as shapes
 from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
 from cqs.errors import InvalidParameter, NotFound
 from cqs.identity import Mode, Role
 from cqs.service.topics import rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, policy
+from cqs.shapes import topics as shapes
 from cqs.topic import Subscription, Topic
 
 

@@ -6,11 +6,11 @@ from contextlib import suppress
 
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
-from cqs.api.shapes import topics as shapes
 from cqs.auth.topics import authorize_role
 from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
 from cqs.service.topics import permissions, rules, topics
 from cqs.service.webhooks import policy
+from cqs.shapes import topics as shapes
 from cqs.topic import Topic, TopicName
 
 

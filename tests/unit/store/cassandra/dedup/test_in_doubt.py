@@ -19,7 +19,7 @@ from cqs.store.cassandra.messages import Messages
 from cqs.store.cassandra.statements import Decision, Write
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
-from tests.contract.store_home import WINDOW_MS, Maker
+from tests.contract.store.home import WINDOW_MS, Maker
 from tests.property.torn_ring import TornRing
 
 

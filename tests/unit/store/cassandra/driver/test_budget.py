@@ -17,7 +17,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import INSERT_MESSAGE, Row, Write
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
-from tests.contract.store_home import Maker
+from tests.contract.store.home import Maker
 
 MB = 1_000_000
 

@@ -1,0 +1,225 @@
+"""Fills a shard of the cache from the store. Its residency is the CQS paper's Q.STATE:
+
+    absent ──begin_fill──► Initializing ──last page──► ready
+       ▲                                                 │
+       └────────── drop (purged, deleted), or lost ◄─────┘
+
+A shard is filled at its first use, and unasked only if its queue is active (`cqs.coherence.activity`). Redis forgets a
+shard that has not been used for an hour, so the shard of an idle, empty queue is normally absent.
+
+A fill reads ids, times and leases, but no bodies: those are read when a message is received. Leases keep messages in
+flight hidden until their own time, with their receive counts. A deep queue is ready as soon as its head is in, and is
+then topped up (`cqs.coherence.loading.top_up`). A pool is loaded for as long as it fits, since its turns and keys need
+it all.
+
+Where several data centres share the store, a fill moves a queue's home to its data centre (`cqs.cluster.homes`). It
+misses messages that the other data centre acknowledged but had not replicated when it died. They reappear when that
+data centre returns, and then the sweep finds them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from time import perf_counter_ns
+
+import msgspec
+import structlog
+
+from cqs.cache.interface import QueueCache, Residency, Taken, TakeRequest
+from cqs.cache.overflow import Notes, Overflow
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.activity import Activity
+from cqs.coherence.idle import IdleQueues, create_empty_shard
+from cqs.coherence.loading.epochs import Epochs
+from cqs.coherence.loading.loader import Load, Loader
+from cqs.coherence.loading.top_up import TopUps
+from cqs.coherence.loading.windows import UNLIMITED, Windows
+from cqs.coherence.registry import Registry
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.metrics.node import NodeMetrics
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+from cqs.util.tasks import Background, report_failure
+
+HEAD = 2_000
+"""So many ready messages are loaded before a shard serves."""
+REFILL_S_MAX = 4.0
+"""How long one call of `fill_lost` keeps starting fills. A stopping server waits for it."""
+FAILURES_MAX = 3
+_log = structlog.get_logger("cqs.fill")
+
+
+@dataclass(eq=False, kw_only=True)
+class Filler:
+    """Starts and runs fills."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    registry: Registry
+    metrics: NodeMetrics
+    background: Background
+    activity: Activity
+    registry_sync: RegistrySync
+    epochs: Epochs
+    windows: Windows
+    loader: Loader
+    top_ups: TopUps
+    idle: IdleQueues
+
+    def start(self, queue: Queue) -> None:
+        """Fills the queue's shard in the background, unless that is under way; the store serves receives meanwhile.
+        Only a few fills run at a time: after a Redis server has lost hundreds of shards, parallel fills would be too
+        slow to renew their holds, and all would start over repeatedly."""
+        self.background.start_in_turn(f"fill {queue.storage_id}", lambda: self.fill(queue))
+
+    async def fill(self, queue: Queue, head: int = HEAD) -> None:
+        """Fills the queue's shard if it is absent; does nothing if another fill is running or done. Raises
+        CacheUnavailable, StoreUnavailable; the shard is absent then, and the next access starts over."""
+        shard = shard_of(queue)
+        if shard in self.idle:
+            await self.idle.activate(queue)
+        overflow = Overflow(notes=Notes(count_after_ms=0)) if self.windows.is_on else None
+        epoch = await self.cache.begin_fill(shard, queue.settings.retention_ms, queue.pool, overflow is not None)
+        if epoch is None:
+            return
+        self.epochs.record(shard, epoch)
+        try:
+            await self._copy(
+                Load(queue=queue, token=epoch, overflow=overflow, wanted=UNLIMITED if queue.pool else head)
+            )
+        except Exception:
+            with contextlib.suppress(CacheUnavailable):
+                if (await self.cache.state(shard)).epoch == epoch:
+                    await self.cache.drop(shard)
+            raise
+
+    async def reload(self, queue: Queue) -> None:
+        """For a shard that lacks stored messages: a standalone node refills it, and in a cluster the sweep's next pass
+        looks at it. Raises as `fill`."""
+        await self.activity.mark(queue)
+        if self.cluster.is_standalone:
+            await self.idle.activate(queue)
+            await self.cache.drop(shard_of(queue))
+            await self.fill(queue)
+
+    async def fill_for_peek(self, queue: Queue) -> None:
+        """As `fill`, but it does not take a queue's home from a data centre with live nodes, whose senders and
+        receivers would be refused for a while."""
+        homes = self.cluster.homes
+        if homes is not None and not homes.is_known_here(shard_of(queue)):
+            home = await homes.read(shard_of(queue))
+            datacenter = home.datacenter if home is not None else homes.datacenter
+            if datacenter != homes.datacenter and await self.cluster.coordination.nodes(datacenter):
+                return
+        await self.fill(queue)
+
+    async def reconfigure(self, queue: Queue) -> Queue:
+        """Gives the shard its pool's newest settings. If the queue has become a pool or ceased to be one, the shard is
+        dropped, to be filled as what it is now. Returns the queue as it is now. Raises CacheUnavailable,
+        StoreUnavailable, QueueDoesNotExist."""
+        queue = await self.registry_sync.reread(queue)
+        if not await self.cache.configure(shard_of(queue), queue.pool):
+            await self.cache.drop(shard_of(queue))
+        return queue
+
+    async def reconfigure_and_take(self, queue: Queue, request: TakeRequest) -> Taken:
+        """The cache's take, for a request that was found outdated; the shard counts as being filled if it is again.
+        Raises as `reconfigure`."""
+        version = (await self.reconfigure(queue)).pool_version
+        taken = await self.cache.take(shard_of(queue), msgspec.structs.replace(request, pool_version=version))
+        return Taken(received=[], residency=Residency.INITIALIZING) if taken.is_outdated else taken
+
+    async def create_empty(self, queue: Queue) -> None:
+        """Creates the queue's shards empty and ready; only for a generation that has never been used. A cache that
+        fails now is filled later, and an idle queue gets its shard at the first write."""
+        for shard in queue.list_readable():
+            if shard_of(shard) not in self.idle:
+                with contextlib.suppress(CacheUnavailable):
+                    await create_empty_shard(self.cache, self.epochs, shard)
+
+    async def refill_all(self) -> None:
+        """For the start of a standalone node: drops every shard, and fills those of queues that hold messages; the
+        others are idle. One whose cache is unreachable is filled later. Raises StoreUnavailable, OutcomeUnknown."""
+        storage_ids, problem = await self.store.list_nonempty(), ""
+        found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
+        nonempty = [queue for queue in found if queue is not None]
+        self.idle.begin(nonempty)
+        for queue in nonempty:
+            try:
+                await self.cache.drop(shard_of(queue))
+                await self.fill(queue, UNLIMITED)
+            except CacheUnavailable as error:
+                problem = str(error)
+                self.activity.add(queue)
+            except CqsError:
+                raise
+            except Exception as error:
+                report_failure(error, queue.name)
+                self.activity.add(queue)
+        has_cache_server = self.cluster.router is not None
+        if has_cache_server:
+            try:
+                await self.idle.drop_leftovers()
+            except CacheUnavailable as error:
+                problem = str(error)
+        if problem:
+            _log.warning("cache_unreachable_at_start", reason=problem, served="from the store until it is reached")
+
+    def is_lost(self, queue: Queue, residency: Residency) -> bool:
+        """Whether the cache should have the queue but has not, so that its counts mean nothing. Of several data
+        centres, only the home should: a fill elsewhere would move the home."""
+        return residency is Residency.ABSENT and self._is_at_home(queue) and queue in self.activity
+
+    def is_idle(self, queue: Queue, residency: Residency) -> bool:
+        """Whether the shard is absent and not lost: the queue is taken for empty."""
+        return residency is Residency.ABSENT and self._is_at_home(queue) and queue not in self.activity
+
+    def _is_at_home(self, queue: Queue) -> bool:
+        return self.cluster.homes is None or self.cluster.homes.is_known_here(shard_of(queue))
+
+    def has_room(self, queue: Queue) -> bool:
+        """Whether the queue may be filled to be counted. A cache server that is low on memory is reserved for queues in
+        use."""
+        return self.cluster.locate(shard_of(queue)) not in self.cluster.low_on_memory()
+
+    def start_lost(self, lost: Sequence[Queue]) -> None:
+        """Runs `fill_lost` in the background for those that have room, unless it is running."""
+        wanted = list(filter(self.has_room, lost))
+        if wanted:
+            self.background.start_in_turn("fill what the cache has lost", lambda: self.fill_lost(wanted))
+
+    async def fill_lost(self, lost: Sequence[Queue]) -> None:
+        """Fills the queues one after another, for REFILL_S_MAX. After FAILURES_MAX failed fills it raises the last
+        error and leaves the rest to the next call."""
+        begun_s, failures = self.clock.monotonic_s(), 0
+        for queue in lost:
+            if self.clock.monotonic_s() - begun_s >= REFILL_S_MAX:
+                return
+            try:
+                await self.fill(queue)
+            except (CacheUnavailable, StoreUnavailable, OutcomeUnknown):
+                failures += 1
+                if failures == FAILURES_MAX:
+                    raise
+            except Exception as error:
+                report_failure(error, queue.name)
+
+    async def _copy(self, load: Load) -> None:
+        """The queue is read again while the shard is Initializing: a later purge or deletion drops the shard, and an
+        earlier one is seen here."""
+        if not await self.registry_sync.is_current(load.queue):
+            await self.cache.drop(shard_of(load.queue))
+            return
+        load.queue = self.registry.of_storage(load.queue.storage_id) or load.queue
+        started_ns = perf_counter_ns()
+        if await self.loader.run(load):
+            self.metrics.fill_duration.observe(perf_counter_ns() - started_ns)
+            if load.rest is not None:
+                self.top_ups.start(load.queue)

@@ -1,0 +1,205 @@
+"""Copies messages from the store into a shard, for its fill and for each top-up. It reads no contents.
+
+scan ──► not expired, not in the cache ──► FIFO: confirmed, sorted ──► while there is room ──► cache.fill
+                                                                             │
+                             hidden, or of a blocked tenant, and no memory ──┴──► deferred to the next pass
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.cache.interface import Entry, QueueCache, State, Window
+from cqs.cache.long_poll import Waiters
+from cqs.cache.overflow import TOP_UP_LEASE_MS, Deferred, Notes, Overflow
+from cqs.coherence.activity import Activity
+from cqs.coherence.entries import to_entry
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.loading.sequence_order import Batch, sort_by_sequence
+from cqs.coherence.loading.windows import UNLIMITED, Windows, is_blocked
+from cqs.coherence.registry import Registry
+from cqs.pool import Selection, tenant_of
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
+
+RENEW_S = TOP_UP_LEASE_MS / 3_000
+"""A load renews its hold on the shard at least this often."""
+CHOSEN_AT_ONCE = 500
+"""The cache's memory is looked at again after so many messages."""
+PASSED_MAX = 50_000
+"""A load of a partial shard ends after so many expired or deferred messages, and leaves the rest to a top-up."""
+
+
+@dataclass(kw_only=True)
+class Load:
+    """One load. `token` is the epoch of a fill, or a top-up's token. Without an `overflow`, all messages are loaded."""
+
+    queue: Queue
+    token: int
+    overflow: Overflow | None
+    wanted: int = UNLIMITED
+    """How many more ready messages are loaded at most."""
+    is_top_up: bool = False
+    now_ms: int = 0
+    expired: int = 0
+    passed: int = 0
+    notes: Notes = field(init=False)
+    ready_by_tenant: dict[str, int] | None = None
+    """None unless the window is full and blocked."""
+    rest: Overflow | None = None
+    """What it has left in the store, once it is done."""
+
+    def __post_init__(self) -> None:
+        self.notes = Notes() if self.overflow is None else self.overflow.notes
+
+    def defer(self, entry: Entry) -> None:
+        is_hidden = entry.state is not State.READY
+        due_ms = entry.visible_ms if is_hidden else self.now_ms
+        old = self.notes.deferred or Deferred(began_ms=self.now_ms, due_ms=due_ms)
+        is_new = entry.address >= old.end  # A late put has part of the store read again.
+        deferred = Deferred(
+            start=min(old.start, entry.address),
+            end=max(old.end, entry.address + 1),
+            began_ms=old.began_ms,
+            due_ms=min(old.due_ms, due_ms),
+            hidden=old.hidden + (is_new and is_hidden),
+            blocked=old.blocked + (is_new and not is_hidden),
+        )
+        self.notes = replace(self.notes, deferred=deferred, delayed=max(self.notes.delayed, deferred.hidden))
+        self.passed += 1
+
+    def build_rest(self, start: int) -> Overflow | None:
+        """What is left if the store has been read up to `start`."""
+        if self.overflow is not None and start < ids.END:
+            return Overflow(start=start, count=self.overflow.count - self.expired, notes=self.notes)
+        if (deferred := self.notes.deferred) is None:
+            return None
+        notes = replace(self.notes, delayed=deferred.hidden, count_after_ms=None)
+        return Overflow(start=ids.END, count=deferred.hidden + deferred.blocked, notes=notes)
+
+
+@dataclass(eq=False, kw_only=True)
+class Loader:
+    """Runs loads."""
+
+    store: Store
+    cache: QueueCache
+    scans: StoreScans
+    registry: Registry
+    waiters: Waiters
+    activity: Activity
+    expiry: Expiry
+    windows: Windows
+
+    async def run(self, load: Load) -> bool:
+        """Loads up to the last page. False: the load has lost its shard. Raises CacheUnavailable, StoreUnavailable,
+        OutcomeUnknown."""
+        queue, shard = load.queue, shard_of(load.queue)
+        load.now_ms = await self.expiry.read_earlier_clock_ms()
+        batches, start = self._scan(load), ids.END
+        if queue.settings.is_fifo and load.overflow is not None:
+            batches = sort_by_sequence(batches)
+        batches = _split(batches)
+        while (batch := await self._read_batch(load, batches)) is not None:
+            newest = self.registry.get_newest(queue)
+            entries = [to_entry(newest, stored, load.now_ms) for stored in batch.messages]
+            window = await self.windows.read(queue) if entries and load.overflow is not None else None
+            chosen, left = (entries, ()) if window is None else await self._choose(load, window, entries)
+            start = min([batch.next, *(entry.address for entry in left)])
+            if (chosen or start < ids.END) and not await self.cache.fill(shard, load.token, chosen, is_last=False):
+                return False
+            if chosen and load.is_top_up:
+                self.waiters.ready_shards.add(queue)
+                self.waiters.wake(queue.uid, len(chosen), queue.shard)
+            if left or (load.overflow is not None and load.passed + load.expired >= PASSED_MAX):
+                break
+        load.rest = load.build_rest(start)
+        if not (load.token and await self.cache.fill(shard, load.token, [], is_last=True, rest=load.rest)):
+            return False
+        self.waiters.wake_all(queue.uid)
+        return True
+
+    async def _choose(self, load: Load, window: Window, entries: list[Entry]) -> tuple[list[Entry], Sequence[Entry]]:
+        """Returns the entries to load now, and those from the first on that did not fit. The others are deferred."""
+        queue, cached = load.queue, window.cached
+        load.notes = replace(load.notes, has_groups=any(entry.group for entry in entries))
+        room, size = self.windows.measure_room(queue, window, load.notes.has_groups)
+        if load.ready_by_tenant is None and room < size / 2 and is_blocked(queue, window):
+            load.ready_by_tenant, load.wanted = {}, min(load.wanted, size)
+        room = min(room, load.wanted) if load.ready_by_tenant is None else load.wanted
+        hidden_room = (window.capacity or UNLIMITED) - cached.delayed - cached.in_flight
+        chosen: list[Entry] = []
+        for index, entry in enumerate(entries):
+            if entry.state is not State.READY and not queue.settings.is_fifo:
+                is_chosen, hidden_room = hidden_room > 0, hidden_room - 1
+            elif room <= 0:
+                return chosen, entries[index:]
+            else:
+                is_chosen = load.ready_by_tenant is None or await self._add_to_tenant(load, entry) <= size
+                room, load.wanted = room - is_chosen, load.wanted - is_chosen
+            if is_chosen:
+                chosen.append(entry)
+            else:
+                load.defer(entry)
+        return chosen, ()
+
+    async def _add_to_tenant(self, load: Load, entry: Entry) -> int:
+        """How many ready messages the entry's tenant would have in the window with it."""
+        tenant, counts = tenant_of(entry.group), load.ready_by_tenant
+        assert counts is not None
+        if tenant not in counts:
+            found = await self.cache.list_backlogs(shard_of(load.queue), Selection(tenant=tenant), None, 1, False)
+            counts[tenant] = sum(one.ready for one in found)
+        counts[tenant] += 1
+        return counts[tenant]
+
+    async def _scan(self, load: Load) -> AsyncIterator[Batch]:
+        """Leaves out FIFO messages in doubt that do not count as sent, and has expired ones deleted."""
+        queue = load.queue
+        oldest_ms = load.now_ms - queue.settings.retention_ms
+        async for page in self.store.scan(queue, load.overflow.start if load.overflow else 0):
+            self.activity.add(queue)
+            found = page
+            if load.is_top_up:
+                cached = await self.cache.lookup(shard_of(queue), [one.address for one in page])
+                found = [one for one, entry in zip(page, cached, strict=True) if entry is None]
+            if queue.settings.is_fifo:
+                confirmed = await self.scans.filter_confirmed(queue, [one.address for one in found])
+                found = [one for one in found if one.address in confirmed]
+            self.expiry.schedule(queue, expired := [one.address for one in found if one.sent_ms <= oldest_ms])
+            load.expired += len(expired)
+            if page:
+                yield Batch([one for one in found if one.sent_ms > oldest_ms], page[-1].address + 1)
+        yield Batch([], ids.END)
+
+    async def _read_batch(self, load: Load, batches: AsyncIterator[Batch]) -> Batch | None:
+        """Renews the hold on the shard while a page is slow, such as one behind many tombstones. Otherwise this load
+        would lose the shard, and so would the next one. If it has, its token is cleared."""
+        reading = asyncio.ensure_future(_read_next(batches))
+        try:
+            while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:
+                if not await self.cache.fill(shard_of(load.queue), load.token, [], is_last=False):
+                    load.token = 0
+                    return None
+        finally:
+            reading.cancel()
+        return reading.result()
+
+
+async def _split(batches: AsyncIterator[Batch]) -> AsyncIterator[Batch]:
+    async for messages, following in batches:
+        for end in range(CHOSEN_AT_ONCE, max(1, len(messages)) + CHOSEN_AT_ONCE, CHOSEN_AT_ONCE):
+            yield Batch(
+                messages[end - CHOSEN_AT_ONCE : end], min([following, *(one.address for one in messages[end:])])
+            )
+
+
+async def _read_next(batches: AsyncIterator[Batch]) -> Batch | None:
+    return await anext(batches, None)

@@ -1,0 +1,75 @@
+"""Turns messages into dead letters: those received too often, rejected by a worker, or expired.
+
+A dead letter keeps its id and its past receives: ReceiveMessage reports the total over all queues (SQS), while a
+queue's maximum counts only its own. It gets a new address, since an address is never reused. From a standard queue it
+keeps its sent time, so that retention keeps counting (SQS), unless the queue dead-letters what expires.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cqs.cache.interface import Entry, Received
+from cqs.clock import Clock
+from cqs.coherence.entries import Entries
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.paths.transfer import Transfer
+from cqs.failure import Failure
+from cqs.ids import Addresses
+from cqs.message import Attribute, Message
+from cqs.queue import Queue
+from cqs.store.interface import Move, Store
+
+
+@dataclass(eq=False, kw_only=True)
+class DeadLetters:
+    """Methods hold a few bodies at a time, and raise as `Transfer.move`; a part may have moved then."""
+
+    clock: Clock
+    addresses: Addresses
+    store: Store
+    entries: Entries
+    expiry: Expiry
+    transfer: Transfer
+    read_pool_sequence: Callable[[Sequence[Attribute]], int]
+
+    async def move(
+        self, queue: Queue, target: Queue, dead: Sequence[Received | Entry], failures: Mapping[int, Failure]
+    ) -> None:
+        """Moves them in this order, each with the failure for its address, if any. Damaged ones stay."""
+        last = {one.address: one for one in dead}
+        async with self.transfer.movers:
+            async for messages in self.transfer.read_contents(queue, dead):
+                moves = [self._build(queue, target, m, last[m.address], failures.get(m.address)) for m in messages]
+                await self.transfer.move(queue, target, moves)
+
+    async def move_stored(self, queue: Queue, target: Queue, failures: Mapping[int, Failure]) -> None:
+        """As `move`, for the messages with these addresses, by their stored leases."""
+        dead = await self.entries.load(queue, list(failures))
+        await self.move(queue, target, sorted(dead, key=lambda entry: entry.sequence), failures)
+
+    def _build(
+        self, queue: Queue, target: Queue, message: Message, last: Received | Entry, failure: Failure | None
+    ) -> Move:
+        is_fifo, attributes = queue.settings.is_fifo, message.attributes
+        if failure is not None:
+            attributes = failure.attach(attributes)
+        left_ms = message.visible_ms - self.clock.now_ms()  # Of a message that expired before its delay ended.
+        keeps_delay = not (is_fifo or last.receive_count) and 0 < left_ms < target.settings.retention_ms / 2
+        dead = replace(
+            message,
+            attributes=attributes,
+            sequence=self.read_pool_sequence(attributes) if target.pool else 0,
+            address=self.addresses.next(self.store.rows),
+            moved_id=message.message_id,
+            source_arn=queue.arn,
+            visible_ms=message.visible_ms if keeps_delay else 0,
+            sent_ms=self.clock.now_ms() if is_fifo or self.expiry.is_dead_lettering(queue) else message.sent_ms,
+            dedup_id=message.message_id if is_fifo else message.dedup_id,
+            earlier_receives=message.earlier_receives + last.receive_count,
+            earlier_first_ms=message.earlier_first_ms or last.first_receive_ms,
+        )
+        return Move(message.address, dead)

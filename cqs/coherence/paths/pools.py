@@ -1,0 +1,200 @@
+"""What only pools do with store and cache: keyed sends, requeues and cancels.
+
+A key is reserved in the cache before the append, and a repeat is answered only with a message that the store has:
+
+    sender A                         cache                     sender B, same key
+    ────────                         ─────                     ──────────────────
+    reserves k for m ──────────────► k: m
+                                     k: m ◄─────────────────── wants k for n; the store has no m yet: asks again
+    store.append(m) ══ durable
+                                                               the store has m: answers with m's id
+
+Had A died before its append, B would take the key over once m's address is ABANDONED_MS old. If the cache is lost
+between a reservation and its append, both messages may be stored.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from cqs import ids
+from cqs.cache.interface import KeyClaim, Outcome, QueueCache, Residency, Ticket
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.coherence.entries import to_changed_lease, to_requeued_lease
+from cqs.coherence.idle import IdleQueues
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.paths.write_path import WritePath
+from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.errors import CacheUnavailable, ServiceUnavailable, StoreUnavailable, after_a_write
+from cqs.event_listener import EventListener
+from cqs.message import Message
+from cqs.pool import unpack_digest
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+
+WAIT_S, PAUSE_S = 2.0, 0.02
+"""For a ready cache or another sender's append: in all, and between two looks."""
+ABANDONED_MS = 10_000
+CANCEL_HOLD_MS = 30_000
+"""A message that is being cancelled stays hidden this long, and returns if its delete fails."""
+
+
+@dataclass(eq=False, kw_only=True)
+class Pools:
+    """Methods raise as those of `WritePath`, and ServiceUnavailable if they need a ready cache and there is none."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    waiters: Waiters
+    listener: EventListener
+    filler: Filler
+    fallback: Fallback
+    fallback_leases: FallbackLeases
+    write_path: WritePath
+    idle: IdleQueues
+
+    async def append(
+        self, queue: Queue, messages: Sequence[Message], successors: Collection[int] = ()
+    ) -> list[Message | None]:
+        """Appends those whose key is free, or that have none. Returns for each the stored message that stands for it:
+        itself, the one that has its key, or None if that one's send is still under way. The messages whose
+        addresses are `successors` take their key from one that has been received."""
+        keyed = [one for one in messages if unpack_digest(one.sequence)]
+        fresh = [one for one in messages if not unpack_digest(one.sequence)]
+        results = {one.address: one for one in fresh}
+        deadline_s = self.clock.monotonic_s() + WAIT_S
+        owners = await self._append_owners(queue, keyed, [0] * len(keyed), fresh)
+        while keyed:
+            with after_a_write("Some of the messages may have been stored."):
+                found = await self._find_originals(queue, keyed, owners)
+                following = await self._find_following(queue, found, successors)
+                results |= {address: first for address, first in found.items() if address not in following}
+                waiting = [(one, owner) for one, owner in zip(keyed, owners, strict=True) if one.address not in results]
+                if not waiting or self.clock.monotonic_s() >= deadline_s:
+                    break
+                if not following:
+                    await self.clock.sleep(PAUSE_S)
+                oldest_ms = self.clock.now_ms() - ABANDONED_MS
+                keyed = [one for one, _ in waiting]
+                replaced = [
+                    owner if one.address in following or ids.ms_of(owner) <= oldest_ms else 0 for one, owner in waiting
+                ]
+                owners = await self._append_owners(queue, keyed, replaced, [])
+        if repeated := [first.address for address, first in results.items() if first.address != address]:
+            self.listener.deduplicated(queue, repeated)
+        return [results.get(one.address) for one in messages]
+
+    async def append_copy(self, queue: Queue, message: Message, replaced: int) -> None:
+        """Appends a message whoever has its key, as a move does. It gets the key if that is free, or belongs to the
+        address `replaced` (0 = none); if the append fails then, the key is free."""
+        if not replaced or await self._append_owners(queue, [message], [replaced], []) != [message.address]:
+            await self.write_path.append(queue, [message])
+
+    async def _append_owners(
+        self, queue: Queue, keyed: Sequence[Message], replaced: Sequence[int], others: Sequence[Message]
+    ) -> list[int]:
+        """Reserves keys, and appends `others` and the messages that got theirs. Returns the owner of each key."""
+        claims = [KeyClaim(one.group, one.sequence, one.address, old) for one, old in zip(keyed, replaced, strict=True)]
+        owners = await self.reserve_keys(queue, claims) if claims else []
+        granted = [one for one, owner in zip(keyed, owners, strict=True) if owner == one.address]
+        try:
+            if granted or others:
+                await self.write_path.append(queue, sorted([*granted, *others], key=lambda one: one.address))
+        except StoreUnavailable:
+            if granted:
+                releases = [KeyClaim(one.group, one.sequence, replaced=one.address) for one in granted]
+                with contextlib.suppress(CacheUnavailable):
+                    await self.cache.reserve_keys(shard_of(queue), releases)
+            raise
+        return owners
+
+    async def _find_originals(
+        self, queue: Queue, keyed: Sequence[Message], owners: Sequence[int]
+    ) -> dict[int, Message]:
+        """The owner of each message's key, where it is stored, by the message's address."""
+        stored = {one.address: one for one, owner in zip(keyed, owners, strict=True) if owner == one.address}
+        earlier = await self.store.read(queue, wanted) if (wanted := sorted(set(owners) - stored.keys())) else []
+        if earlier:
+            await self.write_path.complete_originals(queue, [one.address for one in earlier])
+            stored |= {one.address: one for one in earlier}
+        return {one.address: stored[owner] for one, owner in zip(keyed, owners, strict=True) if owner in stored}
+
+    async def _find_following(
+        self, queue: Queue, originals: dict[int, Message], successors: Collection[int]
+    ) -> set[int]:
+        """The successors whose original may have been received: a job too many is better than one too few."""
+        owners = {one: first.address for one, first in originals.items() if one in successors and first.address != one}
+        if owners:
+            with contextlib.suppress(CacheUnavailable):
+                entries = await self.cache.lookup(shard_of(queue), list(owners.values()))
+                return {one for one, entry in zip(owners, entries, strict=True) if entry is None or entry.receive_count}
+        return set(owners)
+
+    async def reserve_keys(self, queue: Queue, claims: Sequence[KeyClaim], *, is_acting: bool = True) -> list[int]:
+        """As the cache's, once that is ready. Unless `is_acting`, the queue's home stays where it is."""
+        if shard_of(queue) not in self.idle.written:
+            await self.idle.activate(queue)
+        deadline_s, is_configured = self.clock.monotonic_s() + WAIT_S, False
+        while True:
+            with contextlib.suppress(CacheUnavailable):
+                if (owners := await self.cache.reserve_keys(shard_of(queue), claims)) is not None:
+                    return owners
+                if await self.is_partial(queue):
+                    raise ServiceUnavailable(
+                        f"{queue.name} does not fit into Redis, so its keys and tenants are not all known. Try again "
+                        "when it has fewer messages, or give Redis more memory."
+                    )
+                if not is_configured:
+                    queue, is_configured = await self.filler.reconfigure(queue), True
+                if is_acting:
+                    self.filler.start(queue)
+                else:
+                    await self.filler.fill_for_peek(queue)
+            if self.clock.monotonic_s() >= deadline_s:
+                raise ServiceUnavailable(f"The cache of {queue.name} is not ready. Try again.")
+            await self.clock.sleep(PAUSE_S)
+
+    async def is_partial(self, queue: Queue) -> bool:
+        """Whether the pool serves with only some of its messages in the cache. Raises CacheUnavailable."""
+        (sight,) = await self.cache.survey([shard_of(queue)])
+        return sight is not None and sight.state.residency is Residency.READY and sight.window is not None
+
+    async def wait_until_ready(self, queue: Queue, *, is_acting: bool) -> None:
+        """Returns when the cache has the whole pool."""
+        await self.reserve_keys(queue, [KeyClaim(None, 0)], is_acting=is_acting)
+
+    async def requeue(self, queue: Queue, ticket: Ticket, until_ms: int, is_counted: bool) -> Outcome:
+        """Ends a current lease and delays its message; durable when it returns. Where the cache does not know the
+        message, the store's leases decide."""
+        shard = shard_of(queue)
+        try:
+            outcome = await self.cache.postpone(shard, ticket, until_ms, is_counted)
+            (entry,) = await self.cache.lookup(shard, [ticket.address])
+        except CacheUnavailable:
+            outcome, entry = Outcome.GONE, None
+        if outcome is Outcome.STALE:
+            return outcome
+        if outcome is Outcome.GONE or entry is None:
+            return await self.fallback.hide(queue, ticket, until_ms, partial(to_requeued_lease, is_counted=is_counted))
+        self.fallback_leases.discard(shard, [ticket.address])
+        self.waiters.wake(queue.uid, 1, queue.shard)
+        if entry.receive_number == ticket.receive_number:
+            await self.store.lease(queue, [to_changed_lease(entry, until_ms)])
+        return outcome
+
+    async def cancel(self, queue: Queue, addresses: Sequence[int]) -> list[Outcome]:
+        """Deletes the messages that are not in flight (those are STALE). Each is hidden first, so that no receive takes
+        it while its delete is on its way to the store. Also raises CacheUnavailable."""
+        await self.wait_until_ready(queue, is_acting=True)
+        until_ms = self.clock.now_ms() + CANCEL_HOLD_MS
+        outcomes = [await self.cache.postpone(shard_of(queue), Ticket(one, 0), until_ms) for one in addresses]
+        if hidden := [one for one, outcome in zip(addresses, outcomes, strict=True) if outcome is Outcome.DONE]:
+            await self.write_path.delete(queue, list(dict.fromkeys(hidden)))
+        return outcomes

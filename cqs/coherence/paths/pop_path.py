@@ -1,0 +1,161 @@
+"""Single delivery: deletes messages before they are delivered, so that no two pops ever return the same one.
+
+    take ──► read the store ──► store.delete ══► still this node's cache? ──► cache.remove ──► deliver what it knew
+      ▲              │           durable here                │                     │
+      └── release ◄──┘ failed, or the client is gone         └── no ──► lost ◄─────┘ unknown there, or no response
+
+The store can't tell who deleted a message, so the cache decides: only one remove finds it.
+
+    node A                          Redis                       node B
+    ──────                          ─────                       ──────
+    takes m, reads it ────────────► flushed                     fills: the store has m
+                                    m ◄──────────────────────── takes m, reads it
+    store.delete(m) ══ done                                     store.delete(m) ══ done
+                                    m was known ◄────────────── removes m: delivers it
+    removes m: unknown ───────────►
+    delivers nothing
+
+The same holds if A is paused past its lease, and whoever removes first. A remove that is repeated finds nothing. Since
+the delete comes first, no later fill finds the message. What an earlier page of a fill, a late put or a server with old
+data brings back is not in the store, which every pop reads after its take. A pop that read it before the delete is kept
+off by the tombstone, and gives up after LEASE_MS, before that expires (unless the shard has seen so many deletes
+meanwhile that it sheds tombstones early).
+
+A shard's former place may still answer, and know the message too. So after its delete a node checks that the shard
+can't have been filled elsewhere yet: it holds its lease on the list of servers, and every data centre names this one as
+the home. For the same reason nothing is popped from the store alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import dataclass
+
+import structlog
+from msgspec.structs import replace
+
+from cqs.cache.interface import TOMBSTONE_MS, Received, Taken, TakeRequest
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.deletion import delete_from_store
+from cqs.coherence.paths.read_path import FromStore, ReadPath
+from cqs.coherence.paths.write_path import WritePath
+from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
+from cqs.event_listener import EventListener
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+
+LEASE_MS = TOMBSTONE_MS // 2
+"""How long a pop hides what it takes. It begins its delete only in the first half of that."""
+_log = structlog.get_logger("cqs.pop")
+
+
+@dataclass(eq=False, kw_only=True)
+class PopPath:
+    """The listener hears of a pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both.
+    `began_s` is from before the take, by the monotonic clock."""
+
+    clock: Clock
+    store: Store
+    cluster: Cluster
+    listener: EventListener
+    read_path: ReadPath
+    write_path: WritePath
+
+    def check_possible(self) -> None:
+        """Raises UnsupportedOperation where a data centre may miss a delete."""
+        if self.cluster.homes is not None and self.store.reads_confirm:
+            raise UnsupportedOperation(
+                'With several data centres, single delivery needs cassandra_writes = "each": otherwise one of them may '
+                "deliver a message before it learns that another has deleted it."
+            )
+
+    def pin(self) -> AbstractAsyncContextManager[None]:
+        """Surrounds a take and its pop, which would lose its messages if the shard moved in between."""
+        return nullcontext() if self.cluster.router is None else self.cluster.router.pin()
+
+    async def take(self, queue: Queue, request: TakeRequest) -> Taken | FromStore:
+        """As the read path's, but the store never serves. A node without its lease takes nothing: releasing the
+        messages would wake its waiting receives, which would take them again. Neither does a node that has just
+        failed to renew it: the lease may end during the delete, and the messages would be lost."""
+        router = self.cluster.router
+        if router is not None and (router.is_store_failing or not router.is_leased):
+            return FromStore([])
+        return await self.read_path.take(queue, request, is_cache_only=True)
+
+    async def pop(
+        self, queue: Queue, taken: list[Received], began_s: float, is_wanted: Callable[[], bool], receiver_id: str
+    ) -> list[Received] | None:
+        """Deletes messages just taken for LEASE_MS. Returns those that may be delivered, with their contents; None if
+        all were released, since the client is gone or this node may not pop now. Raises StoreUnavailable,
+        OutcomeUnknown and what `is_wanted` raises, after it has released them."""
+        taken = await self.read_path.drop_stale(queue, taken, "")
+        if not taken:
+            return taken
+        try:
+            found = await self._read_contents(queue, taken)
+            may_delete = await self._is_arbiter(queue) and self._is_within(began_s, LEASE_MS // 2) and is_wanted()
+            begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
+            addresses = [one.address for one in found]
+            if may_delete and found:
+                await delete_from_store(self.store, self.listener, queue, addresses)
+        except CqsError:
+            await self.read_path.release(queue, taken, "")
+            raise
+        if not may_delete:
+            await self.read_path.release(queue, taken, "")
+            return None
+        won: list[Received] = []
+        try:
+            await self.write_path.remove_from_cache(
+                queue, [one.address for one in taken if one.address not in addresses]
+            )
+            won = await self._remove(queue, found, began_s) if found else []
+        finally:
+            if won:
+                self.listener.received(queue, won, is_from_store=False, receiver_id=receiver_id)
+            if withheld := [one for one in found if one not in won]:
+                self.listener.given_back(queue, withheld)
+                _log.warning(
+                    "popped_messages_withheld",
+                    queue=queue.name,
+                    ids=[one.message.message_id for one in withheld if one.message],
+                )
+            if found:
+                self.listener.deleted(queue, addresses, begun_ms)
+        return won
+
+    async def _read_contents(self, queue: Queue, taken: Sequence[Received]) -> list[Received]:
+        """Those that the store has, as pops. Its contents are read only if the cache lacks some."""
+        addresses = [one.address for one in taken]
+        if all(one.message for one in taken):
+            stored = await self.store.filter_stored(queue, addresses)
+            return [replace(one, is_pop=True) for one in taken if one.address in stored]
+        read = {one.address: one for one in await self.store.read(queue, addresses)}
+        return [replace(one, message=read[one.address], is_pop=True) for one in taken if one.address in read]
+
+    async def _remove(self, queue: Queue, deleted: Sequence[Received], began_s: float) -> list[Received]:
+        """Removes the messages from the cache, and returns those that are this pop's. One call each, since a remove
+        tells only how many it knew. Never raises."""
+        try:
+            is_arbiter = await self._is_arbiter(queue)
+        except (StoreUnavailable, OutcomeUnknown):
+            is_arbiter = False
+        known = await asyncio.gather(*(self.write_path.remove_from_cache(queue, [one.address]) for one in deleted))
+        if not (is_arbiter and self._is_within(began_s, LEASE_MS)):
+            return []
+        return [one for one, count in zip(deleted, known, strict=True) if count]
+
+    async def _is_arbiter(self, queue: Queue) -> bool:
+        """Whether no other cache than the one that this node uses has begun to serve the shard."""
+        homes = self.cluster.homes
+        return (homes is None or await homes.is_here_for_all(shard_of(queue))) and self._is_leased()
+
+    def _is_leased(self) -> bool:
+        return self.cluster.router is None or self.cluster.router.is_leased
+
+    def _is_within(self, began_s: float, span_ms: int) -> bool:
+        return self.clock.monotonic_s() - began_s < span_ms / 1_000

@@ -1,0 +1,304 @@
+"""Takes messages for a receive: from the cache while it can be trusted, otherwise from the store.
+
+    take ──► check against the store, if the cache is suspect ──► bodies (cache, else store) ──► store the leases
+      ▲                                                                                                │
+      └───────────────── release: the client is gone, or the store failed; not counted ◄───────────────┘
+
+While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty or
+unreachable from this node, the store serves once the other nodes know, and nothing is delivered until then
+(`cqs.coherence.recovery.dirty_marks`). An idle queue is known to be empty (`cqs.coherence.idle`).
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from cqs.cache.interface import Outcome, QueueCache, Received, Residency, State, Taken, TakeRequest
+from cqs.cache.long_poll import Waiters
+from cqs.cache.wakeups import Wakeups
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.entries import to_entry, to_leases, to_released_lease, to_state
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.idle import IdleQueues
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.loading.top_up import TopUps
+from cqs.coherence.paths.write_path import WritePath
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
+from cqs.event_listener import EventListener
+from cqs.metrics.node import NodeMetrics
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease, Store, Stored
+
+
+class FromStore(msgspec.Struct, frozen=True):
+    """The result of a take for which the cache could not be used. The messages are leased and have their contents."""
+
+    received: list[Received]
+
+
+@dataclass(eq=False, kw_only=True)
+class ReadPath:
+    """Methods that return messages raise StoreUnavailable, OutcomeUnknown."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    waiters: Waiters
+    wakeups: Wakeups
+    listener: EventListener
+    metrics: NodeMetrics
+    registry_sync: RegistrySync
+    dirty: DirtySet
+    marks: DirtyMarks
+    expiry: Expiry
+    filler: Filler
+    top_ups: TopUps
+    fallback: Fallback
+    fallback_leases: FallbackLeases
+    write_path: WritePath
+    idle: IdleQueues
+    is_leases_on: bool
+    """Whether the leases of standard queues are stored, too."""
+
+    async def take(self, queue: Queue, request: TakeRequest, is_cache_only: bool = False) -> Taken | FromStore:
+        """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
+        expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
+        `is_cache_only`: nothing is taken from the store."""
+        shard = shard_of(queue)
+        is_usable = shard not in self.dirty
+        if is_usable and not (queue.settings.is_fifo and self.marks.is_suspect(shard)):
+            try:
+                taken = await self.cache.take(shard, request)
+                if taken.is_outdated:
+                    taken = await self.filler.reconfigure_and_take(queue, request)
+            except CacheUnavailable:
+                is_usable = False
+            else:
+                if taken.residency is Residency.READY:
+                    if not request.visibility_ms:
+                        self.waiters.wake(queue.uid, len(taken.received), queue.shard)
+                    if taken.revealed:
+                        self.waiters.wake(queue.uid, taken.revealed, queue.shard)
+                        self.listener.revealed(queue, taken.revealed)
+                    if taken.expired:
+                        self.expiry.schedule(queue, taken.expired)
+                    if taken.is_low:
+                        self.top_ups.start(queue)
+                    return taken
+                if taken.residency is Residency.ABSENT and shard not in self.idle:
+                    self.filler.start(queue)
+        if shard in self.idle:
+            return Taken(received=[])
+        if is_cache_only:
+            return FromStore([])
+        # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
+        if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
+            return FromStore([])
+        return FromStore(await self._take_from_store(queue, request))
+
+    async def wait_for_more(self, queue: Queue, taken: Taken) -> bool:
+        """After an empty take: whether the window has only run dry, so that the take should be repeated now. A client
+        that receives until the first empty response then drains a deep queue."""
+        return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
+
+    async def _take_from_store(self, queue: Queue, request: TakeRequest) -> list[Received]:
+        """Returns nothing where others may deliver the same messages without checking the store: nodes that still reach
+        the cache, or another data centre. A shard is also absent if another node has just purged or deleted the queue,
+        whose messages may remain in the store for some time."""
+        cluster, shard = self.cluster, shard_of(queue)
+        if cluster.membership.is_partitioned_from(cluster.locate(shard)):
+            return []
+        if cluster.homes is not None and not await cluster.homes.may_serve_from_store(shard):
+            return []
+        if not await self.registry_sync.is_current(queue):
+            return []
+        return await self.fallback.take(queue, request.count_max, request.visibility_ms)
+
+    async def lease(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
+        """Returns those of the messages just taken that may be delivered, with their contents. On an error all are
+        released.
+
+        Leases are stored so that visibility timeouts and receive counts survive the loss of the cache. A standard
+        receive does not wait for the write, so messages received in the last 20 ms before a crash may be redelivered.
+        A FIFO receive waits, since order within a group depends on it. So does one of a marked shard, which other nodes
+        may be serving from the store; like them, it then reads whose lease is there
+        (`cqs.coherence.recovery.fallback`).
+        """
+        taken = leased = await self.drop_stale(queue, taken, attempt_id)
+        if not taken:
+            return taken
+        is_complete = all([one.message for one in taken])
+        is_contested = self.is_leases_on and not queue.settings.is_fifo and shard_of(queue) in self.marks
+        try:
+            if not is_complete:
+                leased = await self._load_contents(queue, taken)
+            if queue.settings.is_fifo:
+                await self.store.lease(queue, to_leases(leased))
+                leased = await self._filter_still_held(queue, leased, attempt_id)
+            elif is_contested:
+                await self.store.lease(queue, to_leases(leased))
+            elif self.is_leases_on:
+                self.store.lease_soon(queue, to_leases(leased))
+        except (StoreUnavailable, OutcomeUnknown):
+            await self.release(queue, taken, attempt_id)
+            raise
+        if is_contested:
+            leased = await self.drop_stale(queue, leased, attempt_id)
+        if is_complete:
+            return leased
+        await self.write_path.remove_from_cache(queue, [one.address for one in leased if one.message is None])
+        return [one for one in leased if one.message is not None]
+
+    async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
+        """Returns the messages that exist and that nobody else holds. While the cache is suspect, the store decides:
+
+        node A, partitioned from the cache                node B, or A itself when the cache is back
+        ──────────────────────────────────                ──────────────────────────────────────────
+        deletes m: the cache still has it ready           takes m ── the store has no m ──► removed, not delivered
+        delivers n from the store, for 30 s               takes n ── n is leased ──► hidden until that lease ends
+        """
+        shard, now_ms = shard_of(queue), self.clock.now_ms()
+        leases = self.fallback_leases.get_active(shard, now_ms)
+        is_suspect = self.marks.is_suspect(shard)
+        may_be_purged = self.cluster.homes is not None and self.registry_sync.is_stale(queue.key)
+        if not (leases or is_suspect or may_be_purged):
+            return taken
+        try:
+            if may_be_purged and not await self.registry_sync.is_current(queue):
+                return []
+            gone, stored = await self._read_truth(queue, taken) if is_suspect else (set[int](), {})
+            outrun = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
+            leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
+            left = [one for one in taken if one.address not in gone and one.address not in outrun]
+            foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
+            for one in foreign:
+                lease = leases[one.address]
+                if to_state(queue, lease) is State.DELAYED:
+                    await self.cache.postpone(shard, one.ticket, lease.hidden_until_ms, False)
+                else:
+                    await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
+        except CqsError as error:
+            if not attempt_id:  # Not `release`: the lease that it stores would replace another receiver's.
+                await self._give_back(queue, taken)
+            if isinstance(error, CacheUnavailable):
+                return []
+            raise
+        await self.write_path.remove_from_cache(queue, sorted(gone))
+        return await self._skip(queue, left, {one.address for one in foreign}, attempt_id)
+
+    async def _skip(self, queue: Queue, taken: list[Received], skipped: set[int], attempt_id: str) -> list[Received]:
+        """Returns the others. On a FIFO queue, those behind a skipped message of their group are released."""
+        stopped: set[str | None] = set()
+        kept: list[Received] = []
+        behind: list[Received] = []
+        for one in taken:
+            if one.address not in skipped:
+                (behind if one.group in stopped else kept).append(one)
+            elif queue.settings.is_fifo:
+                stopped.add(one.group)
+        if behind:
+            await self.release(queue, behind, attempt_id)
+        return kept
+
+    async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
+        """The addresses that the store does not have, and the leases that it has."""
+        addresses = [one.address for one in taken]
+        stored = await self.store.filter_stored(queue, addresses)
+        leases = await self.store.leases(queue, addresses)
+        return set(addresses) - stored, {lease.address: lease for lease in leases if lease is not None}
+
+    async def _renumber(self, queue: Queue, taken: Sequence[Received], stored: Mapping[int, Lease]) -> set[int]:
+        """The store keeps the lease with the highest number, so it would ignore one below that of a receive that the
+        cache has missed. Such messages are given back, and the next take numbers them higher. Returns them."""
+        known = [(one, stored[one.address]) for one in taken if one.address in stored]
+        outrun = [(one, lease) for one, lease in known if lease.receive_number > one.receive_number]
+        if outrun:
+            found = [Stored(one.address, one.sent_ms, 0, one.group, one.sequence, lease) for one, lease in outrun]
+            await self.cache.put(shard_of(queue), [to_entry(queue, one, self.clock.now_ms()) for one in found])
+            await self.cache.give_back(shard_of(queue), [one.ticket for one, _ in outrun])
+        return {one.address for one, _ in outrun}
+
+    async def _load_contents(self, queue: Queue, taken: list[Received]) -> list[Received]:
+        """Adds the contents that the cache lacked. A message that stays without was deleted or is corrupted."""
+        wanted = [one.address for one in taken if one.message is None]
+        self.metrics.queues.meet(queue).bodies_from_store += len(wanted)
+        found = {message.address: message for message in await self.store.read(queue, wanted)}
+        return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in taken]
+
+    async def _filter_still_held(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
+        """Returns the messages that the cache still knows as taken by this receive. The others may be anybody's by now,
+        and their stored leases just expire. If the cache does not respond, all are released.
+
+            node A                          Redis                       node B
+            ──────                          ─────                       ──────
+            takes m: lease 5 ──────────────► restarted empty
+            is slow to store the lease       ◄───────────────────────── fills it: the store has no lease of m
+                                             m: lease 6 ──────────────► takes m, and delivers it
+            lease 5 is in the store
+            asks: not current ◄───────────── m: lease 6
+            delivers nothing
+        """
+        hidden = [one for one in taken if one.hidden_until_ms > one.received_ms]
+        if not hidden:
+            return taken
+        try:
+            outcomes = await self.cache.fence(shard_of(queue), [one.ticket for one in hidden], 0)
+        except ServiceUnavailable:
+            return []
+        except CacheUnavailable:
+            await self.release(queue, taken, attempt_id)
+            return []
+        lost = {one.address for one, outcome in zip(hidden, outcomes, strict=True) if outcome is not Outcome.DONE}
+        return await self._skip(queue, taken, lost, attempt_id) if lost else taken
+
+    async def release(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
+        """Makes the messages ready again in their old position, without counting the receive. With an attempt id they
+        stay hidden, since its retry may hold them by now:
+
+            receive, attempt x                     the same, retried when the connection broke
+            ──────────────────                     ───────────────────────────────────────────
+            takes m: lease 5
+                                                   takes m: lease 5 again ──► delivered, and being processed
+            the lease can't be stored, or the
+            client is gone: m is released          … and m goes to another consumer as well
+        """
+        if attempt_id:
+            return
+        await self._give_back(queue, taken)
+        self.fallback_leases.discard(shard_of(queue), [one.address for one in taken])
+        if queue.settings.is_fifo or self.is_leases_on:
+            self.store.lease_soon(queue, [to_released_lease(one) for one in taken])
+
+    async def _give_back(self, queue: Queue, taken: Sequence[Received]) -> None:
+        with contextlib.suppress(CacheUnavailable):
+            self.waiters.wake(
+                queue.uid, await self.cache.give_back(shard_of(queue), [one.ticket for one in taken]), queue.shard
+            )
+        self.listener.given_back(queue, taken)
+
+    def gets_wakeups(self, queue: Queue) -> bool:
+        """Whether this node is notified when the queue's messages become ready."""
+        if queue.layout is None:
+            return self.wakeups.is_subscribed(shard_of(queue))
+        return all(self.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())
+
+    def forward_wakeup(self, queue: Queue) -> None:
+        """Passes an unused wake-up for this shard to another waiting receive, here or on another node."""
+        if not self.waiters.wake_spare(queue.uid, 1, queue.shard):
+            self.wakeups.forward(shard_of(queue), 1)
+
+
+def _is_foreign(received: Received, lease: Lease | None) -> bool:
+    return lease is not None and lease.receive_number != received.receive_number

@@ -1,0 +1,138 @@
+"""Spreads the calls on a queue over its shards (`cqs.layout`). The write path and the read path see one shard each.
+
+A send goes to one shard (`cqs.sharding.routing`), and a receipt handle names its own. A receive is ZDMQ's pop:
+
+    take from a shard that had messages ── none? ──► find_ready: which have some? ──► take from one of those
+
+ZDMQ keeps the list of non-empty shards under one key. Here each cache server answers for its own shards, in one step
+with the registration for wake-ups: no send pays for the list, and no crash between two servers can leave it wrong.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from cqs.cache.interface import QueueCache, TakeRequest
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.coherence.idle import IdleQueues
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUnavailable, SqsError
+from cqs.layout import find_number
+from cqs.queue import Queue
+from cqs.receipt import Receipt
+from cqs.sharding.routing import find_shard, is_routed_by_group
+from cqs.sharding.shard import Shard, shard_of
+
+EMPTY_S = 0.25
+"""For so long a queue that was found empty is trusted to be; this bounds what a lost wake-up holds up."""
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+@dataclass(eq=False, kw_only=True)
+class ShardRouter:
+    """Takes a queue, and returns it standing for one of its shards (`Queue.with_shard`)."""
+
+    clock: Clock
+    cache: QueueCache
+    waiters: Waiters
+    registry_sync: RegistrySync
+    dirty: DirtySet
+    marks: DirtyMarks
+    idle: IdleQueues
+    _turn: int = 0
+
+    def route(self, queue: Queue, producer: str, groups: Sequence[str | None]) -> list[int]:
+        """The number of the shard for each message of one call, given their groups."""
+        self._turn += 1
+        return [find_shard(queue, producer, group, self._turn) for group in groups]
+
+    async def locate(self, queue: Queue, receipts: Sequence[Receipt | None]) -> list[int]:
+        """The number of the shard for each receipt of the queue; 0 for None. Reads the layout again if another node
+        has just added one of them, and then raises QueueDoesNotExist, StoreUnavailable."""
+        numbers = [(one and find_number(queue.uid, one.queue_uid)) or 0 for one in receipts]
+        if max(numbers, default=0) >= queue.shard_count:
+            await self.registry_sync.reread(queue)
+        return numbers
+
+    def is_known_empty(self, queue: Queue) -> bool:
+        """Whether a long poll that registers now may sleep without asking each server. Another one sleeps here, so the
+        node is registered on all shards, and every ready message has woken somebody. That holds only where no message
+        can hold up others."""
+        return (
+            queue.readable_count > 1
+            and not is_routed_by_group(queue)
+            and self.clock.monotonic_s() - self.waiters.ready_shards.get_empty_s(queue) < EMPTY_S
+            and self.waiters.has_idle(queue.uid)
+        )
+
+    def pick(self, queue: Queue, woken_for: int | None = None) -> Queue | None:
+        """The shard that a receive asks first, without a cache call. None: it must call `find_ready`."""
+        number = self.waiters.ready_shards.pick(queue) if woken_for is None else woken_for
+        return None if number is None else queue.with_shard(number)
+
+    async def find_ready(self, queue: Queue, request: TakeRequest, woken_for: int | None = None) -> list[Queue]:
+        """The shards on which this take is worthwhile, in turn: they have messages, or the cache can't tell. A waiting
+        request is woken by the others. One that would replay it comes first, then `woken_for`. Never raises."""
+        shards = [queue.with_shard(number) for number in self.waiters.ready_shards.list_in_turn(queue)]
+        active = [shard for shard in map(shard_of, shards) if shard not in self.idle]
+        try:
+            found = await self.cache.find_ready(active, request) if active else {}
+        except CacheUnavailable:
+            found = dict.fromkeys(active, False)
+        wanted = [shard for shard in active if shard in found or self._is_doubted(shard)]
+        wanted.sort(key=lambda shard: (not found.get(shard), shard.number != woken_for))
+        numbers = [shard.number for shard in wanted]
+        self.waiters.ready_shards.replace(queue, numbers[1:] + numbers[:1])
+        return list(map(queue.with_shard, numbers))
+
+    def record_drained(self, shard: Queue) -> None:
+        """A take found fewer messages than it wanted."""
+        self.waiters.ready_shards.discard(shard)
+
+    def record_empty(self, queue: Queue, is_sure: bool) -> None:
+        """A long poll has asked all shards in vain. `is_sure`: each will wake this node."""
+        self.waiters.ready_shards.set_empty_s(queue, self.clock.monotonic_s() if is_sure else None)
+
+    def _is_doubted(self, shard: Shard) -> bool:
+        return shard in self.dirty or (shard.is_fifo and self.marks.is_suspect(shard))
+
+
+def split_by_shard(queue: Queue, numbers: Sequence[int]) -> list[tuple[Queue, list[int]]]:
+    """Each shard that `numbers` names, with the indexes at which it does."""
+    indexes: dict[int, list[int]] = {}
+    for index, number in enumerate(numbers):
+        indexes.setdefault(number, []).append(index)
+    return [(queue.with_shard(number), own) for number, own in indexes.items()]
+
+
+async def call_by_shard(
+    queue: Queue,
+    numbers: Sequence[int],
+    items: Sequence[T],
+    call: Callable[[Queue, Sequence[T]], Awaitable[Sequence[R]]],
+) -> list[R | SqsError]:
+    """Calls each shard with its items, concurrently, and returns the results in the order of the items. If the calls of
+    only some shards fail, their items fail with ServiceUnavailable; otherwise their error is raised."""
+    parts = split_by_shard(queue, numbers)
+    if len(parts) == 1:
+        return list(await call(parts[0][0], items))
+    calls = [call(shard, [items[index] for index in indexes]) for shard, indexes in parts]
+    answers = await asyncio.gather(*calls, return_exceptions=True)
+    failures = [answer for answer in answers if isinstance(answer, BaseException)]
+    for failure in failures:
+        if isinstance(failure, QueueDoesNotExist) or not isinstance(failure, CqsError):
+            raise failure
+    if failures and len(failures) == len(answers):
+        raise failures[0] if len(set(map(type, failures))) == 1 else ServiceUnavailable()
+    results: dict[int, R | SqsError] = {}
+    for (_, indexes), answer in zip(parts, answers, strict=True):
+        own = [ServiceUnavailable()] * len(indexes) if isinstance(answer, BaseException) else answer
+        results.update(zip(indexes, own, strict=True))
+    return [results[index] for index in range(len(items))]

@@ -1,0 +1,211 @@
+"""Moves messages from one queue to another, for a redrive or a move task.
+
+    (FIFO target: sequences) ──► store.move ══► listener ──► cache: remove here, put there ──► wake
+                                 decides
+
+`store.move` is the deciding step. It writes to the target first and then deletes from the source; a message that is
+already gone (deleted, or moved before a crash) is not moved. When its outcome is unknown, the same move with the same
+new addresses is retried until the outcome is known. What the cache does not confirm after that is repaired.
+
+The target is looked up in the store first, at each attempt, and by `store.move` again before anything leaves the
+source. A message moved to an old generation of the target would be lost:
+
+    this node                        another node
+    ─────────                        ────────────
+    knows the target, generation 3
+    (learns of it at its next heartbeat)
+                                     purges or deletes it … acknowledged
+    moves to generation 3            without the lookup: gone from the source, garbage in the target
+    (frozen, or no quorum)
+                                     purges or deletes it once more … acknowledged
+    deletes from the source          not done: `TargetGone`
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import msgspec
+
+from cqs.cache.interface import Entry, QueueCache, Received, Residency, State, Taken, TakeRequest
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.coherence.activity import Activity
+from cqs.coherence.entries import Entries
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.idle import IdleQueues
+from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.paths.shard_router import split_by_shard
+from cqs.coherence.paths.write_path import WritePath
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
+from cqs.event_listener import EventListener
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.sharding.routing import find_shard
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import READ_AT_ONCE, Move, Store, Wanted
+from cqs.util.retry import retry_forever
+
+IN_FLIGHT_AT_ONCE = 1_000
+PART_BYTES = 1 << 20
+MOVERS_MAX = 4
+
+
+class _Moved(NamedTuple):
+    target: Queue
+    """As it was when the messages arrived."""
+    epoch: ObservedEpoch
+    arrived: list[Message]
+
+
+@dataclass(eq=False, kw_only=True)
+class Transfer:
+    """Methods raise CacheUnavailable, StoreUnavailable."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    waiters: Waiters
+    listener: EventListener
+    activity: Activity
+    registry_sync: RegistrySync
+    entries: Entries
+    epochs: Epochs
+    expiry: Expiry
+    filler: Filler
+    write_path: WritePath
+    idle: IdleQueues
+
+    def __post_init__(self) -> None:
+        self.movers = asyncio.Semaphore(MOVERS_MAX)
+        """Held while contents are read and moved, which bounds their memory."""
+
+    async def take(self, source: Queue, request: TakeRequest) -> Taken:
+        """Takes messages to be moved, only from a ready cache and without storing their leases. Expired ones are being
+        deleted."""
+        await self.idle.activate(source)
+        taken = await self.cache.take(
+            shard_of(source), msgspec.structs.replace(request, pool_version=source.pool_version)
+        )
+        if taken.is_outdated:
+            taken = await self.filler.reconfigure_and_take(source, request)
+        if taken.residency is not Residency.READY:
+            self.filler.start(source)
+            raise CacheUnavailable(f"{source.name} is being filled")
+        if taken.revealed:
+            self.waiters.wake(source.uid, taken.revealed, source.shard)
+            self.listener.revealed(source, taken.revealed)
+        self.expiry.schedule(source, taken.expired)
+        return taken
+
+    async def release(self, source: Queue, received: Collection[Received]) -> None:
+        """Makes messages ready again that were taken and not moved."""
+        if received:
+            count = await self.cache.give_back(shard_of(source), [one.ticket for one in received])
+            self.waiters.wake(source.uid, count, source.shard)
+
+    async def read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> AsyncIterator[list[Message]]:
+        """The messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no longer
+        in the store are removed from the cache."""
+        part: list[Message] = []
+        for start in range(0, len(received), READ_AT_ONCE):
+            part += await self._read_contents(source, received[start : start + READ_AT_ONCE])
+            if sum(message.weight for message in part) >= PART_BYTES:
+                yield part
+                part = []
+        if part:
+            yield part
+
+    async def _read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> list[Message]:
+        known = {one.address: one.message for one in received if one.message is not None}
+        wanted = [one.address for one in received if one.message is None]
+        if wanted:
+            known.update((message.address, message) for message in await self.store.read(source, wanted))
+            vanished = [address for address in wanted if address not in known]
+            if vanished:
+                await self.cache.remove(shard_of(source), vanished)
+        return [known[one.address] for one in received if one.address in known]
+
+    async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        """Moves the messages in store and cache, wakes the target's long polls, and returns the messages that arrived.
+        `source` stands for their shard; the target's shards, and sequence numbers if it is FIFO, are chosen here.
+        Raises QueueDoesNotExist or TargetGone if the target was deleted or purged; what is still in the source stays
+        there."""
+        target, producer = await self.registry_sync.reread(target), str(source.shard_uid)
+        numbers = [find_shard(target, producer, move.message.group) for move in moves]
+        arrived = []
+        for shard, indexes in split_by_shard(target, numbers):
+            arrived += await self._move_to_shard(source, shard, [moves[index] for index in indexes])
+        return arrived
+
+    async def _move_to_shard(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        if target.settings.is_fifo:
+            moves = await self._assign_sequences(target, moves)
+        target, epoch, arrived = await self._move_until_known(source, target, moves)
+        new = {message.address for message in arrived}
+        self.listener.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
+        entries = self.entries.build_new(target, arrived)
+        await self.write_path.remove_from_cache(source, [move.old_address for move in moves])
+        await self.write_path.put_in_cache(target, entries, epoch)
+        return arrived
+
+    async def remove_moved(self, source: Queue) -> int:
+        """Removes from the source's cache what a node that died had already moved. Returns when the last of the other
+        messages in flight becomes visible (ms), 0 if there are none: that node may have taken them and not moved
+        them."""
+        after: int | None = None
+        visible_ms = 0
+        while True:
+            page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, IN_FLIGHT_AT_ONCE)
+            stored = await self._remove_unstored(source, [entry.address for entry in page.entries])
+            visible_ms = max([visible_ms, *(entry.visible_ms for entry in page.entries if entry.address in stored)])
+            after = page.after
+            if after is None:
+                return visible_ms
+
+    async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> set[int]:
+        """Returns the addresses that the store has, and removes the others from the cache."""
+        stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
+        await self.write_path.remove_from_cache(source, [address for address in addresses if address not in stored])
+        return stored
+
+    async def _assign_sequences(self, target: Queue, moves: Sequence[Move]) -> list[Move]:
+        claims = await self.store.claim(target, [Wanted("", "", move.message.address) for move in moves], 0)
+        return [
+            Move(move.old_address, msgspec.structs.replace(move.message, sequence=claim.sequence))
+            for move, claim in zip(moves, claims, strict=True)
+        ]
+
+    async def _move_until_known(self, source: Queue, target: Queue, moves: Sequence[Move]) -> _Moved:
+        try:
+            try:
+                return await self._move_once(source, target, moves)
+            except OutcomeUnknown:
+                moved = await retry_forever(self.clock, "move", lambda: self._move_again(source, target, moves))
+            if moved is None:
+                await self._remove_unstored(source, [move.old_address for move in moves])
+                raise QueueDoesNotExist
+            return moved
+        except asyncio.CancelledError:
+            self.listener.doubtful(source, [move.old_address for move in moves])
+            self.listener.doubtful(target, [move.message.address for move in moves])
+            raise
+
+    async def _move_once(self, source: Queue, target: Queue, moves: Sequence[Move]) -> _Moved:
+        await self.activity.mark(target)
+        await self.idle.activate(target)
+        epoch = self.epochs.observe(shard_of(target))
+        return _Moved(target, epoch, await self.store.move(source, target, moves))
+
+    async def _move_again(self, source: Queue, target: Queue, moves: Sequence[Move]) -> _Moved | None:
+        """None: the target was deleted."""
+        try:
+            target = await self.registry_sync.reread(target)
+        except QueueDoesNotExist:
+            return None
+        return await self._move_once(source, target, moves)

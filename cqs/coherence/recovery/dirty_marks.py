@@ -1,0 +1,265 @@
+"""Dirty marks: records in the store that warn all nodes that a cache did not confirm something to one of them.
+
+    node A                                 store                         node B
+    ──────                                 ─────                         ──────
+    store.delete(m) ═════════════════════► gone
+    cache.remove(m) … no response
+    mark(shard, m …) ════════════════════► marked ── each POLL_S ──────► checks what it takes of the shard with the
+    responds to its client                                               store: m is gone, so B removes it
+    … m2, m3: covered, nothing written
+    the cache is back: repair m, m2, m3
+    holds no message of the shard ───────► mark removed ───────────────► trusts the cache again
+    dies before that                                                     a leader drops the shard, which is refilled
+
+B trusts the cache until it has read the mark. So a delete, like a change of visibility, is acknowledged only when the
+mark is visible to every node:
+
+    node A                                 node B
+    ──────                                 ──────
+    deletes m, delivered by A              reads the marks at r
+    mark ════════════════════════════════► takes m from the cache unchecked until r + FRESH_S, and no longer:
+    waits FRESH_S from here on             its last read is too old by then, or it has seen this mark,
+    responds to its client                 and either way B checks m with the store: m is gone
+
+At most the first delete of an outage waits. A node that can't reach the cache serves from the store only once its mark
+is visible (`try_publish`), and responds empty until then; otherwise B would deliver the same messages.
+
+A frozen node may have been declared dead and its mark removed. So a node relies on its mark only if it has read the
+marks within LEASE_S, which is sooner than it can be declared dead; a mark that is gone is written again:
+
+    node A                                 store                         node B
+    ──────                                 ─────                         ──────
+    mark ════════════════════════════════► marked
+    frozen …                                                             A is dead: drops the shard, removes the mark
+    wakes, deletes m: "covered"                                          m … trusts the cache: m is delivered
+                                           without the read
+
+There is one mark per node, shard and outage. It covers the addresses of the next COVER_MS, and all old ones once it is
+widened, so an outage costs a write or two instead of one per message. It stays until nothing is dirty and no message
+that this node delivered from the store is hidden any more, since other nodes find such messages ready in the cache.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+import structlog
+
+from cqs import ids
+from cqs.cache.interface import QueueCache
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.cluster.membership import LEASE_S
+from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.registry import Registry
+from cqs.errors import CqsError
+from cqs.sharding.shard import Shard, shard_of
+from cqs.store.coordination import DirtyMark
+from cqs.util.tasks import report_failure
+
+COVER_MS = 600_000
+FRESH_S = 1.0
+"""A node trusts the cache only if it has read the marks within this time."""
+POLL_S = 0.25
+"""Between two reads of the marks; longer if the last read took longer."""
+LINGER_S = 3.0
+"""How long a mark stays after the last receive served from the store under it, even if nothing else needs it."""
+_log = structlog.get_logger("cqs.marks")
+
+
+@dataclass(eq=False, kw_only=True)
+class DirtyMarks:
+    """Writes, reads and removes marks. Times are of the monotonic clock. Unless stated otherwise, coroutines raise
+    StoreUnavailable, OutcomeUnknown."""
+
+    clock: Clock
+    cache: QueueCache
+    cluster: Cluster
+    registry: Registry
+    dirty: DirtySet
+    fallback_leases: FallbackLeases
+
+    def __post_init__(self) -> None:
+        self.own: dict[Shard, DirtyMark] = {}
+        """The marks of this incarnation of this node; durable."""
+        self.foreign: dict[tuple[int, int], list[DirtyMark]] = {}
+        """By storage id and shard: marks of other nodes and earlier incarnations, as of the last read."""
+        self._strays: list[DirtyMark] = []
+        """Marks of this incarnation, as of the last read, whose write or removal had an unknown outcome."""
+        self._read_s = float("-inf")
+        """When the last read of all marks began."""
+        self.heartbeat_s = float("-inf")
+        """When the last successful heartbeat began. Without one, nodes that count this one as dead may serve its shards
+        from other cache servers (`cqs.cluster.server_lists`)."""
+        self._visible_s: dict[Shard, float] = {}
+        """From when every node has seen this node's mark, or trusts no cache at all."""
+        self._used_s: dict[Shard, float] = {}
+        """When this node last served the shard from the store because the cache was unreachable."""
+        self._writing = asyncio.Lock()
+        self._reading = asyncio.Lock()
+
+    def __contains__(self, shard: Shard) -> bool:
+        """Whether any node has marked the shard, as of the last read."""
+        return shard in self.own or (shard.storage_id, shard.number) in self.foreign
+
+    def is_suspect(self, shard: Shard) -> bool:
+        """Whether messages taken from the shard's cache must be checked against the store: it is marked, or may be."""
+        if self.cluster.is_standalone:
+            return False
+        now_s = self.clock.monotonic_s()
+        return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
+
+    async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int]) -> None:
+        """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't
+        be written now is written later."""
+        self.dirty.add(shard, addresses)
+        if self.cluster.is_standalone:
+            return
+        try:
+            await self._cover(shard, addresses)
+        except CqsError as error:
+            _log.warning("mark_postponed", reason=str(error))
+
+    async def try_publish(self, shard: Shard) -> bool:
+        """Marks the shard if need be. Returns whether every node checks its cache against the store by now, so that
+        this node may serve it from the store."""
+        if self.cluster.is_standalone:
+            return True
+        await self._read_if_stale()
+        if shard not in self.own:
+            await self._cover(shard, (0, 0))
+        now_s = self._used_s[shard] = self.clock.monotonic_s()
+        return self._visible_s.get(shard, now_s) <= now_s
+
+    async def publish(self, shard: Shard) -> None:
+        """Returns when every node checks this shard's cache against the store."""
+        if not await self.try_publish(shard):
+            await self.wait_until_visible(shard)
+
+    async def wait_until_visible(self, shard: Shard) -> None:
+        """Returns when every node has seen this node's mark, if there is one. Never raises."""
+        visible_s = self._visible_s.get(shard)
+        if visible_s is not None and (left_s := visible_s - self.clock.monotonic_s()) > 0:
+            await self.clock.sleep(left_s)
+
+    async def run(self) -> None:
+        """Polls the marks for ever; returns at once on a standalone node. While the store is unreachable, which the
+        heartbeat reports, every shard is suspect and nothing is delivered."""
+        while not self.cluster.is_standalone:
+            began_s = self.clock.monotonic_s()
+            with contextlib.suppress(CqsError):
+                await self.read()
+            await self.clock.sleep(max(POLL_S, self.clock.monotonic_s() - began_s))
+
+    async def read(self) -> None:
+        """Reads all marks once."""
+        me = self.cluster.membership.me.incarnation
+        began_s = self.clock.monotonic_s()
+        found = await self.cluster.coordination.dirty_marks()
+        if began_s < self._read_s:
+            return
+        self._read_s = began_s
+        self.foreign = {}
+        stored = {_to_key(mark) for mark in found if mark.node == me}
+        for shard, own in list(self.own.items()):
+            was_written_before = began_s >= self._visible_s[shard] - FRESH_S
+            if was_written_before and _to_key(own) not in stored:
+                self._forget(shard)
+        own_keys = set(map(_to_key, self.own.values()))
+        self._strays = [mark for mark in found if mark.node == me and _to_key(mark) not in own_keys]
+        for mark in found:
+            if mark.node != me:
+                self.foreign.setdefault((mark.storage_id, mark.shard), []).append(mark)
+
+    async def step(self) -> None:
+        """The work of one heartbeat: brings this node's marks up to date, and cleans up after dead nodes."""
+        for shard in self.dirty.list_shards():
+            if shard not in self.own and self.registry.of_storage(shard.storage_id) is not None:
+                await self._cover(shard, (0, 0))
+        await self.remove_unneeded()
+        await self.read()
+        await self._remove_strays()
+        if self.cluster.maintenance.is_held:
+            await self._take_over([mark for marks in self.foreign.values() for mark in marks])
+
+    async def remove_unneeded(self, *, is_stopping: bool = False) -> None:
+        """Removes this node's marks that protect nothing any more."""
+        now_ms = self.clock.now_ms()
+        idle_s = self.clock.monotonic_s() - (0 if is_stopping else LINGER_S)
+        for shard, mark in list(self.own.items()):
+            is_needed = shard in self.dirty or self.fallback_leases.get_active(shard, now_ms)
+            if not is_needed and self._used_s.get(shard, idle_s) <= idle_s:
+                self._forget(shard)
+                await self.cluster.coordination.repaired(mark)
+
+    async def _remove_strays(self) -> None:
+        """A stray mark would keep the shard suspect on all other nodes until this one stops."""
+        if self._strays:
+            async with self._writing:
+                own_keys = set(map(_to_key, self.own.values()))
+                for mark in self._strays:
+                    if _to_key(mark) not in own_keys:
+                        await self.cluster.coordination.repaired(mark)
+
+    async def _cover(self, shard: Shard, addresses: Iterable[int]) -> None:
+        low, high = min(addresses), max(addresses)
+        await self._read_if_stale()
+        if self._is_covered(shard, low, high):
+            return
+        async with self._writing:
+            if self._is_covered(shard, low, high):
+                return
+            before, now_ms = self.own.get(shard), self.clock.now_ms()
+            mark = DirtyMark(
+                storage_id=shard.storage_id,
+                shard=shard.number,
+                node=self.cluster.membership.me.incarnation,
+                since_ms=before.since_ms if before is not None else now_ms,
+                low_address=low if before is None else 0,
+                high_address=max(high, ids.first_at(now_ms + COVER_MS)),
+            )
+            await self.cluster.coordination.mark_dirty(mark)
+            self.own[shard] = mark
+            self._visible_s.setdefault(shard, self.clock.monotonic_s() + FRESH_S)
+
+    def _is_covered(self, shard: Shard, low: int, high: int) -> bool:
+        mark = self.own.get(shard)
+        return mark is not None and mark.low_address <= low and high <= mark.high_address
+
+    async def _read_if_stale(self) -> None:
+        """A node that has not read the marks for a while may have been declared dead, and its marks removed."""
+        if self.clock.monotonic_s() - self._read_s >= LEASE_S:
+            async with self._reading:
+                if self.clock.monotonic_s() - self._read_s >= LEASE_S:
+                    await self.read()
+
+    def _forget(self, shard: Shard) -> None:
+        for by_shard in (self.own, self._visible_s, self._used_s):
+            by_shard.pop(shard, None)
+
+    async def _take_over(self, marks: Iterable[DirtyMark]) -> None:
+        """Drops the shards that dead nodes left unrepaired, so that they are refilled. Nodes send a heartbeat before
+        they mark anything, so a node is dead if it is missing from the members read after the marks."""
+        membership, homes = self.cluster.membership, self.cluster.homes
+        marks = [mark for mark in marks if homes is None or homes.is_over(mark)]
+        if any(membership.is_dead(mark.node) for mark in marks):
+            await membership.refresh()
+        for mark in [mark for mark in marks if membership.is_dead(mark.node)]:
+            queue = self.registry.of_storage(mark.storage_id)
+            if queue is not None:
+                try:
+                    await self.cache.drop(shard_of(queue))
+                except Exception as error:
+                    _log.info("take_over_postponed", queue=queue.name, reason=report_failure(error, queue.name))
+                    continue
+                _log.warning("shard_of_a_dead_node_dropped_to_be_filled", queue=queue.name, life=mark.node)
+            await self.cluster.coordination.repaired(mark)
+
+
+def _to_key(mark: DirtyMark) -> tuple[int, int, int]:
+    """Unique within one incarnation of a node."""
+    return mark.storage_id, mark.shard, mark.since_ms

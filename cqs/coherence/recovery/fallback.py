@@ -1,0 +1,303 @@
+"""Serves receives from the store while the cache is absent, being filled, dirty or unreachable: the CQS paper's
+Return-From-Cassandra.
+
+    heads of rows ──► not leased, not hidden by this node, not delayed, not expired ──► recorded as hidden by this node
+                                                                                                  │
+    response ◄── entered into the cache ◄── lease stored and waited for ◄── content read: not deleted ◄──┘
+
+The paper hides nothing in this mode and accepts many duplicates. Here each node remembers what it has delivered, and
+writes a lease before it responds. Beside other nodes it reads the leases right before that write, since choosing takes
+many reads, and again a moment after it. The store keeps the highest number; who finds another's gives way:
+
+    this node                      another node                             a third
+    ─────────                      ────────────                             ───────
+    chooses m                      chooses m                                chooses m
+    leases: none of m              leases: none of m
+    lease of m written, number 5
+                                   lease of m written, number 3: 5 stays
+    leases: m is mine              leases: m is another's, a collision      leases: m is another's; writes none
+
+So a duplicate needs a node that is several times slower than another between its first read and its write. A queue's
+consistency hint spreads the nodes over its K oldest messages; without one, they start with different rows.
+
+A FIFO queue returns nothing in this mode, since its order can't be kept without the cache; SQS allows an empty
+response. A message's content is read after its lease, because a delete removes both:
+
+    this node                      consumer of m
+    ─────────                      ─────────────
+    head: m, n
+                                   deletes m, and its lease with it … acknowledged
+    leases: none of m              in the other order, m would be delivered now
+
+While a shard is being filled, it arbitrates between the filler and the nodes that serve from the store: the first to
+enter a message owns it. Each node then reads whose lease is there. It releases messages that belong to another or are
+ready in the cache, and undoes its lease in the store, which would otherwise hide a message that nobody holds:
+
+    this node                      filler                       a receiver
+    ─────────                      ──────                       ──────────
+                                   page: m, no lease
+    leases: none of m
+                                   fill m … last page: ready
+    lease of m written                                          takes m: without the entry, both would have it
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cqs.cache.interface import Entry, Outcome, QueueCache, Received, Residency, State, Ticket
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.entries import to_leases, to_released_lease
+from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.recovery import consistency_hint
+from cqs.coherence.recovery.consistency_hint import Hints
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.recovery.row_heads import HEAD_MAX, READ_AHEAD, RowHeads
+from cqs.errors import CacheUnavailable
+from cqs.queue import Queue
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease, Store, Stored
+
+EXPIRY_S = 60.0
+RIVALS_S_MAX = 0.25
+CHOICES_MAX = 3
+"""A take chooses again if all that it chose turns out to be deleted or damaged."""
+Held = list[Received]
+
+
+@dataclass(eq=False, kw_only=True)
+class Fallback:
+    """The store's counterparts of the cache's take, hide and fence. They raise StoreUnavailable, OutcomeUnknown."""
+
+    clock: Clock
+    rng: random.Random
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    epochs: Epochs
+    marks: DirtyMarks
+    leases: FallbackLeases
+    row_heads: RowHeads
+    is_hint_on: bool
+    """Whether the tag `cqs:consistency-hint` is honoured."""
+
+    def __post_init__(self) -> None:
+        self.hints = Hints()
+
+    async def run(self) -> None:
+        """Forgets expired leases for ever."""
+        while True:
+            await self.clock.sleep(EXPIRY_S)
+            self.leases.expire(self.clock.now_ms())
+
+    async def take(self, queue: Queue, count_max: int, visibility_ms: int) -> Held:
+        """Up to `count_max` messages from the store, hidden from every node that reads leases there. After an error
+        none stays hidden."""
+        if queue.settings.is_fifo:
+            return []
+        shard = shard_of(queue)
+        epoch = self.epochs.observe(shard)
+        hint = consistency_hint.parse_tags(queue.tags) if self.is_hint_on else None
+        with self.hints.taking(shard, count_max):
+            others = sum(node.is_open for node in self.cluster.membership.others)
+            k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
+            held: Held = []
+            try:
+                for _ in range(CHOICES_MAX):
+                    if not await self._choose(queue, k, count_max, visibility_ms, held) or held:
+                        break
+                chosen, began_s = len(held), self.clock.monotonic_s()
+                held = await self._filter_free(queue, held)
+                if held:
+                    await self.store.lease(queue, to_leases(held))
+                if not visibility_ms:
+                    return held
+                if held and others:
+                    await self._wait_for_rivals(began_s)
+                kept = await self._enter_in_cache(queue, await self._filter_won(queue, held), epoch)
+            except BaseException:
+                self.leases.discard(shard, [one.address for one in held])
+                if visibility_ms:
+                    self.store.lease_soon(queue, [to_released_lease(received) for received in held])
+                raise
+            if len(kept) < chosen:
+                self.hints.record_collision(shard, others, self.clock.now_ms())
+        return kept
+
+    async def hide(
+        self, queue: Queue, ticket: Ticket, until_ms: int, amend: Callable[[Lease], Lease] | None = None
+    ) -> Outcome:
+        """Changes the end of a lease, if the store's leases say that it is current; `amend` changes more of it.
+        When it returns, the change is durable, and no node trusts a cache that lacks it."""
+        lease = (await self.store.leases(queue, [ticket.address]))[0]
+        if lease is None:
+            return Outcome.GONE if not await self.store.filter_stored(queue, [ticket.address]) else Outcome.STALE
+        is_over = lease.hidden_until_ms <= self.clock.now_ms()
+        if lease.receive_number != ticket.receive_number or (queue.settings.is_fifo and is_over):
+            return Outcome.STALE
+        shard = shard_of(queue)
+        changed = Lease(lease.address, until_ms, lease.receive_count, lease.first_receive_ms, lease.receive_number)
+        changed = changed if amend is None else amend(changed)
+        if not queue.settings.is_fifo:  # It would keep the mark, which stops a FIFO queue, until the lease ends.
+            self.leases.add(shard, changed)
+        await self.store.lease(queue, [changed])
+        await self.marks.record_unconfirmed(shard, [ticket.address])
+        await self.marks.wait_until_visible(shard)
+        return Outcome.DONE
+
+    async def check_leases(self, queue: Queue, tickets: Sequence[Ticket]) -> list[Outcome]:
+        """Which of these leases are valid according to the store, where FIFO receives always write theirs."""
+        now_ms = self.clock.now_ms()
+        leases = await self.store.leases(queue, [ticket.address for ticket in tickets])
+        return [_check_lease(ticket, lease, now_ms) for ticket, lease in zip(tickets, leases, strict=True)]
+
+    async def _choose(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> bool:
+        """Adds up to `count_max` messages to `held`: random ones of the queue's K oldest; without K the oldest of each
+        row, this node's rows first. Returns whether any seemed free."""
+        shard = shard_of(queue)
+        rows = await self.store.occupied(queue, range(self.store.rows))
+        if k is not None:
+            ahead = max(READ_AHEAD * count_max, self.hints.count_wanted(shard) + count_max)
+            oldest = await self.row_heads.read_oldest(queue, rows, min(HEAD_MAX, k + ahead))
+            ours = self.leases.get_active(shard, self.clock.now_ms())  # may have grown while the rows were read
+            free = [one for one in oldest if one.address not in ours]
+            picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.rng)]
+            await self._hold(queue, picked, visibility_ms, held)
+            return bool(picked)
+        self.rng.shuffle(rows)
+        is_any_free = False
+        for row in self.sort_own_rows_first(queue, rows):
+            hidden = len(self.leases.get_active(shard, self.clock.now_ms()))
+            free = (await self.row_heads.read(queue, row, min(HEAD_MAX, READ_AHEAD * count_max + hidden))).free
+            await self._hold(queue, free[: count_max - len(held)], visibility_ms, held)
+            is_any_free |= bool(free)
+            if len(held) >= count_max:
+                break
+        return is_any_free
+
+    def sort_own_rows_first(self, queue: Queue, rows: list[int]) -> list[int]:
+        """Nodes that serve from the store at the same time start with different rows, and meet only where theirs are
+        empty."""
+        nodes = [node.name for node in self.cluster.membership.nodes if node.is_open]
+        if len(nodes) < 2:
+            return rows
+        ring, me = Ring(dict.fromkeys(nodes, 1.0)), self.cluster.name
+        return sorted(rows, key=lambda row: ring.owner(b"%d/%d" % (queue.storage_id, row)) != me)
+
+    async def _hold(self, queue: Queue, free: list[Stored], visibility_ms: int, held: Held) -> None:
+        """Adds these messages to `held`, unless they were deleted meanwhile. Nothing may be awaited between checking
+        what this node holds and this call."""
+        if not free:
+            return
+        shard, now_ms = shard_of(queue), self.clock.now_ms()
+        new = [self._build_received(one, now_ms, visibility_ms) for one in free]
+        held += new
+        if visibility_ms:
+            for given in to_leases(new):
+                self.leases.add(shard, given)
+        read = {message.address: message for message in await self.store.read(queue, [one.address for one in new])}
+        gone = [one.address for one in new if one.address not in read]
+        self.leases.discard(shard, gone)
+        self.row_heads.pass_over(gone)
+        held[-len(new) :] = [replace(one, message=read[one.address]) for one in new if one.address in read]
+
+    async def _filter_free(self, queue: Queue, held: Held) -> Held:
+        """The messages that no other node has leased since they were chosen."""
+        if not held or not self.cluster.membership.others:
+            return held
+        leases, now_ms = await self.store.leases(queue, [one.address for one in held]), self.clock.now_ms()
+        taken = [lease.address for lease in leases if lease is not None and lease.hidden_until_ms > now_ms]
+        self.leases.discard(shard_of(queue), taken)
+        return [one for one in held if one.address not in taken]
+
+    async def _wait_for_rivals(self, began_s: float) -> None:
+        """Waits twice as long as this node took to read the leases and write its own, so that a slower node's is there
+        too."""
+        if (took_s := self.clock.monotonic_s() - began_s) > 0:
+            await self.clock.sleep(min(2 * took_s, RIVALS_S_MAX))
+
+    async def _filter_won(self, queue: Queue, held: Held) -> Held:
+        """The messages whose stored lease is ours. One without a lease was received by another node and deleted."""
+        if not held or not self.cluster.membership.others:
+            return held
+        leases = await self.store.leases(queue, [one.address for one in held])
+        return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
+
+    def _keep_ours(self, queue: Queue, held: Held, numbers: Sequence[int | None]) -> Held:
+        """The messages whose receive number is the one given for them; the others are released."""
+        pairs = list(zip(held, numbers, strict=True))
+        lost = [one.address for one, number in pairs if number != one.receive_number]
+        self.leases.discard(shard_of(queue), lost)
+        return [one for one, number in pairs if number == one.receive_number]
+
+    async def _enter_in_cache(self, queue: Queue, held: Held, epoch: ObservedEpoch) -> Held:
+        """Enters the leases into the shard, unless it is absent or unreachable. Returns the messages whose lease is
+        ours there. A message unknown to the shard was deleted, or the shard was dropped; in the latter case the store's
+        lease is ours."""
+        shard = shard_of(queue)
+        if not held:
+            return held
+        try:
+            if await self.epochs.put_fenced(queue, [_to_entry(one) for one in held], epoch) is Residency.ABSENT:
+                return held
+            cached = await self.cache.lookup(shard, [one.address for one in held])
+        except CacheUnavailable:
+            await self.marks.record_unconfirmed(shard, [one.address for one in held])
+            if await self.marks.try_publish(shard):
+                return held
+            await self.marks.wait_until_visible(shard)
+            return await self._filter_won(queue, held)
+        unknown = [one.address for one, entry in zip(held, cached, strict=True) if entry is None]
+        stored = await self.store.filter_stored(queue, unknown) if unknown else set()
+        numbers = [
+            entry.receive_number if entry is not None else ours.receive_number if ours.address in stored else None
+            for ours, entry in zip(held, cached, strict=True)
+        ]
+        ready = {entry.address for entry in cached if entry is not None and entry.state is not State.IN_FLIGHT}
+        if ready:
+            self.store.lease_soon(queue, [to_released_lease(ours) for ours in held if ours.address in ready])
+        return self._keep_ours(queue, held, numbers)
+
+    def _build_received(self, message: Stored, now_ms: int, visibility_ms: int) -> Received:
+        last = message.lease
+        return Received(
+            address=message.address,
+            sent_ms=message.sent_ms,
+            group=message.group,
+            sequence=message.sequence,
+            message=None,
+            receive_count=1 + (last.receive_count if last is not None else 0),
+            first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
+            receive_number=self.leases.next_number(now_ms, self.rng, last.receive_number if last else 0),
+            received_ms=now_ms,
+            hidden_until_ms=now_ms + visibility_ms,
+        )
+
+
+def _check_lease(ticket: Ticket, lease: Lease | None, now_ms: int) -> Outcome:
+    if lease is None:
+        return Outcome.GONE
+    is_current = lease.receive_number == ticket.receive_number and lease.hidden_until_ms > now_ms
+    return Outcome.DONE if is_current else Outcome.STALE
+
+
+def _to_entry(received: Received) -> Entry:
+    return Entry(
+        address=received.address,
+        sent_ms=received.sent_ms,
+        group=received.group,
+        sequence=received.sequence,
+        message=received.message,
+        state=State.IN_FLIGHT,
+        visible_ms=received.hidden_until_ms,
+        receive_count=received.receive_count,
+        first_receive_ms=received.first_receive_ms,
+        receive_number=received.receive_number,
+    )

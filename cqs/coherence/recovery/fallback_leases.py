@@ -1,0 +1,61 @@
+"""The leases that this node gave directly from the store while the cache could not serve (`fallback`)."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+
+from cqs.receipt import first_receive_number
+from cqs.sharding.shard import Shard
+from cqs.store.interface import Lease
+
+_RANDOM_BITS = 20
+"""The receive numbers of a quarter of a second; see `cqs.receipt`."""
+_GAP_MAX = 1_024
+
+
+class FallbackLeases:
+    """Per shard: address → lease. Holds only messages that are currently hidden."""
+
+    def __init__(self) -> None:
+        self._by_shard: dict[Shard, dict[int, Lease]] = {}
+        self._first_end_ms: dict[Shard, int] = {}
+        """No lease of the shard ends earlier."""
+        self._number = 0
+
+    def next_number(self, now_ms: int, rng: random.Random, last: int = 0) -> int:
+        """A receive number above those of earlier fills, and unlikely to equal another node's. It is above the
+        message's `last` one whatever the clocks say, since the store keeps the lease with the highest. The
+        numbers have random gaps: a cache that learns one counts on from it, and would give the next to the same
+        message, whose two leases would then pass for one."""
+        chance = rng.getrandbits(_RANDOM_BITS)
+        self._number = max(self._number + 1 + chance % _GAP_MAX, first_receive_number(now_ms) + chance)
+        return self._number if self._number > last else last + 1 + rng.getrandbits(_RANDOM_BITS // 2)
+
+    def get_active(self, shard: Shard, now_ms: int) -> dict[int, Lease]:
+        """The unexpired leases; expired ones are dropped."""
+        held = self._by_shard.get(shard)
+        if held is None:
+            return {}
+        if self._first_end_ms[shard] <= now_ms:
+            for address in [address for address, lease in held.items() if lease.hidden_until_ms <= now_ms]:
+                del held[address]
+            self._first_end_ms[shard] = min((lease.hidden_until_ms for lease in held.values()), default=0)
+        if not held:
+            del self._by_shard[shard], self._first_end_ms[shard]
+        return held
+
+    def expire(self, now_ms: int) -> None:
+        """Drops the expired leases of all shards, also of those that are deleted or never read again."""
+        for shard in list(self._by_shard):
+            self.get_active(shard, now_ms)
+
+    def add(self, shard: Shard, lease: Lease) -> None:
+        self._by_shard.setdefault(shard, {})[lease.address] = lease
+        self._first_end_ms[shard] = min(self._first_end_ms.get(shard, 0), lease.hidden_until_ms)
+
+    def discard(self, shard: Shard, addresses: Sequence[int]) -> None:
+        held = self._by_shard.get(shard)
+        if held is not None:
+            for address in addresses:
+                held.pop(address, None)

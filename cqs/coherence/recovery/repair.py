@@ -1,0 +1,174 @@
+"""Repairs the cache after an outage, by what the store says about each dirty address.
+
+    in the store      ──► put (if unknown there)          unreachable      ──► later
+    not in the store  ──► remove                          shard absent     ──► nothing: the next fill reads the store
+    leased in the store but ready in the cache            filling          ──► when it is ready
+                      ──► drop and refill                 refused (full)   ──► later; on a FIFO queue drop and refill
+
+A shard serves again only after its repair:
+
+    node A                         Redis                          without that order
+    ──────                         ─────
+    store.delete(m) ══ acknowledged
+    cache.remove(m) … partitioned  m ready
+                                   reachable again: "ready"       A takes m: a deleted message returns
+    repair: remove(m)              m gone
+    A serves from Redis again
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import structlog
+
+from cqs.cache.interface import Entry, Outcome, QueueCache, Residency, State, Ticket
+from cqs.cache.long_poll import Waiters
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.entries import Entries, to_changed_lease
+from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.loading.windows import Windows
+from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.registry import Registry
+from cqs.errors import CacheUnavailable, CqsError
+from cqs.queue import Queue
+from cqs.sharding.shard import Shard, shard_of
+from cqs.store.scans import StoreScans
+from cqs.util.tasks import report_failure
+
+PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
+"""Between two steps; grows while a reachable cache refuses them because it is full."""
+BATCH = 500
+_log = structlog.get_logger("cqs.repair")
+
+
+@dataclass(eq=False, kw_only=True)
+class Repair:
+    """Empties the dirty set."""
+
+    clock: Clock
+    cache: QueueCache
+    cluster: Cluster
+    scans: StoreScans
+    registry: Registry
+    waiters: Waiters
+    entries: Entries
+    epochs: Epochs
+    windows: Windows
+    dirty: DirtySet
+
+    async def run(self) -> None:
+        """Repairs for ever."""
+        wait_ms = PAUSE_MS
+        while True:
+            await self.clock.sleep(wait_ms / 1_000)
+            is_refused = len(self.dirty) > 0 and await self.step()
+            wait_ms = min(2 * wait_ms, PAUSE_MS_MAX) if is_refused else PAUSE_MS
+
+    async def step(self) -> bool:
+        """Repairs what can be repaired now. True: messages were read from the store but the cache refused them. Reading
+        them again at once would keep store and node busy for as long as the cache is full."""
+        is_refused = False
+        for shard in self.dirty.list_shards():
+            queue, sequence = self.registry.of_storage(shard.storage_id), self.dirty.sequence
+            if queue is None:
+                self.dirty.clean_shard(shard, sequence)
+                continue
+            try:
+                residency = (await self.cache.state(shard)).residency
+            except Exception as error:
+                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, queue.name))
+                continue
+            try:
+                await self._repair(queue, shard, sequence, residency)
+            except Exception as error:
+                _log.debug("repair_postponed", queue=queue.name, reason=report_failure(error, queue.name))
+                is_refused = True
+                is_full = self.cluster.locate(shard) in self.cluster.low_on_memory()
+                if shard.is_fifo and is_full and isinstance(error, CacheUnavailable):
+                    await self._free_memory(queue, shard)
+        return is_refused
+
+    async def _free_memory(self, queue: Queue, shard: Shard) -> None:
+        """A FIFO queue delivers nothing while its shard is incomplete, so it would never free memory in a full cache. A
+        refill brings no contents, and may fit."""
+        sequence = self.dirty.sequence
+        with contextlib.suppress(CqsError):
+            await self.cache.drop(shard)
+            self.dirty.clean_shard(shard, sequence)
+            reason = "the cache refused the missing messages"
+            _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason=reason)
+
+    async def _repair(self, queue: Queue, shard: Shard, sequence: int, residency: Residency) -> None:
+        """`residency` was read after the dirty set's `sequence`."""
+        if residency is Residency.ABSENT:
+            if self.cluster.homes is not None:  # It also seems absent while its home is in doubt, and may serve again.
+                await self.cache.drop(shard)
+            self.dirty.clean_shard(shard, sequence)
+            return
+        if residency is Residency.INITIALIZING:
+            return
+        if self.dirty.is_whole(shard):
+            await self.cache.drop(shard)
+            self.dirty.clean_shard(shard, sequence)
+            _log.warning("shard_dropped_to_be_filled", queue=queue.name)
+            return
+        count = 0
+        while addresses := self.dirty.list_addresses(shard, BATCH):
+            sequence = self.dirty.sequence
+            await self.reconcile(queue, addresses)
+            self.dirty.clean(shard, addresses, sequence)
+            count += len(addresses)
+        self.waiters.wake_all(queue.uid)
+        _log.info("shard_repaired", queue=queue.name, addresses=count)
+
+    async def reconcile(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Reconciles these addresses: adds to the cache the messages that the store has, and removes the others. A
+        shard that is refilled meanwhile reads the store itself. Idempotent. Raises CacheUnavailable,
+        StoreUnavailable."""
+        shard = shard_of(queue)
+        observed = self.epochs.record(shard, (await self.cache.state(shard)).epoch)
+        wanted = addresses
+        if queue.settings.is_fifo:
+            intact = await self.entries.filter_intact(queue, addresses)
+            wanted = sorted(await self.scans.filter_confirmed(queue, intact))
+        stored = {entry.address: entry for entry in await self.entries.load(queue, wanted)}
+        gone = [address for address in addresses if address not in stored]
+        if stored and not await self._put(queue, shard, list(stored.values()), observed):
+            await self.cache.drop(shard)
+            _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason="it differs from the store")
+            return
+        if gone:
+            await self.cache.remove(shard, gone)
+
+    async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
+        """Puts the messages with their stored leases, and extends those that were extended in the store. False: one was
+        delivered from the store while the cache had it ready or under an older lease, or the cache has ended its lease;
+        or a FIFO message is kept out by a tombstone. Only a refill corrects these.
+
+            append m … no response      repair: the store has no m, so it is removed      a late replica has m after all
+        """
+        held = [to_changed_lease(entry, entry.visible_ms) for entry in entries if entry.state is State.IN_FLIGHT]
+        if self.epochs.validate(observed) != observed.epoch:
+            raise CacheUnavailable(
+                "The cache was not repaired, because what was read from the store may be out of date."
+            )
+        window = self.windows.choose_size(queue, bool(entries[0].group))
+        residency = await self.cache.put(shard, entries, observed.epoch, window)
+        self.waiters.wake(queue.uid, len(entries), queue.shard)
+        if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, entries):
+            return False
+        cached = await self.cache.lookup(shard, [lease.address for lease in held]) if held else []
+        for entry, lease in zip(cached, held, strict=True):
+            if entry and (entry.receive_number, entry.visible_ms) < (lease.receive_number, lease.hidden_until_ms):
+                ticket = Ticket(lease.address, lease.receive_number)
+                if await self.cache.hide(shard, ticket, lease.hidden_until_ms) is Outcome.STALE:
+                    return False
+        return True
+
+    async def _is_any_kept_out(self, queue: Queue, entries: Sequence[Entry]) -> bool:
+        removed = await self.cache.filter_removed(shard_of(queue), [entry.address for entry in entries])
+        return bool(await self.entries.filter_intact(queue, removed))

@@ -1,0 +1,259 @@
+"""The sweep finds messages that are in the store but in no cache, for whatever reason, and puts them back.
+
+    page of the store ──► not in the cache                                a crash between append and put, a message
+    MISSING_MS later  ──► still not: put it back ──► read the store       that another data centre replicated late
+                                                     again: gone? removed
+
+It looks twice, because between append and put every message is briefly in the store only. The last read prevents the
+return of a message deleted meanwhile (a removal also leaves a tombstone).
+
+    a pass           the marked queues (`cqs.coherence.activity`), every PASS_MS
+    a full pass      all queues, slowly, for what no mark tells of
+    the cold pass    all queues, quickly, by the node that made a cold start: nobody knows which hold messages
+
+A node that dies between append and put leaves a message that its sender does not know about. So when a node is gone, a
+pass begins at once and does not pause between queues:
+
+    killed ──► the others know ──► one maintains ──► a pass ──────────────────────────► what was missing
+               NODE_TTL_MS, or     at once, or       a scan a marked queue,             after MISSING_MS
+               a heartbeat when    LEASE_MS when it  PAGE_PAUSE_MS each PAGE messages
+               it is back sooner   was the dead one
+
+Passes run on the node that maintains the caches of its data centre. An absent shard is filled only if the store has
+messages for it. A shard with ready messages that are missing from its ready queue, so that nobody receives them, is
+refilled. The sweep should put nothing back, so its finds are counted; with two data centres they include messages that
+one had acknowledged but not replicated when it died. A standalone node does not sweep: it reads everything at startup.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import takewhile
+
+import structlog
+
+from cqs import ids
+from cqs.cache.interface import QueueCache, Residency, Sight
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.activity import Activity
+from cqs.coherence.entries import Entries
+from cqs.coherence.expiry import Expiry
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.recovery.repair import Repair
+from cqs.coherence.registry import Registry
+from cqs.errors import CqsError
+from cqs.metrics.declarations import SWEEP_FOUND
+from cqs.metrics.node import NodeMetrics
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
+from cqs.util.tasks import report_failure
+
+PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
+QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
+"""After each queue: in a pass, in a full pass, and in the cold pass."""
+PAGE, PAGE_PAUSE_MS = 1_000, 50
+"""Messages checked between two pauses, and the pause."""
+RECHECK_BATCH = 500
+"""Messages checked again per step."""
+MISSING_MAX = 100_000
+"""Missing messages of a queue that are remembered; the rest are found by the next pass."""
+_log = structlog.get_logger("cqs.sweep")
+
+
+@dataclass(eq=False, kw_only=True)
+class Sweep:
+    """Runs the passes, and counts what was put back. A queue whose cache or rows can't be read is skipped."""
+
+    clock: Clock
+    rng: random.Random
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    scans: StoreScans
+    registry: Registry
+    metrics: NodeMetrics
+    activity: Activity
+    entries: Entries
+    dirty: DirtySet
+    expiry: Expiry
+    filler: Filler
+    repair: Repair
+
+    def __post_init__(self) -> None:
+        self.found = 0
+        self.problem = ""
+        """Why something was skipped since the last pass began; "" = nothing was."""
+        self.is_urgent = False
+        """A node is gone, and no pass has begun since."""
+        self.unseen: Sequence[Queue] = ()
+        """The queues that nobody has looked at since this node made a cold start."""
+        self._incarnations: set[str] = set()
+
+    async def run(self) -> None:
+        """Runs for ever; returns at once on a standalone node."""
+        self.metrics.watch(SWEEP_FOUND, lambda: self.found)
+        if not self.cluster.is_standalone:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self.run_passes())
+                group.create_task(self.run_full_passes())
+                group.create_task(self.run_cold_pass())
+
+    async def run_passes(self) -> None:
+        """Runs for ever. Incomplete passes are logged once, until a complete one. The first pass is urgent: a starting
+        node can't know which nodes died before."""
+        began_ms, self.is_urgent, is_logged = 0, True, False
+        while True:
+            self.check_members()
+            now_ms = self.clock.now_ms()
+            if (self.is_urgent or not 0 <= now_ms - began_ms < PASS_MS) and self.cluster.maintenance.is_held:
+                began_ms = now_ms
+                await self.run_pass()
+                if self.problem and not is_logged:
+                    _log.warning("sweep_given_up", reason=self.problem)
+                is_logged = bool(self.problem)
+            await self.clock.sleep(POLL_MS / 1_000)
+
+    async def run_full_passes(self) -> None:
+        """Runs for ever. The order is random, so that frequent changes of the maintaining node starve no queue."""
+        while True:
+            await self.clock.sleep(PASS_MS / 1_000)
+            if self.cluster.maintenance.is_held:
+                shards = self.registry.list_shards()
+                queues = self.rng.sample(shards, len(shards))
+                await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
+
+    async def run_cold_pass(self) -> None:
+        """Returns when each unseen queue has been looked at."""
+        while self.unseen:
+            self.unseen = await self._sweep(self.unseen, COLD_PAUSE_MS, lambda: True)
+            await self.clock.sleep(MISSING_MS / 1_000)
+
+    def check_members(self) -> None:
+        """Makes the next pass urgent if a node has gone or restarted since the last call."""
+        incarnations = {node.incarnation for node in self.cluster.membership.nodes}
+        if self._incarnations - incarnations:
+            self.is_urgent = True
+        self._incarnations = incarnations
+
+    async def run_pass(self) -> None:
+        """One pass, while this node maintains the caches. One that is not urgent makes way for an urgent one."""
+        is_urgent, self.is_urgent, self.problem = self.is_urgent, False, ""
+
+        def is_wanted() -> bool:
+            self.check_members()
+            return self.cluster.maintenance.is_held and (is_urgent or not self.is_urgent)
+
+        with suppress(CqsError):
+            await self.activity.read()
+        queues = self.activity.list_marked()
+        if not self.activity.is_complete:
+            queues = list({one.shard_uid: one for one in (*queues, *self.registry.list_shards())}.values())
+        await self._sweep(queues, 0 if is_urgent else QUEUE_PAUSE_MS, is_wanted)
+
+    async def _sweep(self, queues: Sequence[Queue], pause_ms: int, is_wanted: Callable[[], bool]) -> list[Queue]:
+        """Returns the queues that were skipped."""
+        skipped = []
+        async with asyncio.TaskGroup() as rechecks:
+            for listed in takewhile(lambda _: is_wanted(), queues):
+                queue = self.registry.of_storage(listed.storage_id)
+                try:
+                    if queue is not None and (missing := await self._check(queue)):
+                        rechecks.create_task(self._recheck(queue, missing))
+                except Exception as error:
+                    self.problem = report_failure(error, listed.name)
+                    skipped.append(listed)
+                await self.clock.sleep(pause_ms / 1_000)
+        return skipped
+
+    async def _check(self, queue: Queue) -> list[int]:
+        """Returns the addresses that are missing from the queue's shard, if that is ready."""
+        shard, homes = shard_of(queue), self.cluster.homes
+        if shard in self.dirty or (homes and not (await homes.read(shard) and homes.is_known_here(shard))):
+            return []
+        (snapshot,) = await self.cache.survey([shard])
+        if snapshot is None or snapshot.state.residency is Residency.INITIALIZING:
+            return []
+        if snapshot.stranded:  # No cause is known, but nothing else would find them.
+            reason = f"missing from its ready queue: {snapshot.stranded}"
+            _log.warning("shard_dropped_to_be_filled", queue=queue.name, reason=reason)
+            await self.cache.drop(shard)
+            self.filler.start(queue)
+        elif snapshot.state.residency is Residency.ABSENT:
+            await self._check_absent(queue)
+        else:
+            return await self._find_missing(queue, _find_end(snapshot))
+        return []
+
+    async def _check_absent(self, queue: Queue) -> None:
+        """Has the shard filled if the store has messages for it, or else deletes those past their retention. The
+        mark has the next passes find what a fill misses, before Redis forgets the shard again."""
+        async for page in self.scans.deep_scan(queue):
+            oldest_ms = await self.expiry.read_earlier_clock_ms() - queue.settings.retention_ms
+            if any(stored.sent_ms > oldest_ms for stored in page):
+                await self.activity.mark(queue)
+                self.filler.start_lost([queue])
+                return
+            self.expiry.schedule(queue, [stored.address for stored in page])
+            if self.expiry.is_behind(queue):
+                return
+            await self.clock.sleep(PAGE_PAUSE_MS * len(page) / PAGE / 1_000)
+
+    async def _find_missing(self, queue: Queue, end: int) -> list[int]:
+        missing: list[int] = []
+        count = 0
+        async for page in self.scans.deep_scan(queue, end=end):
+            oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
+            missing += await self._filter_uncached(queue, [one.address for one in page if one.sent_ms > oldest_ms])
+            expired = [one.address for one in page if one.sent_ms <= oldest_ms]
+            if expired and not self.expiry.is_behind(queue):
+                self.expiry.schedule(queue, await self._filter_uncached(queue, expired))
+            if len(missing) >= MISSING_MAX:
+                break
+            count += len(page)
+            if count >= PAGE:
+                await self.clock.sleep(PAGE_PAUSE_MS / 1_000)
+                count = 0
+        return missing
+
+    async def _recheck(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Puts back what is still in the store and still missing in the cache after MISSING_MS."""
+        await self.clock.sleep(MISSING_MS / 1_000)
+        shard = shard_of(queue)
+        try:
+            for start in range(0, len(addresses), RECHECK_BATCH):
+                (snapshot,) = await self.cache.survey([shard])
+                if shard in self.dirty or snapshot is None or snapshot.state.residency is not Residency.READY:
+                    return
+                batch = [one for one in addresses[start : start + RECHECK_BATCH] if one < _find_end(snapshot)]
+                missing = await self._filter_uncached(queue, batch)
+                due = await self.entries.filter_intact(queue, missing)
+                if due:
+                    await self._put_back(queue, due)
+        except Exception as error:
+            self.problem = report_failure(error, queue.name)
+
+    async def _put_back(self, queue: Queue, addresses: Sequence[int]) -> None:
+        await self.repair.reconcile(queue, addresses)
+        stored = await self.store.filter_stored(queue, addresses)
+        gone = [address for address in addresses if address not in stored]
+        if gone:
+            await self.cache.remove(shard_of(queue), gone)
+        self.found += len(addresses)
+        _log.warning("messages_found_by_sweep", queue=queue.name, count=len(addresses))
+
+    async def _filter_uncached(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
+        cached = await self.cache.lookup(shard_of(queue), addresses)
+        return [address for address, entry in zip(addresses, cached, strict=True) if entry is None]
+
+
+def _find_end(snapshot: Sight) -> int:
+    """The address up to which a shard is swept. Top-ups will read the rest, so a deep queue costs only its window."""
+    return ids.END if snapshot.window is None else snapshot.window.overflow.lowest

@@ -1,0 +1,1 @@
+"""The commands for a cluster's tables, nodes and Redis servers."""

@@ -1,0 +1,1 @@
+"""The commands that create, show, change and delete queues."""

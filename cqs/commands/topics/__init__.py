@@ -1,0 +1,1 @@
+"""`cqs topic` and its subcommands."""

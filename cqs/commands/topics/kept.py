@@ -1,0 +1,103 @@
+"""`cqs topic kept`, `redrive` and `purge`: the copies that a subscribed queue or webhook has refused."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import click
+
+from cqs.client import CallFailed, Client
+from cqs.commands.messages.peek import BODY_SHOWN, PAGE_MAX
+from cqs.commands.server_command import Session, confirmed, retrying_command, server_command, table
+from cqs.commands.topics.subscribers import find_subscription
+from cqs.errors import CqsError
+from cqs.topic import WEBHOOK_PROTOCOLS, mask_password
+from cqs.transfer.topic_calls import find_topic, list_subscriptions
+from cqs.util.plural import counted
+
+
+@server_command
+@click.argument("topic")
+@click.argument("subscriber", required=False)
+@click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="How many copies to show.")
+def kept(session: Session, topic: str, subscriber: str | None, count: int) -> None:
+    """Show the copies that SUBSCRIBER has refused, and why.
+
+    Without SUBSCRIBER, list the subscriptions that have such copies or can't deliver.
+    """
+    if subscriber is None:
+        found = list(_list_troubled(session, topic))
+        session.show(
+            found,
+            ["subscriber", "kept", "problem"],
+            [["?" if cell is None else cell for cell in one.values()] for one in found],
+        )
+        return
+    copies = _peek(session.client, find_subscription(session.client, topic, subscriber), count)
+    if session.is_json:
+        session.show_json_list(copies)
+    else:
+        rows = [[one["MessageId"], one["Reason"], one["Body"][:BODY_SHOWN]] for one in copies]
+        click.echo(table(["message id", "reason", "body"], rows))
+
+
+@retrying_command
+@click.argument("topic")
+@click.argument("subscriber")
+@click.option("--dead-letters", "is_dead", is_flag=True, help="Send the subscription's dead letters instead.")
+def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> None:
+    """Send the kept copies to SUBSCRIBER again.
+
+    Those that it refuses again stay, and the command fails.
+    """
+    arn, sent, refused, reason, token = find_subscription(session.client, topic, subscriber), 0, 0, "", None
+    skipped = 0
+    while token != "":
+        page = session.client.call("RedriveSubscription", SubscriptionArn=arn, DeadLetters=is_dead, NextToken=token)
+        sent, refused, skipped = sent + page["Sent"], refused + page["Refused"], skipped + page.get("Skipped", 0)
+        reason, token = reason or page.get("Reason", ""), page.get("NextToken", "")
+    session.report({"Sent": sent, "Refused": refused}, f"{counted(sent, 'copy', 'copies')} sent")
+    if skipped:
+        session.warn(f"{counted(skipped, 'message')} of other senders or subscriptions left in the dead-letter queue")
+    elif not (sent or refused or is_dead):
+        session.warn("no copies are kept; if the subscription has a dead-letter queue, add --dead-letters")
+    if refused:
+        raise CqsError(f"{refused} refused again: {reason}")
+
+
+@server_command
+@click.argument("topic")
+@click.argument("subscriber")
+@click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
+def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
+    """Delete the copies that are kept for SUBSCRIBER."""
+    confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}")
+    session.client.call("PurgeKeptCopies", SubscriptionArn=find_subscription(session.client, topic, subscriber))
+
+
+def _list_troubled(session: Session, topic: str) -> Iterator[dict[str, object]]:
+    """How many copies are kept for a pending webhook is not known."""
+    client = session.client
+    for endpoint, protocol, arn in list_subscriptions(client, find_topic(client, topic)):
+        if not arn:
+            if protocol in WEBHOOK_PROTOCOLS:
+                yield {"Endpoint": endpoint, "Kept": None, "Problem": "is not confirmed"}
+            continue
+        try:
+            found = client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)
+        except CallFailed as error:
+            if not (error.is_not_found or error.code.startswith("AccessDenied")):
+                raise
+            session.warn(f"{endpoint} is left out: {error}")
+            continue
+        if found["Kept"] or found["Problem"]:
+            yield {"Endpoint": endpoint, "Kept": found["Kept"], "Problem": found["Problem"]}
+
+
+def _peek(client: Client, arn: str, count: int) -> Iterator[dict[str, Any]]:
+    token = None
+    while count > 0 and token != "":
+        page = client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=min(PAGE_MAX, count), NextToken=token)
+        yield from page["Copies"]
+        count, token = count - len(page["Copies"]), page.get("NextToken", "")

@@ -1,0 +1,59 @@
+"""What a SUBSCRIBER of `cqs topic` stands for: a queue, a webhook, an e-mail address, or a subscription's ARN.
+Functions raise CallFailed, and no error has a password."""
+
+from __future__ import annotations
+
+import re
+
+from cqs.client import CallFailed, Client
+from cqs.topic import SQS, is_masked, mask_password
+from cqs.transfer.topic_calls import Listed, find_topic, list_subscriptions
+
+_QUEUE_URL = re.compile(r"https?://[^/@]+(/[^?]*)?/([0-9]{12}|queue)/[^/?]+/?")
+
+
+def infer_protocol(client: Client, subscriber: str) -> str:
+    """A URL is a queue's if it is at the server, or ends in /ACCOUNT/NAME or /queue/NAME."""
+    scheme, separator, _ = subscriber.partition("://")
+    if not separator:
+        return "email" if "@" in subscriber else SQS
+    return SQS if _QUEUE_URL.fullmatch(subscriber) or subscriber.startswith(f"{client.endpoint}/") else scheme
+
+
+def find_subscription(client: Client, topic: str, subscriber: str, *, may_ask: bool = False) -> str:
+    """The ARN of its subscription. A queue of another account than the topic's is given by its URL or ARN. Only
+    Subscribe tells the ARN of a pending one, and that asks its receiver again: so it takes `may_ask`."""
+    arn = find_topic(client, topic)
+    if subscriber.startswith(f"{arn}:"):
+        return subscriber
+    listed, shown = list_subscriptions(client, arn), mask_password(subscriber)
+    found = [one for one in listed if one.endpoint == shown]
+    if not found and infer_protocol(client, subscriber) == SQS:
+        account, name = [arn.split(":")[4], *re.split("[:/]", subscriber)][-2:]
+        found = [one for one in listed if one.protocol == SQS and one.endpoint.endswith(f":{account}:{name}")]
+    if not found:
+        raise CallFailed(f"{shown!r} is not subscribed; `cqs topic show {topic}` lists what is", "NotFound")
+    if len(found) > 1 and (confirmed := [one.arn for one in found if one.arn]):
+        raise CallFailed(f"{shown!r} has {len(found)} subscriptions; give the ARN of one: {', '.join(confirmed)}")
+    if found[0].arn:
+        return found[0].arn
+    if not may_ask:
+        raise CallFailed(f"{shown!r} is not confirmed; give the ARN that `cqs topic subscribe` prints")
+    return _ask_for_arn(client, arn, subscriber, found)
+
+
+def _ask_for_arn(client: Client, topic_arn: str, subscriber: str, pending: list[Listed]) -> str:
+    """With another password or account than theirs, Subscribe makes one more subscription, which is ended again."""
+    shown, protocol, _ = pending[0]
+    if is_masked(subscriber):
+        raise CallFailed(f"{shown!r} is not confirmed; give the URL with its password, or use the console")
+    try:
+        answer = client.call_sns(
+            "Subscribe", TopicArn=topic_arn, Protocol=protocol, Endpoint=subscriber, ReturnSubscriptionArn="true"
+        )
+    except CallFailed as error:
+        raise error.hinted("only Subscribe tells the ARN of a pending subscription; the console needs none") from error
+    if sum(one.endpoint == shown for one in list_subscriptions(client, topic_arn)) > len(pending):
+        client.call_sns("Unsubscribe", SubscriptionArn=answer["SubscriptionArn"])
+        raise CallFailed(f"{shown!r} is subscribed with another password, or by another account", "NotFound")
+    return str(answer["SubscriptionArn"])

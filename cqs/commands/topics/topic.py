@@ -1,0 +1,214 @@
+"""`cqs topic`: creates topics, subscribes queues and webhooks to them, and publishes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+import click
+import msgspec
+
+from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
+from cqs.commands.queues.create import find_or_create
+from cqs.commands.server_command import Session, confirmed, server_command, table
+from cqs.commands.topics.kept import kept, purge, redrive
+from cqs.commands.topics.subscribers import find_subscription, infer_protocol
+from cqs.config.topics import FILTER_SCOPES
+from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
+from cqs.transfer.export_format import SubscriptionEntry
+from cqs.transfer.topic_calls import create_topic, describe_topic, find_topic, list_topics
+
+
+@server_command
+@click.argument("prefix", default="")
+def ls(session: Session, prefix: str) -> None:
+    """List topics, sorted by name."""
+    arns = {name: arn for name, arn in list_topics(session.client).items() if name.startswith(prefix)}
+    if session.is_json or arns:
+        session.report(list(arns.values()), "\n".join(arns))
+
+
+@server_command
+@click.argument("name")
+@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="For example Policy=file://policy.json.")
+@click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
+def create(session: Session, name: str, attribute: Sequence[str], tag: Sequence[str]) -> None:
+    """Create a topic and print its ARN.
+
+    A NAME that ends in .fifo makes a FIFO topic. Succeeds if it exists already with the same attributes.
+    """
+    arn = create_topic(session.client, name, read_queue_attributes(attribute), pairs("--tag", tag))
+    session.report({"TopicArn": arn}, arn)
+
+
+@server_command
+@click.argument("topic")
+def show(session: Session, topic: str) -> None:
+    """Show a topic's attributes, tags and subscriptions."""
+    found = describe_topic(session.client, find_topic(session.client, topic))
+    if session.is_json:
+        session.show_json({name: value for name, value in msgspec.to_builtins(found).items() if name != "Type"})
+        return
+    tags = [(f"tag {name}", value) for name, value in found.tags.items()]
+    click.echo(table(["name", "value"], [("TopicArn", found.arn), *sorted(found.attributes.items()), *tags]))
+    rows = [_to_row(one, found.arn.split(":")[4]) for one in found.subscriptions]
+    titles = ["queue", "raw", "dead letters", "filter on", "filter"]
+    if not all(one.is_queue for one in found.subscriptions):
+        titles = ["protocol", "state", "subscriber", *titles[1:]]
+        rows = [
+            [one.protocol or SQS, "pending" if one.pending_confirmation else "confirmed", *row]
+            for one, row in zip(found.subscriptions, rows, strict=True)
+        ]
+    click.echo("\n" + table(titles, rows))
+
+
+@server_command
+@click.argument("topic")
+@click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
+def delete(session: Session, topic: str, is_sure: bool) -> None:
+    """Delete a topic and its subscriptions; the queues stay."""
+    confirmed(is_sure, f"deleting the topic {topic} and its subscriptions")
+    session.client.call_sns("DeleteTopic", TopicArn=find_topic(session.client, topic))
+
+
+@server_command
+@click.argument("topic")
+@click.argument("subscriber")
+@click.option("--filter", "policy", metavar="JSON", help="A filter policy; also file://PATH, or - for standard input.")
+@click.option(
+    "--filter-on", type=click.Choice(list(FILTER_SCOPES)), help="What it is matched against. [default: attributes]"
+)
+@click.option("--raw", "is_raw", is_flag=True, help="Deliver body and attributes as published, without the envelope.")
+@click.option("--dead-letter", metavar="QUEUE", help="Gets what SUBSCRIBER does not take; created if there is none.")
+@click.option("--delivery-policy", metavar="JSON", help="A webhook's retries and rate; also file://PATH, or -.")
+@click.option(
+    "--webhook", "is_webhook", is_flag=True, help="SUBSCRIBER is a webhook, though it looks like a queue's URL."
+)
+def subscribe(
+    session: Session,
+    topic: str,
+    subscriber: str,
+    policy: str | None,
+    filter_on: str | None,
+    is_raw: bool,
+    dead_letter: str | None,
+    delivery_policy: str | None,
+    is_webhook: bool,
+) -> None:
+    """Subscribe a queue, a webhook's URL or an e-mail address, and print the subscription's ARN.
+
+    Succeeds if it is subscribed already with these options. A webhook is pending until its receiver confirms, and
+    repeating the command asks the receiver again. An e-mail address stays pending.
+    """
+    if filter_on and policy is None:
+        raise click.UsageError("--filter-on needs --filter")
+    client = session.client
+    protocol = subscriber.partition("://")[0] if is_webhook else infer_protocol(client, subscriber)
+    if (is_webhook or delivery_policy is not None) and protocol not in WEBHOOK_PROTOCOLS:
+        raise click.UsageError(f"{'--webhook' if is_webhook else '--delivery-policy'} needs the URL of a webhook")
+    if "://" not in subscriber and mask_password(subscriber) != subscriber:
+        raise click.UsageError("a webhook's URL begins with http:// or https://")
+    if is_masked(subscriber):
+        raise click.UsageError("the URL needs its password in place of the asterisks")
+    attributes = {"RawMessageDelivery": "true"} if is_raw else {}
+    if delivery_policy is not None:
+        attributes["DeliveryPolicy"] = read_policy("DeliveryPolicy", delivery_policy)
+        if not attributes["DeliveryPolicy"]:
+            raise click.UsageError("--delivery-policy is empty; without the option, the topic's policy applies")
+    if policy is not None:
+        attributes |= {
+            "FilterPolicy": read_policy("FilterPolicy", policy),
+            "FilterPolicyScope": FILTER_SCOPES[filter_on or "attributes"],
+        }
+        if not attributes["FilterPolicy"]:
+            raise click.UsageError("--filter is empty; without the option, the queue gets every message")
+    arn, endpoint = find_topic(client, topic), client.queue_arn(subscriber) if protocol == SQS else subscriber
+    if dead_letter is not None:
+        dead = client.queue_arn(find_or_create(client, dead_letter))
+        attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": dead})
+    answer = client.call_sns(
+        "Subscribe",
+        TopicArn=arn,
+        Protocol=protocol,
+        Endpoint=endpoint,
+        Attributes=attributes,
+        ReturnSubscriptionArn="true",
+    )
+    session.report(answer, answer["SubscriptionArn"])
+
+
+@server_command
+@click.argument("topic")
+@click.argument("subscriber")
+def unsubscribe(session: Session, topic: str, subscriber: str) -> None:
+    """End a subscription, also if its queue is gone.
+
+    A queue of another account than the topic's is given by its URL or ARN. The receiver of a pending webhook may be
+    asked to confirm once more, unless SUBSCRIBER is the subscription's ARN.
+    """
+    arn = find_subscription(session.client, topic, subscriber, may_ask=True)
+    session.client.call_sns("Unsubscribe", SubscriptionArn=arn)
+
+
+@server_command
+@click.argument("topic")
+@click.argument("body", required=False)
+@click.option("--subject")
+@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="A message attribute of type String.")
+@click.option("--number", multiple=True, metavar="NAME=VALUE", help="One of type Number, for numeric filters.")
+@click.option("--group", metavar="ID", help="MessageGroupId.")
+@click.option("--dedup-id", metavar="ID", help="MessageDeduplicationId.")
+def publish(
+    session: Session,
+    topic: str,
+    body: str | None,
+    subject: str | None,
+    attribute: Sequence[str],
+    number: Sequence[str],
+    group: str | None,
+    dedup_id: str | None,
+) -> None:
+    """Publish BODY, or standard input if it is - or missing. Prints the message id."""
+    if topic.endswith(".fifo") and not group:
+        raise click.UsageError(f"{topic} is a FIFO topic: each message needs a --group")
+    typed = {"String": read_attributes(attribute), "Number": pairs("--number", number)}
+    if both := typed["String"].keys() & typed["Number"]:
+        raise click.UsageError(f"{min(both)} is given by both --attribute and --number")
+    answer = session.client.call_sns(
+        "Publish",
+        TopicArn=find_topic(session.client, topic),
+        Message=read_body(body),
+        Subject=subject,
+        MessageAttributes={
+            name: {"DataType": kind, "StringValue": value}
+            for kind, values in typed.items()
+            for name, value in values.items()
+        },
+        MessageGroupId=group,
+        MessageDeduplicationId=dedup_id,
+    )
+    session.report(answer, answer["MessageId"])
+
+
+command = click.Group(
+    commands={
+        str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish, kept, redrive, purge)
+    },
+    help="""SNS topics: a published message goes to every subscribed queue and webhook whose filter it matches.
+
+    TOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a subscription's ARN.
+    """,
+)
+
+
+def _to_row(subscription: SubscriptionEntry, account: str) -> list[str]:
+    """Queues of the topic's account are shown by their names."""
+    attributes = subscription.attributes
+    dead = json.loads(attributes.get("RedrivePolicy", "{}")).get("deadLetterTargetArn", "-")
+    queue, dead = (arn.rpartition(f":{account}:")[2] for arn in (subscription.endpoint, dead))
+    if subscription.pending_confirmation:
+        return [subscription.endpoint, *"????"]
+    scope = next((word for word, one in FILTER_SCOPES.items() if one == attributes.get("FilterPolicyScope")), "-")
+    policy = json.dumps(json.loads(attributes["FilterPolicy"]), ensure_ascii=False) if scope != "-" else "-"
+    subscriber = queue if subscription.is_queue else subscription.endpoint
+    return [subscriber, attributes.get("RawMessageDelivery", "false"), dead, scope, policy]

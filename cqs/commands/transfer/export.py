@@ -1,0 +1,71 @@
+"""`cqs export`: writes queues, topics and messages as JSON lines."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+import click
+
+from cqs.commands.progress import showing_progress
+from cqs.commands.server_command import Session, retrying_command
+from cqs.errors import CqsError
+from cqs.transfer.exporter import AmbiguousQueue, plan_export, write_export
+from cqs.util import files, system
+
+
+@retrying_command
+@click.argument("queues", metavar="[QUEUE]...", nargs=-1)
+@click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
+@click.option("--no-messages", is_flag=True, help="Only queues and topics; this works with any SQS server.")
+def command(session: Session, queues: Sequence[str], path: str, no_messages: bool) -> None:
+    """Write all queues and topics, or the named queues, and their messages as JSON lines, for `cqs import`.
+
+    Nothing is received or changed. Delayed messages and those in flight are included. For an exact copy, stop senders
+    and receivers first. FILE is replaced only by a complete export. The passwords of webhooks are written only to a
+    regular FILE, which only you can read.
+    """
+    try:
+        plan = plan_export(
+            session.client, queues, session.warn, has_messages=not no_messages, has_passwords=_is_regular(path)
+        )
+    except AmbiguousQueue as error:
+        raise click.UsageError(str(error)) from error
+    with _writing(path) as file, showing_progress() as show:
+        end = write_export(session.client, plan, file, show)
+    if path != "-" and session.is_json:
+        session.show_json(end.to_counts())
+    else:
+        click.echo(f"exported {end.describe()}", err=True)
+
+
+def _is_regular(name: str) -> bool:
+    """Whether the export will be a regular file."""
+    return name != "-" and (os.path.isfile(name) or not os.path.exists(name))
+
+
+@contextmanager
+def _writing(name: str) -> Iterator[BinaryIO]:
+    """A regular file is written as NAME.partial, which only its owner can read, and renamed when it is on disk."""
+    if name == "-":
+        yield sys.stdout.buffer
+        sys.stdout.buffer.flush()
+    elif not _is_regular(name):
+        with open(name, "wb") as file:
+            yield file
+    else:
+        path = Path(name).resolve()
+        partial = path.with_name(f"{path.name}.partial")
+        with open(partial, "ab", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+            # The other export may also have renamed the file since it was opened here.
+            if not files.lock(file.fileno()) or not os.path.samestat(os.fstat(file.fileno()), partial.stat()):
+                raise CqsError(f"another export is writing {path}")
+            file.truncate(0)
+            yield file
+            file.flush()
+            system.sync(file.fileno())
+            partial.replace(path)

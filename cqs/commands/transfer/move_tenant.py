@@ -1,0 +1,74 @@
+"""`cqs move-tenant`: moves a tenant's messages and own limits to another pool, on this server or another."""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+from urllib.parse import urlsplit
+
+import click
+
+from cqs.client import Client
+from cqs.commands.endpoint import client_of
+from cqs.commands.progress import showing_progress
+from cqs.commands.retrying import RetryingClient
+from cqs.commands.server_command import Session, retrying_command
+from cqs.errors import CqsError
+from cqs.transfer.tenant_move import Move, Place, SamePool, naming_target
+from cqs.util.plural import counted
+from cqs.util.terminal import escape_text
+
+_UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run the command again to finish the move."
+
+
+@retrying_command
+@click.argument("pool")
+@click.argument("tenant")
+@click.option("--to", required=True, metavar="URL", help="The target pool; on the same server also its name.")
+def command(session: Session, pool: str, tenant: str, to: str) -> None:
+    """Move the messages and own limits of TENANT from POOL to another pool, on this or another CQS server.
+
+    The tenant is paused in POOL until it is empty; messages in flight finish or time out. A move that was interrupted
+    has lost nothing: run it again. If the target needs other keys, set TO_AWS_ACCESS_KEY_ID and
+    TO_AWS_SECRET_ACCESS_KEY.
+    """
+    if not tenant or "/" in tenant:
+        raise click.BadParameter("expected the part of a message group before its first /", param_hint="TENANT")
+    source = Place(session.client, session.client.queue_url(pool))
+    with closing(_build_target_client(to, session.client.endpoint)) as client, showing_progress() as show:
+        with naming_target():
+            target = Place(client, client.queue_url(to))
+        move = Move(source, target, tenant, show)
+        try:
+            move.check()
+        except SamePool as error:
+            raise click.UsageError(str(error)) from error
+        for risk in move.list_risks():
+            click.echo(f"cqs: {risk}", err=True)
+        try:
+            move.run()
+        except CqsError as error:
+            raise CqsError(f"{str(error).removesuffix('.')}. {_UNFINISHED}") from error
+        except KeyboardInterrupt:
+            click.echo(f"cqs: interrupted. {_UNFINISHED}", err=True)
+            raise
+    text = f"moved {counted(move.moved, 'message')} of {tenant} to {target.url}"
+    session.report({"Tenant": tenant, "Messages": move.moved, "QueueUrl": target.url}, text)
+    advice = f"later sends to {pool} are delivered there: point the senders at the target, then run this command again"
+    click.echo(f"cqs: {escape_text(advice)}", err=True)
+
+
+def _build_target_client(to: str, source_endpoint: str) -> Client:
+    """For the server in the URL, or else the source's. A variable TO_AWS_… replaces AWS_…. Raises ConfigError."""
+    environ = dict(os.environ)
+    if "TO_AWS_ACCESS_KEY_ID" in environ:
+        environ.pop("AWS_SESSION_TOKEN", None)
+    environ |= {name.removeprefix("TO_"): value for name, value in os.environ.items() if name.startswith("TO_AWS_")}
+    if "://" not in to:
+        return client_of(source_endpoint, environ, RetryingClient)
+    try:
+        url = urlsplit(to)
+        base, _, _ = url.path.rstrip("/").rsplit("/", 2)
+    except ValueError as error:
+        raise click.BadParameter("expected a URL such as http://host:9324/ACCOUNT/POOL", param_hint="--to") from error
+    return client_of(f"{url.scheme}://{url.netloc}{base}", environ, RetryingClient)

@@ -1,0 +1,261 @@
+"""Executes move tasks concurrently, one batch per step, until each has ended.
+
+A task moves only as many messages as were ready when it began, so messages that fail again and come back do not go
+round in circles. Delayed and in-flight messages stay. A task resumed after a restart takes what is still there, so it
+moves nothing twice; one that was left by a node that died waits for what that one had taken.
+
+    take (a lease) ──► new addresses and ids ──► move (`cqs.coherence.paths.transfer`) ──► progress
+
+before the store has moved them    failure: released, ready again; crash: ready when the lease expires, for which
+                                   the next leader's runner waits
+after the store has moved them     crash: the next fill or sweep finds them in the target; the next leader removes them
+                                   from the source's cache before the lease expires and they are delivered once more
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Coroutine, Sequence
+from typing import TypeVar
+
+import msgspec
+import structlog
+
+from cqs import limits
+from cqs.cache.interface import Received, TakeRequest
+from cqs.errors import CqsError
+from cqs.failure import remove_failure
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.service import revisibility
+from cqs.service.engine import Engine
+from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.table import ACTIVE, source_of
+from cqs.service.pools import rules as pool_rules
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Move, MoveStatus, MoveTask
+from cqs.util.retry import RETRY_MIN_MS, back_off, retry_forever
+
+NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
+NO_SOURCE = "CouldNotDetermineMessageSource"
+
+BATCH_MAX = 100
+LEASE_MS = 60_000
+"""How long taken messages stay hidden if a step never finishes; far longer than a step takes."""
+HELD_POLL_MS = 1_000
+"""How often a runner looks again for messages that a mover that died has taken."""
+STEPS_A_SECOND = 4
+"""A rate is split into this many batches, so that it is even and a cancel takes effect soon."""
+SAVE_EVERY = 1_000
+"""Messages between two saves of the progress if the task has no rate."""
+GRACE_S = 2.0
+"""How long a stopping runner may take to finish its current step."""
+TOO_LONG = "MessageMoveTaskTimedOut"
+_UNBOUNDED = 1 << 31
+
+_T = TypeVar("_T")
+_log = structlog.get_logger("cqs.move_tasks")
+
+
+async def run(engine: Engine) -> None:
+    """Runs for ever and, while this node leads, executes every active task, including those left by another node.
+    Survives an unavailable store or cache. When cancelled, it lets the steps in progress finish."""
+    await retry_forever(engine.clock, "load_move_tasks", lambda: move_tasks.load_all(engine))
+    running: set[str] = set()
+    async with asyncio.TaskGroup() as group:
+        while True:
+            tasks = engine.moves.active() if engine.cluster.leadership.is_held else []
+            for handle in [task.handle for task in tasks if task.handle not in running]:
+                running.add(handle)
+                group.create_task(_execute(engine, handle, running))
+            await engine.moves.wait()
+
+
+async def _execute(engine: Engine, handle: str, running: set[str]) -> None:
+    retry_ms, is_begun, held_until_ms = RETRY_MIN_MS, engine.cluster.is_standalone, 0
+    try:
+        while engine.cluster.leadership.is_held:
+            try:
+                if not is_begun:
+                    held_until_ms = await _begin(engine, handle)
+                    is_begun = True
+                wait_ms = await _finish_on_cancel(step(engine, handle, held_until_ms))
+                retry_ms = RETRY_MIN_MS
+            except Exception as error:
+                _log.warning("move_task_step_failed", reason=str(error), exc_info=not isinstance(error, CqsError))
+                wait_ms, retry_ms = retry_ms, back_off(retry_ms)
+            if wait_ms is None:
+                return
+            await engine.clock.sleep(wait_ms / 1_000)
+    finally:
+        running.discard(handle)
+
+
+async def _begin(engine: Engine, handle: str) -> int:
+    """Cleans up after another node that may have executed the task until it died. Returns until when that one may still
+    hold messages that it has not moved (ms). Ending a task needs no cache."""
+    task = engine.moves.get(handle)
+    if task is None or task.status is not MoveStatus.RUNNING:
+        return 0
+    source = source_of(task, engine.registry)
+    if source is None:
+        return 0
+    held_until_ms = [await engine.coherence.transfer.remove_moved(shard) for shard in source.list_readable()]
+    return min(max(held_until_ms), engine.clock.now_ms() + LEASE_MS)
+
+
+async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | None:
+    """Moves one batch. Returns how long to wait before the next step (ms), or None if the task has ended. With nothing
+    ready it ends, but not before `held_until_ms`. Raises CqsError if the store or cache failed; the next step may
+    succeed."""
+    task = engine.moves.get(handle)
+    if task is None or task.status not in ACTIVE:
+        return None
+    began_ms = engine.clock.now_ms()
+    source = source_of(task, engine.registry)
+    status, failure = _status(engine, task, source, began_ms)
+    if status is MoveStatus.RUNNING and source is not None:
+        status, failure = await _move_some(engine, source, task, held_until_ms)
+    after = engine.moves.get(handle)
+    assert after is not None, "an active task stays in the table"
+    if status is not MoveStatus.RUNNING:
+        await _end(engine, after, status, failure)
+        return None
+    if after.moved // SAVE_EVERY > task.moved // SAVE_EVERY or (task.rate_max and after.moved > task.moved):
+        await engine.store.save_move_task(after)
+    due_ms = began_ms + (after.moved - task.moved) * 1000 // task.rate_max if task.rate_max else began_ms
+    return max(0, due_ms - engine.clock.now_ms())
+
+
+def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -> tuple[MoveStatus, str]:
+    """RUNNING, or how and why the task ends instead of moving another batch."""
+    if task.status is MoveStatus.CANCELLING:
+        return MoveStatus.CANCELLED, ""
+    if source is None or (task.target_arn and engine.registry.of_arn(task.target_arn) is None):
+        return MoveStatus.FAILED, NO_QUEUE
+    if task.moved >= task.to_move:
+        return MoveStatus.COMPLETED, ""
+    if now_ms - task.started_ms > limits.MOVE_TASK_MS_MAX:
+        return MoveStatus.FAILED, TOO_LONG
+    return MoveStatus.RUNNING, ""
+
+
+async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_ms: int) -> tuple[MoveStatus, str]:
+    """Takes and moves one batch. Returns RUNNING, or how and why the task ends after it."""
+    evenly = max(1, task.rate_max // STEPS_A_SECOND) if task.rate_max else BATCH_MAX
+    request = TakeRequest(
+        count_max=min(BATCH_MAX, evenly, task.to_move - task.moved),
+        visibility_ms=LEASE_MS,
+        retention_ms=source.settings.retention_ms,
+        in_flight_max=_UNBOUNDED,
+    )
+    shards = await _list_oldest_first(engine, source)
+    for shard in shards:
+        taken = await engine.coherence.transfer.take(shard, request)
+        if taken.received or taken.is_unfinished:
+            failure = await move_batch(engine, shard, task, taken.received)
+            return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
+        if await engine.coherence.read_path.wait_for_more(shard, taken):
+            return MoveStatus.RUNNING, ""
+    if engine.clock.now_ms() >= held_until_ms:
+        return MoveStatus.COMPLETED, ""
+    await engine.clock.sleep(HELD_POLL_MS / 1_000)
+    for shard in shards:
+        await revisibility.reveal(engine, shard_of(shard))
+    return MoveStatus.RUNNING, ""
+
+
+async def _list_oldest_first(engine: Engine, source: Queue) -> list[Queue]:
+    """The shards by their oldest ready message, so that what comes back to one does not overtake the others'."""
+    shards = source.list_readable()
+    if len(shards) == 1:
+        return shards
+    sights = await engine.coherence.idle.survey(list(map(shard_of, shards)))
+    sent_ms = [(one.counts.oldest_ms or 0) if one and one.counts.ready else math.inf for one in sights]
+    return sorted(shards, key=lambda shard: sent_ms[shard.shard])
+
+
+async def _end(engine: Engine, task: MoveTask, status: MoveStatus, failure: str) -> None:
+    """Updates the table first: a later cancel finds an ended task and can't overwrite what is being saved."""
+    ended = msgspec.structs.replace(task, status=status, failure=failure)
+    engine.moves.put(ended)
+    await retry_forever(engine.clock, "save_move_task", lambda: engine.store.save_move_task(ended))
+    _log.info("move_task_ended", source=task.source.name, status=status, moved=task.moved, reason=failure)
+
+
+async def _finish_on_cancel(work: Coroutine[object, object, _T]) -> _T:
+    """Awaits `work`; a cancellation gives it up to GRACE_S to finish."""
+    task = asyncio.ensure_future(work)
+    try:
+        return await asyncio.shield(task)
+    except asyncio.CancelledError:
+        await asyncio.wait([task], timeout=GRACE_S)
+        task.cancel()
+        raise
+
+
+async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Sequence[Received]) -> str:
+    """Moves the messages taken from the shard `source`, and counts them in the table. Returns why the task must fail,
+    or "". Messages without a target queue become ready again. Raises CqsError if the store or cache failed; what was
+    not moved then becomes ready again, too."""
+    transfer, pending = engine.coherence.transfer, {one.address: one for one in received}
+    failure = ""
+    try:
+        async with transfer.movers:
+            async for messages in transfer.read_contents(source, received):
+                failure = await _move_part(engine, source, task, messages, pending) or failure
+    except CqsError:
+        await transfer.release(source, pending.values())
+        raise
+    await transfer.release(source, pending.values())
+    return failure
+
+
+async def _move_part(
+    engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, Received]
+) -> str:
+    """Removes what it has moved from `pending`. Returns as `move_batch`."""
+    failure = ""
+    batches: dict[int, tuple[Queue, list[Move]]] = {}
+    for message in messages:
+        target, reason = _target(engine, task, source, message)
+        if target is None:
+            failure = reason
+            continue
+        batch = batches.setdefault(target.uid, (target, []))[1]
+        batch.append(Move(message.address, _as_new_message(engine, source, target, message)))
+    for target, moves in batches.values():
+        arrived = await engine.coherence.transfer.move(source, target, moves)
+        engine.moves.count(task.handle, len(arrived))
+        for move in moves:
+            del pending[move.old_address]
+    return failure
+
+
+def _target(engine: Engine, task: MoveTask, source: Queue, message: Message) -> tuple[Queue | None, str]:
+    arn = task.target_arn or message.source_arn
+    if not arn:
+        return None, NO_SOURCE
+    target = engine.registry.of_arn(arn)
+    if target is None or target.key == source.key or target.settings.is_fifo != source.settings.is_fifo:
+        return None, NO_QUEUE
+    return target, ""
+
+
+def _as_new_message(engine: Engine, source: Queue, target: Queue, message: Message) -> Message:
+    """As if it were sent to the target now: a new id and time, without its history."""
+    now_ms = engine.clock.now_ms()
+    delay_ms, is_retry = target.settings.delay_ms, pool_rules.is_retry(message, source, target)
+    return msgspec.structs.replace(
+        message,
+        address=engine.addresses.next(engine.store.rows),
+        attributes=remove_failure(message.attributes) if is_retry else message.attributes,
+        sent_ms=now_ms,
+        visible_ms=now_ms + delay_ms if delay_ms else 0,
+        sequence=pool_rules.read_sequence(message.attributes) if target.pool else 0,
+        moved_id=None,
+        source_arn=None,
+        earlier_receives=0,
+        earlier_first_ms=0,
+    )

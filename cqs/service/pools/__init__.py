@@ -1,0 +1,1 @@
+"""The rules of pools: queues whose tenants take turns, with priorities, keys and fenced leases."""

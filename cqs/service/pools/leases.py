@@ -1,0 +1,162 @@
+"""ChangeLeases: what a pool's worker does with its messages. Unlike SQS's actions, each change is fenced: it is refused
+once the message has been received again. A lease that has run out still counts while nobody else has one.
+
+A lease is first made to last (`cqs.service.delete` shows why), and then ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from enum import Enum, StrEnum
+from functools import partial
+
+import msgspec
+
+from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.paths.shard_router import call_by_shard
+from cqs.coherence.paths.write_path import QueuePurged
+from cqs.errors import QueueDoesNotExist, SqsError
+from cqs.failure import Failure
+from cqs.queue import Queue
+from cqs.receipt import Receipt
+from cqs.service.delete import FENCE_MS
+from cqs.service.engine import Engine
+from cqs.service.pools.rules import require_pool
+from cqs.service.visibility import reporting_changes
+from cqs.store.interface import TargetGone
+from cqs.util.aio import run_concurrently
+
+_AT_ONCE = 100
+
+
+class Kind(StrEnum):
+    EXTEND = "extend"
+    COMPLETE = "complete"
+    REQUEUE = "requeue"
+    DEAD_LETTER = "dead-letter"
+
+
+class Result(Enum):
+    DONE = "done"
+    DROPPED = "dropped"
+    """Deleted, since the pool has no redrive policy."""
+    LOST = "lost"
+    """The lease is somebody else's, or the message is gone."""
+
+
+class Change(msgspec.Struct, frozen=True, kw_only=True):
+    """`for_ms`: from now, how long an extended lease lasts or a requeued message waits."""
+
+    receipt: Receipt
+    kind: Kind
+    for_ms: int = 0
+    is_counted: bool = True
+    failure: Failure | None = None
+
+    @property
+    def ticket(self) -> Ticket:
+        return Ticket(self.receipt.address, self.receipt.receive_number)
+
+
+async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
+    """Durable when it returns; completing a message that is gone succeeds. A failed call may be partly done, and can be
+    repeated; if only some shards fail, their changes do. Raises UnsupportedOperation, QueueDoesNotExist,
+    StoreUnavailable, OutcomeUnknown."""
+    require_pool(queue)
+    if queue.layout is None:
+        return await _change(engine, queue, changes)
+    numbers = await engine.coherence.router.locate(queue, [one.receipt for one in changes])
+    return await call_by_shard(queue, numbers, changes, partial(_change, engine))
+
+
+async def _change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result | SqsError]:
+    results: dict[Change, Result | SqsError] = {}
+    try:
+        for kind, act in _ACTS.items():
+            if some := list(dict.fromkeys(one for one in changes if one.kind is kind)):
+                results.update(zip(some, await act(engine, queue, some), strict=True))
+    except QueuePurged as purged:
+        return await _change(engine, purged.queue, changes)
+    return [results[one] for one in changes]
+
+
+async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
+    write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
+    hides = [partial(write_path.hide, queue, one.ticket, now_ms + one.for_ms) for one in changes]
+    outcomes = await run_concurrently(hides, _AT_ONCE)
+    done = [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
+    engine.waiters.wake(queue.uid, sum(until_ms == now_ms for _, until_ms in done), queue.shard)
+    with reporting_changes(engine, queue, done):
+        await write_path.store_leases(queue, done)
+    return list(map(_to_result, outcomes))
+
+
+async def _complete(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
+    outcomes = [Outcome.DONE if one is Outcome.GONE else one for one in await _fence(engine, queue, changes)]
+    if addresses := [one.receipt.address for one in _filter_done(changes, outcomes)]:
+        current = await engine.coherence.write_path.delete(queue, addresses)
+        if current.storage_id != queue.storage_id:
+            raise QueuePurged(current)
+    return list(map(_to_result, outcomes))
+
+
+async def _requeue(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
+    async def requeue(one: Change, outcome: Outcome) -> Result:
+        if outcome is Outcome.DONE:
+            until_ms = engine.clock.now_ms() + one.for_ms
+            done = [(one.receipt, until_ms)]
+            with reporting_changes(engine, queue, done):
+                outcome = await engine.coherence.pools.requeue(queue, one.ticket, until_ms, one.is_counted)
+                if outcome is not Outcome.DONE:
+                    done.clear()
+        return _to_result(outcome)
+
+    fenced = zip(changes, await _fence(engine, queue, changes), strict=True)
+    return await run_concurrently([partial(requeue, one, outcome) for one, outcome in fenced], _AT_ONCE)
+
+
+async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Sequence[Result | SqsError]:
+    """If the configured dead-letter queue is missing, the changes fail, and the messages stay leased."""
+    registry_sync = engine.coherence.registry_sync
+    newest = queue if engine.registry.dead_letter_queue(queue) else await registry_sync.reread(queue)
+    if (redrive := newest.settings.redrive) is None:
+        return [Result.DROPPED if one is Result.DONE else one for one in await _complete(engine, queue, changes)]
+    await registry_sync.load_by_arn(redrive.target_arn)
+    results = await _extend(engine, queue, [msgspec.structs.replace(one, for_ms=FENCE_MS) for one in changes])
+    if target := engine.registry.dead_letter_queue(newest):
+        failures = {
+            one.receipt.address: one.failure or Failure()
+            for one, r in zip(changes, results, strict=True)
+            if r is Result.DONE
+        }
+        with suppress(QueueDoesNotExist, TargetGone):
+            await engine.coherence.dead_letters.move_stored(queue, target, failures)
+            return results
+    missing = QueueDoesNotExist(
+        f"The dead-letter queue {redrive.target_arn} is missing, so the message stays in its queue. Create "
+        "the dead-letter queue, or change the RedrivePolicy."
+    )
+    return [missing if one is Result.DONE else one for one in results]
+
+
+async def _fence(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Outcome]:
+    """Makes the leases last for FENCE_MS, also those that have run out and are still the newest."""
+    write_path = engine.coherence.write_path
+    outcomes = await write_path.fence(queue, [one.ticket for one in changes], FENCE_MS)
+    until_ms = engine.clock.now_ms() + FENCE_MS
+    return [
+        outcome if outcome is Outcome.DONE else await write_path.hide(queue, one.ticket, until_ms)
+        for one, outcome in zip(changes, outcomes, strict=True)
+    ]
+
+
+def _filter_done(changes: Sequence[Change], outcomes: Sequence[Outcome]) -> list[Change]:
+    return [one for one, outcome in zip(changes, outcomes, strict=True) if outcome is Outcome.DONE]
+
+
+def _to_result(outcome: Outcome) -> Result:
+    return Result.DONE if outcome is Outcome.DONE else Result.LOST
+
+
+_ACTS = {Kind.EXTEND: _extend, Kind.COMPLETE: _complete, Kind.REQUEUE: _requeue, Kind.DEAD_LETTER: _dead_letter}

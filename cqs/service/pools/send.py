@@ -1,0 +1,53 @@
+"""Stores messages in a pool, by their priority and key."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from cqs.errors import ServiceUnavailable
+from cqs.message import Message
+from cqs.pool import pack_sequence, unpack_priority
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.service.pools import rules as pool_rules
+
+
+async def append(
+    engine: Engine, queue: Queue, messages: Sequence[Message], *, is_import: bool = False
+) -> list[str | ServiceUnavailable]:
+    """Returns for each message its id, that of the message which has its key, or the error that tells its sender to try
+    again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache.
+
+    Imported messages have been accepted before, and may share a key: only an equal message stands for one of them."""
+    messages = [
+        replace(one, sequence=pool_rules.read_sequence(one.attributes)) if one.attributes else one for one in messages
+    ]
+    successors = {one.address for one in messages if one.attributes and pool_rules.follows_received(one.attributes)}
+    results: list[str | ServiceUnavailable] = []
+    for message, stored in zip(messages, await engine.coherence.pools.append(queue, messages, successors), strict=True):
+        if stored is None:
+            results.append(ServiceUnavailable("Another send with this key is under way. Send it again."))
+            continue
+        if stored is not message and pool_rules.read_key(stored.attributes) != pool_rules.read_key(message.attributes):
+            stored = replace(message, sequence=pack_sequence(unpack_priority(message.sequence), None))  # same digest
+            await engine.coherence.write_path.append(queue, [stored])
+        elif is_import and not _is_equal(stored, message):
+            stored = message
+            await engine.coherence.write_path.append(queue, [stored])
+        results.append(stored.message_id)
+    return results
+
+
+async def append_copy(engine: Engine, queue: Queue, message: Message, replaced: int) -> None:
+    """See `Pools.append_copy`."""
+    keyed = replace(message, sequence=pool_rules.read_sequence(message.attributes))
+    await engine.coherence.pools.append_copy(queue, keyed, replaced)
+
+
+def _is_equal(stored: Message, imported: Message) -> bool:
+    """A successor may differ from the message that it follows only in not having been received."""
+    if pool_rules.follows_received(imported.attributes) and stored.earlier_receives != imported.earlier_receives:
+        return False
+    return stored.body == imported.body and set(stored.attributes) == set(imported.attributes)

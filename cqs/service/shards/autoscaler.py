@@ -1,0 +1,105 @@
+"""Runs the policy of `cqs.sharding.policy` on the load of all nodes. Each worker process is a node.
+
+    every node    meter ── each period ──► its heartbeat
+    the leader    heartbeats ──► one sample for each queue ──► decide ──► one conditional write of the layout
+
+A step is that one write, so a leader that dies leaves none half done. Samples are not stored: the next leader watches
+the load for the full time before it acts.
+
+    leader   decides on layout 7 ───────────────────────► saves: 7 is gone, the step is dropped
+    other                          saves layout 8, or new tags
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass, field
+
+import structlog
+from msgspec.structs import replace
+
+from cqs.layout import Layout
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.service.queue_update import edit
+from cqs.service.shards import rules as shard_rules
+from cqs.service.shards.status import Reports, read_reports
+from cqs.sharding.policy import Sample, decide
+from cqs.sharding.routing import is_routed_by_group
+from cqs.util.tasks import report_failure
+
+PERIOD_S_MIN, PERIOD_S_MAX = 1.0, 5.0
+"""A period is a twelfth of the time before a scale-out, within these; no report travels faster than a heartbeat."""
+_log = structlog.get_logger("cqs.shards")
+
+
+async def run(engine: Engine) -> None:
+    """Runs for ever; returns at once on a strict server."""
+    scaler, period_s = Autoscaler(engine), engine.tuning.scaling.out_ms / 12_000
+    while not engine.tuning.is_strict:
+        await engine.clock.sleep(min(max(period_s, PERIOD_S_MIN), PERIOD_S_MAX))
+        report_load(engine)
+        await scaler.step()
+
+
+def report_load(engine: Engine) -> None:
+    """Ends this node's period; the others learn of it at the next heartbeat."""
+    for queue in engine.registry.list_with_layout():
+        engine.meter.count_listeners(queue, engine.waiters.count(queue.uid))
+    engine.cluster.membership.report_load(engine.meter.end_period())
+
+
+@dataclass(eq=False)
+class Autoscaler:
+    engine: Engine
+    _histories: dict[tuple[int, int], deque[Sample]] = field(default_factory=dict)
+    """By the queue's uid and its layout's `changed_ms`."""
+
+    async def step(self) -> None:
+        """On the leader, takes a sample of each queue and at most one step for it. Never raises."""
+        engine, before, self._histories = self.engine, self._histories, {}
+        queues = [queue for queue in engine.registry.list_with_layout() if not is_routed_by_group(queue)]
+        if not queues or not engine.cluster.leadership.is_held:
+            return
+        reports = await read_reports(engine)
+        for queue in queues:
+            assert queue.layout is not None
+            key = queue.uid, queue.layout.changed_ms
+            history = self._histories[key] = before.get(key, deque())
+            try:
+                await self._adjust(queue, queue.layout, history, reports)
+            except Exception as error:
+                _log.warning("scaling_postponed", queue=queue.name, reason=report_failure(error, queue.name))
+
+    async def _adjust(self, queue: Queue, layout: Layout, history: deque[Sample], reports: Reports) -> None:
+        engine, periods = self.engine, self.engine.tuning.scaling
+        sla, sample = shard_rules.read_sla(queue), reports.sample(queue, round(engine.clock.monotonic_s() * 1_000))
+        if reports.is_outdated(queue):
+            history.clear()
+            return
+        if not (
+            history or sample.load.shards or sample.load.listeners or layout.relocated or layout.writable > sla.low
+        ):
+            return
+        history.append(sample)
+        while len(history) > 1 and history[1].at_ms <= sample.at_ms - max(periods):
+            history.popleft()
+        wanted = decide(layout, list(history), sla, periods, engine.clock.now_ms())
+        if wanted is None or not engine.cluster.leadership.is_held:
+            return
+
+        def change(now: Queue) -> Queue:
+            return replace(now, layout=wanted) if (now.layout, now.tags) == (layout, queue.tags) else now
+
+        if (await edit(engine, queue, change)).layout == wanted:
+            made = wanted.decisions[-1]
+            _log.info(
+                "scaling_decided",
+                account=queue.account,
+                queue=queue.name,
+                step=made.step.value,
+                before=layout.writable,
+                after=made.writable,
+                dry_run=made.is_dry_run,
+                reason=made.reason,
+            )

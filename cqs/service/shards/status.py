@@ -1,0 +1,133 @@
+"""What any node knows about a queue's shards: their load from the heartbeats, their backlog from the cache."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Literal, NamedTuple
+
+from cqs.cache.interface import Counts
+from cqs.errors import CacheUnavailable, CqsError
+from cqs.layout import SHARDS_MAX, Layout
+from cqs.metrics.depths import Scale
+from cqs.queue import Queue
+from cqs.service import counts
+from cqs.service.engine import Engine
+from cqs.service.shards import rules as shard_rules
+from cqs.sharding.load import Report, Traffic, add_loads
+from cqs.sharding.policy import Sample
+from cqs.sharding.routing import is_routed_by_group, locate_producer
+from cqs.sharding.server_list import ServerState
+from cqs.sharding.shard import shard_of
+from cqs.sharding.sla import Sla
+
+REMOTE_WAIT_S = 1.0
+"""For the heartbeats of other data centres: a slow store must not block a page or a scrape."""
+
+
+class Reports(NamedTuple):
+    """The last report of each live node. `is_complete`: none is missing."""
+
+    found: Sequence[Report]
+    is_complete: bool
+
+    def sample(self, queue: Queue, at_ms: int = 0) -> Sample:
+        loads = [report.loads[queue.uid][1] for report in self.found if queue.uid in report.loads]
+        is_cut = any(report.is_cut and queue.uid not in report.loads for report in self.found)
+        return Sample(at_ms, add_loads(loads), self.is_complete and not is_cut)
+
+    def is_outdated(self, queue: Queue) -> bool:
+        """Whether some of its load was counted under another layout."""
+        changed_ms = queue.layout.changed_ms if queue.layout else 0
+        return any(report.loads[queue.uid][0] != changed_ms for report in self.found if queue.uid in report.loads)
+
+
+class ShardStatus(NamedTuple):
+    number: int
+    state: Literal["writable", "draining", "retired"]
+    server: str
+    """Its Redis server in this data centre; "" = the cache is in this process."""
+    traffic: Traffic
+    counts: Counts | None
+    """None = the cache can't tell now."""
+
+
+class ProducerStatus(NamedTuple):
+    name: str
+    shard: int | None
+    """SPREAD, or None where the messages' groups choose the shard."""
+    traffic: Traffic
+
+
+class Status(NamedTuple):
+    layout: Layout
+    sla: Sla
+    scale: Scale
+    sample: Sample
+    shards: list[ShardStatus]
+    producers: list[ProducerStatus]
+
+
+async def read_reports(engine: Engine) -> Reports:
+    """Of all data centres. Never raises."""
+    membership = engine.cluster.membership
+    nodes, is_complete = [membership.me, *membership.others], not membership.store_problem
+    try:
+        if engine.cluster.remote_datacenters:
+            remote = await asyncio.wait_for(engine.cluster.read_remote_nodes(), REMOTE_WAIT_S)
+            nodes += [node for found in remote.values() for node in found]
+    except (CqsError, TimeoutError):
+        is_complete = False
+    is_complete &= all(node.load is not None for node in nodes if node.is_open)
+    return Reports([node.load for node in nodes if node.load is not None], is_complete)
+
+
+async def assess_all(engine: Engine, queues: Sequence[Queue]) -> dict[int, Scale]:
+    """By uid, of those that have a layout. Never raises."""
+    sharded = [queue for queue in queues if queue.layout is not None]
+    reports = await read_reports(engine) if sharded else Reports((), True)
+    return {queue.uid: _assess(engine, queue, reports) for queue in sharded}
+
+
+def _assess(engine: Engine, queue: Queue, reports: Reports) -> Scale:
+    layout, sla, router = queue.layout or Layout(), shard_rules.read_sla(queue), engine.cluster.router
+    needed = sla.count_needed(reports.sample(queue).load, layout.writable)
+    return Scale(
+        wanted=min(max(needed, sla.low), SHARDS_MAX),
+        writable=layout.writable,
+        readable=layout.readable,
+        is_at_cap=layout.writable >= sla.high and needed > sla.high,
+        needs_servers=router is not None and min(needed, sla.high) > len(router.list.select(ServerState.IN)),
+    )
+
+
+async def describe(engine: Engine, queue: Queue) -> Status:
+    """The load is that of the last few seconds. A queue without a layout has one shard, whose load is not counted.
+    Never raises."""
+    layout, reports = queue.layout or Layout(), await read_reports(engine)
+    sample, views = reports.sample(queue), queue.list_shards()
+    shards = [
+        ShardStatus(
+            view.shard,
+            "writable" if view.shard < layout.writable else "draining" if view.shard < layout.readable else "retired",
+            engine.cluster.locate(shard_of(view)),
+            sample.load.shards.get(view.shard, Traffic()),
+            backlog,
+        )
+        for view, backlog in zip(views, await _count(engine, queue), strict=True)
+    ]
+    producers = [
+        ProducerStatus(name, None if is_routed_by_group(queue) else locate_producer(layout, name), traffic)
+        for name, traffic in sample.load.producers.items()
+    ]
+    return Status(layout, shard_rules.read_sla(queue), _assess(engine, queue, reports), sample, shards, producers)
+
+
+async def _count(engine: Engine, queue: Queue) -> list[Counts | None]:
+    await counts.fill(engine, [queue])
+    retired = [Counts()] * (queue.shard_count - queue.readable_count)
+    try:
+        sights = await engine.coherence.idle.survey([shard_of(view) for view in queue.list_readable()])
+    except CacheUnavailable:
+        sights = [None] * queue.readable_count
+    return [*(one.counts if one and one.is_counted else None for one in sights), *retired]

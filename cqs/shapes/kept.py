@@ -1,0 +1,51 @@
+"""Input and output of the extension actions on the copies that a subscribed queue has refused
+(docs/reference/extensions.md)."""
+
+from __future__ import annotations
+
+from cqs.shapes.messages import MessageAttributeValue
+from cqs.shapes.shape import Int32, Output, Shape
+
+
+class PeekKeptCopiesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    subscription_arn: str
+    max_results: Int32 | None = None
+    next_token: str | None = None
+
+
+class KeptCopy(Output, frozen=True, kw_only=True, gc=False):
+    message_id: str
+    refused_at: int
+    reason: str
+    body: str
+    message_group_id: str = ""
+    message_attributes: dict[str, MessageAttributeValue] = {}
+
+
+class PeekKeptCopiesResult(Output, frozen=True, kw_only=True, gc=False):
+    """`kept` counts all. `problem`: why the queue takes no copy now."""
+
+    kept: int
+    problem: str
+    copies: list[KeptCopy]
+    next_token: str = ""
+
+
+class RedriveSubscriptionRequest(Shape, frozen=True, kw_only=True, gc=False):
+    subscription_arn: str
+    dead_letters: bool = False
+    next_token: str | None = None
+
+
+class RedriveSubscriptionResult(Output, frozen=True, kw_only=True, gc=False):
+    """`reason`: of the first copy that was refused again."""
+
+    sent: int
+    refused: int
+    skipped: int = 0
+    reason: str = ""
+    next_token: str = ""
+
+
+class PurgeKeptCopiesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    subscription_arn: str

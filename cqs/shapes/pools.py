@@ -1,0 +1,156 @@
+"""Shapes of the extensions for pools. Times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from cqs.shapes.batches import BatchResultErrorEntry, SendMessageBatchResultEntry
+from cqs.shapes.messages import SendMessageResult
+from cqs.shapes.shape import Int32, Output, Shape
+
+
+class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
+    duplicate: bool = False
+    """Nothing was stored, because the message with this id has the same key. AWS's SDKs ignore this member."""
+
+
+class SentEntry(SendMessageBatchResultEntry, frozen=True, kw_only=True, gc=False):
+    duplicate: bool = False
+
+
+DUPLICATE_RESULT, DUPLICATE_ENTRY = partial(SentResult, duplicate=True), partial(SentEntry, duplicate=True)
+"""Every other send is answered with exactly AWS's members."""
+
+
+class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
+    id: str
+    receipt_handle: str
+    change: str
+    milliseconds: int | None = None
+    count_attempt: bool = True
+    reason: str = ""
+    traceback: str = ""
+    attempt: Int32 = 0
+
+
+class ChangeLeasesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    queue_url: str
+    entries: list[ChangeLeasesRequestEntry]
+
+
+class ChangeLeasesResultEntry(Output, frozen=True, kw_only=True, gc=False):
+    """`dropped`: it was deleted, since the pool has no dead-letter queue."""
+
+    id: str
+    dropped: bool = False
+
+
+class ChangeLeasesResult(Output, frozen=True, kw_only=True, gc=False):
+    successful: list[ChangeLeasesResultEntry] = []
+    failed: list[BatchResultErrorEntry] = []
+
+
+class CancelMessagesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
+    """Either an id, or a key in a zone."""
+
+    id: str
+    message_id: str | None = None
+    key: str | None = None
+    message_group_id: str | None = None
+
+
+class CancelMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    queue_url: str
+    entries: list[CancelMessagesRequestEntry]
+
+
+class CancelMessagesResultEntry(Output, frozen=True, kw_only=True, gc=False):
+    id: str
+    outcome: str
+
+
+class CancelMessagesResult(Output, frozen=True, kw_only=True, gc=False):
+    successful: list[CancelMessagesResultEntry] = []
+    failed: list[BatchResultErrorEntry] = []
+
+
+class TenantLimits(Output, frozen=True, kw_only=True, gc=False):
+    """0 = no limit."""
+
+    weight: int | None = None
+    concurrency: int | None = None
+    rate: int | None = None
+    paused: bool | None = None
+
+
+class TenantEntry(Output, frozen=True, kw_only=True, gc=False):
+    """`limits` are in effect; `own_limits` are those of them that SetTenant has set."""
+
+    tenant: str
+    ready: int
+    in_flight: int
+    delayed: int
+    oldest_at: int | None = None
+    limits: TenantLimits
+    own_limits: TenantLimits
+
+
+class ListTenantsRequest(Shape, frozen=True, kw_only=True, gc=False):
+    queue_url: str
+    prefix: str = ""
+    max_results: Int32 | None = None
+    next_token: str | None = None
+    limits_only: bool = False
+
+
+class ListTenantsResult(Output, frozen=True, kw_only=True, gc=False):
+    tenants: list[TenantEntry]
+    next_token: str = ""
+
+
+class ZoneEntry(Output, frozen=True, kw_only=True, gc=False):
+    zone: str
+    tenant: str
+    ready: int
+    in_flight: int
+    delayed: int
+    oldest_at: int | None = None
+
+
+class ListZonesRequest(ListTenantsRequest, frozen=True, kw_only=True, gc=False):
+    tenant: str | None = None
+
+
+class ListZonesResult(Output, frozen=True, kw_only=True, gc=False):
+    zones: list[ZoneEntry]
+    next_token: str = ""
+
+
+class SetTenantRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Absent limits stay, unless `reset`."""
+
+    queue_url: str
+    tenant: str
+    reset: bool = False
+    weight: Int32 | None = None
+    concurrency: Int32 | None = None
+    rate: Int32 | None = None
+    paused: bool | None = None
+
+
+class SetTenantResult(Output, frozen=True, kw_only=True, gc=False):
+    limits: TenantLimits
+    own_limits: TenantLimits
+
+
+class PurgeZoneRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """A zone, or a whole tenant."""
+
+    queue_url: str
+    zone: str | None = None
+    tenant: str | None = None
+
+
+class PurgeZoneResult(Output, frozen=True, kw_only=True, gc=False):
+    purged: int
+    has_more: bool

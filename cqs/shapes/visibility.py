@@ -1,0 +1,11 @@
+"""ChangeMessageVisibility."""
+
+from __future__ import annotations
+
+from cqs.shapes.shape import Int32, Shape
+
+
+class ChangeMessageVisibilityRequest(Shape, frozen=True, kw_only=True, gc=False):
+    queue_url: str
+    receipt_handle: str
+    visibility_timeout: Int32

@@ -1,0 +1,14 @@
+"""Carries queues, topics and messages from one server to another, through `cqs.client`.
+
+    exporter, importer, tenant_move   what `cqs export`, `cqs import` and `cqs move-tenant` do
+    export_format                     the lines of an export
+    import_queues, import_topics      create what an export defines, in the caller's account
+    copying, pool_calls, topic_calls  the calls to a server that they share
+
+Nothing here prints. Progress goes to the caller's `show`, and what is left out or differs to its `warn`.
+"""
+
+from collections.abc import Callable
+
+Notify = Callable[[str], None]
+"""Takes one line for the user. It may quote a server or a file, and is not escaped."""

@@ -1,0 +1,152 @@
+"""The file that `cqs export` writes and `cqs import` reads. A stored format: members may be added, never renamed.
+
+    {"Type":"Export","Version":1}                                      2 with topics, 3 with a Protocol in these
+    {"Type":"Queue","Name":…,"Arn":…,"Attributes":{…},"Tags":{…}}      every queue, before the first message; a pool
+                                                                       also has "Tenants":{NAME:{"Weight":…},…}
+    {"Type":"Topic",…as a queue…,"Subscriptions":[{"Endpoint":…,"Attributes":{…}}]}   also before the first message;
+                                                                       "Protocol" too, unless it is sqs
+    {"Type":"Message","Queue":…,"Message":{…}}                         as PeekMessages shows it
+    {"Type":"End","Queues":2,"Messages":5,"Topics":1}                  missing if the export was interrupted
+
+Older readers refuse a newer version.
+
+It is written in ASCII, which no shell's redirection damages and no terminal obeys.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Sequence
+
+import msgspec
+from msgspec import UNSET, UnsetType
+
+from cqs.errors import CqsError
+from cqs.shapes.extensions import PeekedMessage
+from cqs.topic import SQS
+from cqs.transfer.pool_calls import OwnLimits
+from cqs.util.json_syntax import find_mistake_in_line
+from cqs.util.plural import counted
+
+VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS = 1, 2, 3
+
+
+class BadLine(CqsError):
+    """A line of an export that can't be imported."""
+
+    def __init__(self, number: int, reason: str) -> None:
+        super().__init__(f"line {number}: {reason}")
+
+
+class _Line(msgspec.Struct, frozen=True, rename="pascal", tag_field="Type"):
+    pass
+
+
+class Header(_Line, frozen=True, tag="Export"):
+    version: int
+
+
+class QueueLine(_Line, frozen=True, tag="Queue"):
+    """`attributes` are those that can be set, `tenants` the own limits of a pool's tenants."""
+
+    name: str
+    arn: str
+    attributes: dict[str, str] = {}
+    tags: dict[str, str] = {}
+    tenants: dict[str, OwnLimits] | UnsetType = UNSET
+
+
+class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
+    """`endpoint` is a queue's ARN, unless it has a `protocol`. SNS does not tell the attributes of a pending one."""
+
+    endpoint: str
+    attributes: dict[str, str] = {}
+    protocol: str | UnsetType = UNSET
+    pending_confirmation: bool | UnsetType = UNSET
+
+    @property
+    def is_queue(self) -> bool:
+        return self.protocol in (UNSET, SQS)
+
+
+class TopicLine(_Line, frozen=True, tag="Topic"):
+    """`attributes`, also a subscription's, are those that can be set."""
+
+    name: str
+    arn: str
+    attributes: dict[str, str] = {}
+    tags: dict[str, str] = {}
+    subscriptions: list[SubscriptionEntry] = []
+
+
+class MessageLine(_Line, frozen=True, tag="Message"):
+    queue: str
+    message: PeekedMessage
+
+
+class End(_Line, frozen=True, tag="End", omit_defaults=True):
+    queues: int
+    messages: int
+    topics: int = 0
+
+    def describe(self) -> str:
+        topics = f", {counted(self.topics, 'topic')}" if self.topics else ""
+        return f"{counted(self.queues, 'queue')}{topics} and {counted(self.messages, 'message')}"
+
+    def to_counts(self) -> dict[str, int]:
+        return {"Queues": self.queues, "Messages": self.messages} | ({"Topics": self.topics} if self.topics else {})
+
+
+Line = Header | QueueLine | TopicLine | MessageLine | End
+_decode = msgspec.json.Decoder(Line).decode
+
+
+def choose_version(topics: Sequence[TopicLine]) -> int:
+    """The oldest that can hold them."""
+    if any(not one.is_queue for topic in topics for one in topic.subscriptions):
+        return VERSION_WITH_PROTOCOLS
+    return VERSION_WITH_TOPICS if topics else VERSION
+
+
+def encode_line(line: Line) -> bytes:
+    return json.dumps(msgspec.to_builtins(line), separators=(",", ":")).encode() + b"\n"
+
+
+def decode_lines(texts: Iterable[str]) -> Iterator[tuple[int, Line]]:
+    """Yields the lines after the header with their numbers. Raises BadLine at the first that is invalid or out of
+    place, and at the end of an incomplete export."""
+    previous: Line | None = None
+    number = 0
+    for number, text in enumerate(texts, 1):
+        if not text.strip():
+            continue
+        try:
+            line: Line = _decode(text)
+        except (ValueError, RecursionError) as error:
+            what = "not the start of an export" if previous is None else "damaged or cut off"
+            raise BadLine(number, f"{what} ({find_mistake_in_line(text) or error})") from error
+        if fault := _find_fault(previous, line):
+            raise BadLine(number, fault)
+        if not isinstance(line, Header):
+            yield number, line
+        previous = line
+    if previous is None:
+        raise BadLine(1, "it is empty")
+    if not isinstance(previous, End):
+        raise BadLine(number, "the export stops here, without its End line: it was interrupted or cut off")
+
+
+def _find_fault(previous: Line | None, line: Line) -> str:
+    match previous, line:
+        case None, Header(version=version):
+            if not VERSION <= version <= VERSION_WITH_PROTOCOLS:
+                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_PROTOCOLS}"
+        case None, _:
+            return "not the start of an export"
+        case (End(), _) | (_, Header()):
+            return "a file holds one export, and this line is not part of it"
+        case MessageLine(), QueueLine():
+            return "queues must come before messages"
+        case MessageLine(), TopicLine():
+            return "topics must come before messages"
+    return ""

@@ -1,0 +1,130 @@
+"""Creates the queues of an export, in the caller's account and region.
+
+Attributes that name queues are set once all queues exist, so their order does not matter. A RedriveAllowPolicy comes
+last: it may have been narrowed after a queue began to use that dead-letter queue.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Protocol
+
+from cqs.client import CallFailed, Client
+from cqs.limits import QUEUE_NAME
+from cqs.transfer import Notify
+from cqs.transfer.export_format import BadLine, QueueLine
+from cqs.transfer.pool_calls import read_own_limits, write_own_limits
+
+_LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
+_ARN = re.compile(r"arn:[a-z-]+:(?P<service>sqs|sns):(?P<region>[\w*?-]*):(?P<account>[0-9]{12}):(?P<name>[\w.*?-]+)")
+
+
+class HasArn(Protocol):
+    @property
+    def arn(self) -> str: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A queue of the export, with its URL and attributes on the server."""
+
+    number: int
+    line: QueueLine
+    url: str
+    attributes: Mapping[str, str]
+    is_new: bool
+
+    @property
+    def arn(self) -> str:
+        return self.attributes["QueueArn"]
+
+
+def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) -> dict[str, Target]:
+    """Takes the queues by their line numbers and returns them by name. One that exists is not changed; a warning says
+    how it differs. Raises BadLine."""
+    targets: dict[str, Target] = {}
+    for number, line in lines.items():
+        if not QUEUE_NAME.fullmatch(line.name):
+            raise BadLine(number, f"{line.name[:100]!r} is not a valid name of a queue")
+        if line.name in targets:
+            raise BadLine(number, f"a second queue named {line.name}")
+        with blaming(number):
+            targets[line.name] = _create(client, number, line)
+    for name in _LINKS:
+        for target in targets.values():
+            if target.is_new and target.line.attributes.get(name):
+                with blaming(target.number):
+                    _link(client, target, name, translate_arns(target.line.attributes[name], target, targets), warn)
+    for target in targets.values():
+        if not target.is_new:
+            _warn_of_differences(client, target, targets, warn)
+    return targets
+
+
+def translate_arns(text: str, owner: Target, targets: Mapping[str, Target]) -> str:
+    """Rewrites the ARNs of queues in the account that `owner` came from."""
+    return rewrite_arns(text, "sqs", owner.line.arn, owner.arn, targets)
+
+
+def rewrite_arns(text: str, service: str, old: str, new: str, targets: Mapping[str, HasArn]) -> str:
+    """Rewrites the service's ARNs in the account of the ARN `old`, also patterns: to those of `targets`, by name, else
+    to the account and region of the ARN `new`. Other ARNs, such as principals, stay."""
+    _, partition, _, new_region, account, _ = new.split(":")
+
+    def translate(arn: re.Match[str]) -> str:
+        if arn["service"] != service or f":{arn['account']}:" not in old:
+            return arn[0]
+        is_pattern = "*" in arn["region"] or "?" in arn["region"]
+        if arn["name"] in targets and not is_pattern:
+            return targets[arn["name"]].arn
+        return f"arn:{partition}:{service}:{arn['region'] if is_pattern else new_region}:{account}:{arn['name']}"
+
+    return _ARN.sub(translate, text)
+
+
+def _create(client: Client, number: int, line: QueueLine) -> Target:
+    url = client.find_queue(line.name)
+    is_new = url is None
+    if url is None:
+        plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
+        url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=line.tags or None)["QueueUrl"]
+        for tenant, own in (line.tenants or {}).items():
+            write_own_limits(client, url, tenant, own)
+    attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
+    return Target(number, line, url, attributes, is_new)
+
+
+def _link(client: Client, target: Target, name: str, text: str, warn: Notify) -> None:
+    """A dead-letter queue may have been deleted, or left out of the export."""
+    dead = _ARN.search(text) if name == "RedrivePolicy" else None
+    if dead is not None and client.find_queue(dead[0]) is None:
+        warn(f"{target.line.name} gets no RedrivePolicy: there is no queue {dead['name']}")
+    else:
+        client.call("SetQueueAttributes", QueueUrl=target.url, Attributes={name: text})
+
+
+def _warn_of_differences(client: Client, target: Target, targets: Mapping[str, Target], warn: Notify) -> None:
+    with blaming(target.number):
+        tags = client.call("ListQueueTags", QueueUrl=target.url).get("Tags", {})
+        tenants = read_own_limits(client, target.url) if target.line.tenants else {}
+    different = [
+        name
+        for name, value in target.line.attributes.items()
+        if target.attributes.get(name) != (translate_arns(value, target, targets) if name in _LINKS else value)
+    ]
+    different += [f"tag {name}" for name, value in target.line.tags.items() if tags.get(name) != value]
+    if any(tenants.get(name) != own for name, own in (target.line.tenants or {}).items()):
+        different.append("set of tenants' limits")
+    if different:
+        warn(f"{target.line.name} exists and keeps its settings; the export has another {', '.join(different)}")
+
+
+@contextmanager
+def blaming(number: int) -> Iterator[None]:
+    try:
+        yield
+    except CallFailed as error:
+        raise BadLine(number, str(error)) from error

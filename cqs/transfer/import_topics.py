@@ -1,0 +1,171 @@
+"""Creates the topics of an export and their subscriptions, in the caller's account and region.
+
+Topics come before the queues, whose policies name them; subscriptions come after the queues, which they name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from cqs.client import CallFailed, Client
+from cqs.identity import ACCOUNT_ID
+from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
+from cqs.transfer import Notify
+from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine
+from cqs.transfer.import_queues import Target, blaming, rewrite_arns
+from cqs.transfer.topic_calls import create_topic, describe_topic, is_without_topics, list_subscriptions, list_topics
+from cqs.util.plural import counted
+
+_VALUE = re.compile(r'"[^"]*"|[0-9]+')
+_TOPIC_ACCOUNT = re.compile(r":sns:[\w*?-]*:([0-9]{12}):")
+_SOURCE_ACCOUNTS = re.compile(r'"aws:Source(?:Owner|Account)"\s*:\s*(?:\[[^\]]*|"[0-9]+"|[0-9]+)', re.IGNORECASE)
+
+
+@dataclass(frozen=True, slots=True)
+class TopicTarget:
+    """A topic of the export, with its ARN on the server."""
+
+    number: int
+    line: TopicLine
+    arn: str
+    is_new: bool
+
+
+def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) -> dict[str, TopicTarget]:
+    """Takes the topics by their line numbers and returns them by name; none, with a warning, on a server without
+    topics. One that exists is not changed. Raises BadLine."""
+    if not lines:
+        return {}
+    with blaming(min(lines)):
+        try:
+            existing = list_topics(client)
+        except CallFailed as error:
+            if not is_without_topics(error):
+                raise
+            warn(f"{counted(len(lines), 'topic is', 'topics are')} not imported: {error}")
+            return {}
+    topics: dict[str, TopicTarget] = {}
+    for number, line in lines.items():
+        plain = {name: value for name, value in line.attributes.items() if name != "Policy"}
+        with blaming(number):
+            arn = existing.get(line.name) or create_topic(client, line.name, plain, line.tags)
+        topics[line.name] = TopicTarget(number, line, arn, line.name not in existing)
+    for topic in topics.values():
+        if topic.is_new and (policy := _translate_policy(topic, topics)):
+            with blaming(topic.number):
+                client.call_sns("SetTopicAttributes", TopicArn=topic.arn, AttributeName="Policy", AttributeValue=policy)
+    return topics
+
+
+def translate_queue(queue: QueueLine, topics: Mapping[str, TopicTarget]) -> QueueLine:
+    """The queue, with a policy that names the imported topics and their account."""
+    if not topics or "Policy" not in queue.attributes:
+        return queue
+    first = next(iter(topics.values()))
+    policy = _rewrite_policy(queue.attributes["Policy"], first, topics)
+    return replace(queue, attributes=queue.attributes | {"Policy": policy})
+
+
+def subscribe_queues(
+    client: Client, topics: Mapping[str, TopicTarget], queues: Mapping[str, Target], warn: Notify
+) -> None:
+    """Adds the subscriptions that are missing. A warning names each that the caller may not make, and how a topic that
+    existed differs. Raises BadLine."""
+    for topic in topics.values():
+        with blaming(topic.number):
+            found = describe_topic(client, topic.arn)
+            wanted = topic.line.attributes | {"Policy": _translate_policy(topic, topics)}
+            different = [name for name, value in wanted.items() if value and found.attributes.get(name) != value]
+            different += [f"tag {name}" for name, value in topic.line.tags.items() if found.tags.get(name) != value]
+            different += _subscribe_missing(client, topic, found, queues, warn)
+        if different and not topic.is_new:
+            warn(f"topic {found.name} exists and keeps its settings; the export has another {', '.join(different)}")
+
+
+def warn_of_refusals(
+    client: Client, topics: Mapping[str, TopicTarget], queues: Mapping[str, Target], warn: Notify
+) -> None:
+    """Names each subscription that can't deliver, as far as the server tells; and each policy that was left with the
+    old account's topics, since the export has none. Raises BadLine."""
+    for queue in queues.values():
+        policy = queue.line.attributes.get("Policy", "")
+        sources = " ".join(_SOURCE_ACCOUNTS.findall(policy) + _TOPIC_ACCOUNT.findall(policy))
+        for old in ACCOUNT_ID.findall(queue.line.arn)[:1]:
+            if queue.is_new and old in sources and f":{old}:" not in queue.arn:
+                warn(f"the policy of {queue.line.name} still names topics of the account {old}")
+    for topic in topics.values():
+        with blaming(topic.number):
+            subscriptions = list_subscriptions(client, topic.arn)
+        for endpoint, _, arn in (one for one in subscriptions if one.arn):
+            with suppress(CallFailed):
+                if problem := client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)["Problem"]:
+                    warn(f"topic {topic.line.name} can't deliver: {endpoint} {problem}")
+
+
+def _subscribe_missing(
+    client: Client, topic: TopicTarget, found: TopicLine, queues: Mapping[str, Target], warn: Notify
+) -> list[str]:
+    """Names the subscriptions that exist with other attributes."""
+
+    def translate(text: str) -> str:
+        return rewrite_arns(text, "sqs", topic.line.arn, topic.arn, queues)
+
+    existing = {_identify(one): one for one in found.subscriptions}
+    different = []
+    for one in topic.line.subscriptions:
+        attributes = {
+            name: translate(text) if name == "RedrivePolicy" else text for name, text in one.attributes.items()
+        }
+        wanted = replace(one, endpoint=translate(one.endpoint) if one.is_queue else one.endpoint, attributes=attributes)
+        same = existing.get(_identify(wanted))
+        if same is None:
+            _subscribe(client, topic, wanted, warn)
+        elif not same.pending_confirmation and same.attributes != attributes:
+            different.append(f"subscription of {same.endpoint.rpartition(':')[2] if one.is_queue else same.endpoint}")
+    return different
+
+
+def _subscribe(client: Client, topic: TopicTarget, wanted: SubscriptionEntry, warn: Notify) -> None:
+    """Warns if the caller may not subscribe a queue, and of any lasting refusal of another subscriber."""
+    shown, protocol = mask_password(wanted.endpoint), wanted.protocol or SQS
+    lacking = f"topic {topic.line.name} gets no subscription of {shown}"
+    if is_masked(wanted.endpoint):
+        warn(f"{lacking}: the export lacks its password")
+        return
+    try:
+        client.call_sns(
+            "Subscribe", TopicArn=topic.arn, Protocol=protocol, Endpoint=wanted.endpoint, Attributes=wanted.attributes
+        )
+    except CallFailed as error:
+        if not (error.code == "AuthorizationError" if wanted.is_queue else error.status and not error.is_transient):
+            raise
+        warn(f"{lacking}: {error}")
+        return
+    if protocol in WEBHOOK_PROTOCOLS:
+        warn(f"topic {topic.line.name}: {shown} is asked to confirm, and gets nothing until it does")
+
+
+def _translate_policy(topic: TopicTarget, topics: Mapping[str, TopicTarget]) -> str:
+    """SNS's default statement allows everything to the SourceOwner, which must not stay the old account."""
+    return _rewrite_policy(topic.line.attributes.get("Policy", ""), topic, topics)
+
+
+def _rewrite_policy(policy: str, topic: TopicTarget, topics: Mapping[str, TopicTarget]) -> str:
+    def rewrite(value: re.Match[str]) -> str:
+        is_old = value[0].strip('"') in ACCOUNT_ID.findall(topic.line.arn)[:1]
+        return f'"{topic.arn.split(":")[4]}"' if is_old else value[0]
+
+    policy = rewrite_arns(policy, "sns", topic.line.arn, topic.arn, topics)
+    return _SOURCE_ACCOUNTS.sub(lambda condition: _VALUE.sub(rewrite, condition[0]), policy)
+
+
+def _identify(subscription: SubscriptionEntry) -> tuple[str, str]:
+    """A queue is the same in any region, and a webhook with any password."""
+    if subscription.is_queue:
+        return SQS, subscription.endpoint.split(":", 4)[-1]
+    return str(subscription.protocol), mask_password(subscription.endpoint)

@@ -1,0 +1,233 @@
+"""The first attempt of a write: what counts as written, and what the driver is left to do."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+from cassandra import ConsistencyLevel
+from cassandra.connection import ConnectionShutdown
+from cassandra.protocol import (
+    OverloadedErrorMessage,
+    PreparedQueryNotFound,
+    ServerError,
+    UnavailableErrorMessage,
+    WriteTimeoutErrorMessage,
+)
+
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.queue import Queue
+from cqs.store.cassandra import CassandraStore
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver.connect import HEDGE_S
+from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
+from cqs.store.cassandra.driver.reactor import build_connection_class
+from cqs.store.cassandra.driver.session import Session
+from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, UNANSWERED_BYTES_MAX
+from cqs.store.cassandra.statements import Write
+from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
+from tests.contract.cassandra.home import SECONDS_MAX, OnCassandra
+from tests.contract.store.home import Maker, held, lease_of
+from tests.needs import needs
+
+QUORUM = {"consistency": ConsistencyLevel.LOCAL_QUORUM}
+WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [
+        (UnavailableErrorMessage(0x1000, "", QUORUM), Attempt.UNSENT),
+        (OverloadedErrorMessage(0x1001, "", None), Attempt.UNSENT),
+        (PreparedQueryNotFound(0x2500, "", b"id"), Attempt.UNSENT),
+        (WriteTimeoutErrorMessage(0x1100, "", QUORUM | {"write_type": 0}), Attempt.SENT),
+        (ServerError(0, "", None), Attempt.SENT),
+        (ConnectionShutdown("closed"), Attempt.SENT),
+    ],
+    ids=lambda value: type(value).__name__,
+)
+def test_only_a_refusal_proves_that_nothing_was_written(answer: object, expected: Attempt) -> None:
+    assert classify_response(answer) is expected
+
+
+class Replica:
+    """A host, its pool and its connection, which never answers by itself."""
+
+    def __init__(self, datacenter: str = "dc1", *, is_up: bool = True, is_shutdown: bool = False) -> None:
+        self.datacenter, self.is_up, self.is_shutdown = datacenter, is_up, is_shutdown
+        self.borrowed = 0
+        self.answers: list[Callable[[object], None]] = []
+
+    def borrow_connection(self, timeout: float) -> tuple[Replica, int]:
+        self.borrowed += 1
+        return self, 1
+
+    def return_connection(self, _: object) -> None:
+        self.borrowed -= 1
+
+    def send_msg(self, _: object, __: int, answer: Callable[[object], None]) -> None:
+        self.answers.append(answer)
+
+
+def direct_writer_of(*replicas: Replica, suspects: Iterable[Replica] = ()) -> DirectWriter:
+    column = SimpleNamespace(type=SimpleNamespace(typename="bigint"))
+    prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
+    cluster = SimpleNamespace(
+        metadata=SimpleNamespace(get_replicas=lambda *_: replicas),
+        profile_manager=SimpleNamespace(profiles={"": SimpleNamespace(consistency_level=1)}),
+        timestamp_generator=lambda: 1,
+    )
+    session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas})
+    reactor = build_connection_class(asyncio.get_running_loop())
+    return DirectWriter(session, reactor, dict.fromkeys(cql.FREQUENT, prepared), "cqs", "dc1", set(suspects))
+
+
+async def test_the_last_live_replica_of_this_data_centre_is_asked() -> None:
+    replicas = [Replica(), Replica(), Replica(is_up=False), Replica(is_shutdown=True), Replica("dc2")]
+
+    await direct_writer_of(*replicas).write(WRITES, "", 0)
+
+    assert [len(one.answers) for one in replicas] == [0, 1, 0, 0, 0]
+    assert await direct_writer_of(*replicas[2:]).write(WRITES, "", 0) is Attempt.UNSENT
+
+
+async def test_a_replica_that_is_suspected_to_hang_is_not_asked() -> None:
+    replicas = [Replica(), Replica(), Replica()]
+
+    await direct_writer_of(*replicas, suspects=replicas[2:]).write(WRITES, "", 0)
+
+    assert [len(one.answers) for one in replicas] == [0, 1, 0]
+
+
+async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_comes() -> None:
+    replica = Replica()
+    writer = direct_writer_of(replica)
+
+    assert await writer.write(WRITES, "", 0) is Attempt.SENT
+    assert (replica.borrowed, writer.waiting) == (1, 0)
+
+    await asyncio.to_thread(replica.answers[0], ConnectionShutdown("closed"))
+    assert replica.borrowed == 0
+
+
+def with_direct_writer(nodes: Nodes, first: Callable[[], object]) -> Session:
+    """Its direct attempts call `first`, and end without an answer."""
+
+    async def write(*_: object) -> Attempt:
+        first()
+        return Attempt.SENT
+
+    session = session_of(nodes)
+    session._direct_writer = cast(DirectWriter, SimpleNamespace(write=write, waiting=0))
+    return session
+
+
+async def test_the_time_of_the_direct_attempt_is_taken_from_the_drivers_first() -> None:
+    nodes = Nodes((9.0, NO_ANSWER), is_half_down=False)
+    session = with_direct_writer(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + HEDGE_S))
+
+    with pytest.raises(OutcomeUnknown):
+        await session.write(WRITES)
+
+    assert [timeout for _, timeout in nodes.asked] == [REQUEST_S - HEDGE_S, REQUEST_S]
+    await session.close()
+
+
+async def test_a_write_that_waited_behind_a_slow_one_is_not_sent_to_the_same_replica() -> None:
+    nodes = Nodes((0.1, []))
+
+    await with_direct_writer(nodes, pytest.fail).write(WRITES, nodes.now_s - HEDGE_S / 2)
+
+    assert len(nodes.asked) == 1
+
+
+async def test_a_write_that_was_sent_when_the_session_closed_may_have_happened() -> None:
+    session = with_direct_writer(Nodes((0.1, [])), lambda: setattr(session, "_session", None))
+
+    with pytest.raises(OutcomeUnknown):
+        await session.write(WRITES)
+
+
+@needs("java", "mvn")
+@pytest.mark.slow
+class TestOnARealNode(OnCassandra):
+    @pytest.fixture
+    def attempts(self, store: CassandraStore, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> list[Attempt]:
+        """The outcomes of first attempts, which wait as long as it takes, for messages and leases."""
+        writer, found = store.session._direct_writer, list[Attempt]()
+        assert writer is not None
+        write = writer.write
+
+        async def noted(writes: Sequence[Write], profile: str, _: float) -> Attempt:
+            attempt = await write(writes, profile, SECONDS_MAX)
+            if writes[0].statement in cql.FREQUENT:
+                found.append(attempt)
+            return attempt
+
+        monkeypatch.setattr(store.session, "_hedge_s", SECONDS_MAX)
+        monkeypatch.setattr(writer, "write", noted)
+        return found
+
+    async def test_sends_leases_and_deletes_need_no_second_attempt(
+        self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
+    ) -> None:
+        messages = [make.message() for _ in range(3)]
+
+        await store.append(queue, messages)
+        await store.lease(queue, [lease_of(messages[1])])
+        await store.delete(queue, [messages[0].address])
+
+        assert attempts == [Attempt.DONE] * 3
+        assert await store.read(queue, [one.address for one in messages]) == messages[1:]
+
+    async def test_a_large_message_is_left_to_the_driver(
+        self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
+    ) -> None:
+        message = make.message(body="x" * BYTES_MAX)
+
+        await store.append(queue, [message])
+
+        assert attempts == [Attempt.UNSENT]
+        assert await held(store, queue) == [message.address]
+
+    @pytest.mark.parametrize("size", [SMALL_REQUEST_BYTES + 1, BYTES_MAX])
+    async def test_a_node_with_too_many_unanswered_bytes_is_sent_only_small_writes(
+        self, store: CassandraStore, queue: Queue, make: Maker, size: int
+    ) -> None:
+        (pool,), small = store.session._pools().values(), make.message()
+        pool.get_connections()[0].unanswered_bytes += UNANSWERED_BYTES_MAX
+
+        with pytest.raises(StoreUnavailable, match="Nothing was written"):
+            await store.append(queue, [make.message(body="x" * size)])
+        await store.append(queue, [small])
+
+        assert await held(store, queue) == [small.address]
+
+    async def test_a_statement_that_the_node_does_not_know_is_left_to_the_driver(
+        self, store: CassandraStore, queue: Queue, make: Maker, attempts: list[Attempt]
+    ) -> None:
+        assert store.session._direct_writer is not None
+        packer = store.session._direct_writer._packers[cql.INSERT_MESSAGE]
+        packer.id = packer.id[:2] + bytes(len(packer.id) - 2)
+        message = make.message()
+
+        await store.append(queue, [message])
+
+        assert attempts == [Attempt.UNSENT]
+        assert await held(store, queue) == [message.address]
+
+    @pytest.mark.parametrize(("first", "told"), [(Attempt.UNSENT, StoreUnavailable), (Attempt.SENT, OutcomeUnknown)])
+    async def test_a_refusal_after_an_attempt_that_may_arrive_is_an_unknown_outcome(
+        self, store: CassandraStore, monkeypatch: pytest.MonkeyPatch, first: Attempt, told: type[Exception]
+    ) -> None:
+        async def write(*_: Any) -> Attempt:
+            return first
+
+        session: Session = store.session
+        monkeypatch.setattr(session._direct_writer, "write", write)
+
+        with pytest.raises(told):
+            await session.write([Write(cql.DELETE_MESSAGE, (1, 1, 1, None, None))])

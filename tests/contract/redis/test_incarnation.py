@@ -1,0 +1,100 @@
+"""Servers that were unreachable but kept running: their content is stale, so shards are refilled."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import redis
+
+from cqs.cache.interface import Residency
+from tests.contract.redis.address import fill, node, point, reconnect, residency, server_of
+from tests.needs import needs
+from tests.redis_server import RedisProcess
+
+pytestmark = needs("redis-server")
+
+
+async def test_an_address_that_comes_back_to_a_server_it_had_left_is_filled_anew(
+    processes: list[RedisProcess], address: Path
+) -> None:
+    async with node(address) as first, node(address, 1) as second:
+        await fill(first)
+        point(address, processes[1])
+        await reconnect(first, second)
+        assert await residency(first) is Residency.ABSENT
+
+        point(address, processes[0])
+        await reconnect(first)
+        assert await residency(first) is Residency.ABSENT
+        await fill(first)
+        await reconnect(second)
+
+        assert await residency(second) is Residency.READY
+        assert await residency(first) is Residency.READY
+
+
+async def test_a_server_that_was_cut_off_and_stayed_where_it_was_keeps_its_shards(address: Path) -> None:
+    async with node(address) as first, node(address, 1) as second:
+        await fill(first)
+        await reconnect(first, second)
+
+        assert await residency(first) is await residency(second) is Residency.READY
+
+
+async def test_a_server_that_no_node_looked_after_is_filled_anew(processes: list[RedisProcess], address: Path) -> None:
+    async with node(address) as cache:
+        await fill(cache)
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.delete("cqs:life", "cqs:servers")
+
+        async with node(address, 1) as other:
+            assert await residency(other) is Residency.ABSENT
+            await fill(other)
+            await reconnect(cache)
+            assert await residency(cache) is Residency.READY
+
+
+async def test_a_server_all_were_cut_off_from_keeps_its_shards(processes: list[RedisProcess], address: Path) -> None:
+    async with node(address) as first, node(address, 1) as second:
+        await fill(first)
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.delete("cqs:life", "cqs:servers")
+
+        await reconnect(second, first)
+        assert await residency(first) is await residency(second) is Residency.READY
+
+
+async def test_what_is_filled_after_all_was_flushed_stays(processes: list[RedisProcess], address: Path) -> None:
+    async with node(address) as cache:
+        await fill(cache)
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.flushall()
+        await fill(cache)
+
+        await reconnect(cache)
+        assert await residency(cache) is Residency.READY
+
+
+async def test_a_server_that_nodes_checked_in_an_earlier_incarnation_keeps_its_shards(
+    processes: list[RedisProcess], address: Path
+) -> None:
+    async with node(address) as cache:
+        await fill(cache)
+        with redis.Redis(unix_socket_path=processes[0].path) as admin:
+            admin.delete("cqs:life")
+
+        await reconnect(cache)
+        assert await residency(cache) is Residency.READY
+
+
+async def test_a_full_server_is_looked_after_and_serves(processes: list[RedisProcess], address: Path) -> None:
+    async with node(address) as cache:
+        await fill(cache)
+    with redis.Redis(unix_socket_path=processes[0].path) as admin:
+        admin.config_set("maxmemory", 1)
+
+    async with node(address, 1) as cache:
+        await reconnect(cache)
+
+        assert await residency(cache) is Residency.READY
+        assert "it is full" in server_of(cache).trouble

@@ -1,0 +1,319 @@
+"""No two pops return the same message, whatever happens between their steps."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from cqs.cache.interface import Entry
+from cqs.coherence.paths.pop_path import LEASE_MS
+from cqs.errors import AccessDenied, CacheUnavailable, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
+from cqs.queue import Redrive
+from cqs.service import delete, receive, tags
+from cqs.sharding.server_list import ServerState
+from cqs.sharding.shard import shard_of
+from cqs.store.memory import MemoryStore
+from tests import datacenters
+from tests.cluster import Town, two_nodes
+from tests.engine import make_bench, no_pause, sleeping, until
+from tests.routed_town import RoutedTown, router_of
+
+SINGLE = {"cqs:delivery": "single"}
+POP = receive.ReceiveRequest(10, wait_ms=0, is_pop=True)
+both_kinds = pytest.mark.parametrize("name", ["orders", "orders.fifo"])
+
+
+async def pop(bench, queue, count_max=10, is_wanted=lambda: True):
+    request = msgspec.structs.replace(POP, count_max=count_max)
+    return [one.message.body for one in await receive.receive(bench.engine, queue, request, is_wanted)]
+
+
+async def start_pop(bench, queue, backend, call, count_max=10):
+    """Runs a pop up to its next such call. Returns a function that lets it finish."""
+    original, reached, gate = getattr(backend, call), [], asyncio.Event()
+
+    async def held(*args):
+        setattr(backend, call, original)
+        reached.append(call)
+        await gate.wait()
+        return await original(*args)
+
+    setattr(backend, call, held)
+    task = asyncio.create_task(pop(bench, queue, count_max))
+    await until(lambda: bool(reached))
+
+    async def finish():
+        gate.set()
+        return await task
+
+    return finish
+
+
+async def refill(town, bench, queue):
+    await town.cache.drop(shard_of(queue))
+    await bench.engine.coherence.filler.fill_for_peek(queue)
+
+
+async def pass_ms(town, span_ms, *names):
+    for _ in range(span_ms // 1_000):
+        town.clock.advance_ms(1_000)
+        await town.beat(*names)
+
+
+@both_kinds
+@pytest.mark.parametrize("first", [0, 1])
+async def test_of_two_pops_around_a_flush_exactly_one_delivers(name, first):
+    town, a, b, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    pops = [await start_pop(a, queue, town.store, "delete")]
+    await refill(town, b, queue)
+    pops.append(await start_pop(b, queue, town.store, "delete"))
+
+    assert [await pops[first](), await pops[1 - first]()] == [["m"], []]
+    assert await a.stored(queue) == []
+
+
+async def test_pop_that_loses_one_message_delivers_the_others():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m", "n", "o")
+    finish = await start_pop(a, queue, town.store, "delete")
+    await refill(town, b, queue)
+
+    taken = await pop(b, queue, 1)
+
+    assert len(taken) == 1
+    assert sorted(taken + await finish()) == ["m", "n", "o"]
+
+
+@both_kinds
+@pytest.mark.parametrize("step", ["filter_stored", "delete"])
+async def test_pop_that_is_paused_past_its_lease_delivers_nothing(name, step):
+    town, a, b, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    (message,) = await a.stored(queue)
+    finish = await start_pop(a, queue, town.store, step)
+    await pass_ms(town, LEASE_MS)
+    await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)
+    assert await pop(b, queue) == ["m"]
+    await put_back(town, queue, message)
+
+    assert await finish() == []
+
+
+async def put_back(town, queue, message):
+    """As a late put, an old page of a fill or a server with old data would, where no tombstone is left."""
+    shard = shard_of(queue)
+    await town.cache.drop(shard)
+    epoch = await town.cache.begin_fill(shard, queue.settings.retention_ms)
+    entry = Entry(
+        address=message.address,
+        sent_ms=message.sent_ms,
+        group=message.group,
+        sequence=message.sequence,
+        message=message,
+    )
+    assert await town.cache.fill(shard, epoch, [entry], is_last=True)
+
+
+@both_kinds
+async def test_popped_message_that_returns_to_the_cache_is_removed_not_delivered(name):
+    town, a, b, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    (message,) = await a.stored(queue)
+    assert await pop(a, queue) == ["m"]
+    await put_back(town, queue, message)
+    await a.send(queue, "n")
+
+    assert await pop(b, queue, 1) == ["n"]
+    assert await town.cache.lookup(shard_of(queue), [message.address]) == [None]
+
+
+@pytest.mark.parametrize("is_done", [False, True])
+async def test_message_whose_remove_is_not_confirmed_is_lost_and_reported(is_done):
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+    town.cache.fail("remove", CacheUnavailable("no response"), is_done=is_done)
+
+    assert await pop(a, queue) == []
+
+    assert a.listener.names() == ["sent", "given_back", "deleted", "received_nothing"]
+    await pass_ms(town, LEASE_MS)
+    await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)
+    assert await pop(b, queue) == []
+
+
+@pytest.mark.parametrize(("is_stalled", "bodies"), [(False, ["m"]), (True, [])])
+async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stalls(is_stalled, bodies):
+    town = RoutedTown("x", "y")
+    a = await town.node("a")
+    queue = await town.create_on("x", a)
+    await a.send(queue, "m")
+    finish = await start_pop(a, queue, town.store, "delete")
+    await town.set_state("x", ServerState.REMOVED)
+    beat = asyncio.create_task(town.beat())
+
+    await (beat if is_stalled else until(lambda: router_of(a)._changes > 0))
+
+    assert await finish() == bodies
+    await beat
+    assert router_of(a).locate(shard_of(queue)).name == "y"
+
+
+async def test_node_without_its_lease_does_not_trust_a_place_that_still_answers():
+    town = Town("x", "y")
+    a = await town.node("a")
+    queue = await a.create("orders")
+    await town.beat()
+    await a.send(queue, "m", "n")
+    finish = await start_pop(a, queue, town.store, "delete", 1)
+    town.clock.advance_ms(5_000)
+    a.engine.cluster.router.is_store_failing = True
+
+    assert await finish() == []
+    assert await pop(a, queue) == []
+    await town.beat()
+    assert await pop(a, queue) == ["n"]
+
+
+async def test_node_that_failed_to_renew_its_lease_begins_no_pop():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m", "n")
+    a.engine.cluster.router.is_store_failing = True
+
+    assert await pop(a, queue) == []
+    assert await pop(b, queue, 1) == ["m"]
+    await town.beat()
+    assert await pop(a, queue) == ["n"]
+
+
+@pytest.mark.parametrize("fault", ["absent", "dirty", "unreachable"])
+async def test_store_never_serves_a_pop(fault):
+    town, a, _, queue = await two_nodes()
+    await a.send(queue, "m")
+    if fault == "absent":
+        await town.cache.drop(shard_of(queue))
+    elif fault == "dirty":
+        a.engine.coherence.dirty.add(shard_of(queue), [1])
+        await town.make_known(queue, "a")
+    else:
+        await town.lose_cache(queue)
+
+    assert await pop(a, queue) == []
+    assert [one.body for one in await a.stored(queue)] == ["m"]
+
+
+@both_kinds
+@pytest.mark.parametrize(
+    ("call", "error"), [("filter_stored", StoreUnavailable), ("delete", StoreUnavailable), ("delete", OutcomeUnknown)]
+)
+async def test_pop_that_fails_before_its_delete_gives_the_message_back(name, call, error):
+    town, a, b, queue = await two_nodes(name)
+    await a.send(queue, "m")
+    town.store.fail(call, error("down"))
+
+    with pytest.raises(error):
+        await pop(a, queue)
+
+    assert await pop(b, queue) == ["m"]
+
+
+async def test_client_that_is_gone_or_no_longer_allowed_pops_nothing():
+    _, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+
+    def deny():
+        raise AccessDenied("no longer")
+
+    assert await pop(a, queue, is_wanted=lambda: False) == []
+    with pytest.raises(AccessDenied):
+        await pop(a, queue, is_wanted=deny)
+    assert await pop(b, queue) == ["m"]
+
+
+async def test_release_does_not_bring_a_popped_message_back():
+    bench = await make_bench()
+    queue = await bench.create("orders", SINGLE)
+    await bench.send(queue, "m")
+
+    await receive.release(bench.engine, queue, await bench.receive(queue))
+
+    assert bench.listener.names() == ["sent", "received", "deleted", "given_back"]
+    assert await bench.bodies(queue) == await (await bench.restart()).bodies(queue) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "more"), [("q", {}), ("q.fifo", {}), ("q", {"cqs:pool": "true"}), ("q", {"cqs:shards": "4"})]
+)
+async def test_deleting_what_was_popped_does_nothing(name, more):
+    bench = await make_bench()
+    queue = await bench.create(name, SINGLE | more)
+    for number in range(8):
+        await bench.send(queue, str(number), producer=str(number))
+    deliveries = [one for _ in range(8) for one in await bench.receive(queue, visibility_ms=0)]
+    heard = list(bench.listener.heard)
+    bench.store.fail("delete", AssertionError("no write is needed"))
+
+    assert await delete.delete_batch(bench.engine, queue, [one.handle for one in deliveries]) == [None] * 8
+
+    assert sorted(one.message.body for one in deliveries) == list("01234567")
+    assert (bench.listener.heard, await bench.stored(queue)) == (heard, [])
+
+
+async def test_pop_delivers_a_message_that_a_receive_would_move_to_the_dead_letter_queue():
+    bench = await make_bench()
+    dead = await bench.create("dead")
+    queue = await bench.create("orders", redrive=Redrive(dead.arn, 1))
+    await bench.send(queue, "m")
+    await bench.receive(queue, visibility_ms=0)
+
+    assert (await pop(bench, queue), await bench.stored(dead)) == (["m"], [])
+
+
+async def test_all_nodes_know_the_tag_when_it_is_set_and_older_handles_still_delete():
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m", "n")
+    (held,) = await a.receive(queue, 1)
+
+    async def pause(ms):
+        await pass_ms(town, ms)
+
+    await sleeping(a.engine, pause, tags.tag(a.engine, queue, SINGLE))
+
+    queue = b.engine.registry.get(queue.key)
+    assert await b.bodies(queue) == ["n"]
+    await delete.delete(b.engine, queue, held.handle)
+    assert await b.stored(queue) == []
+    await sleeping(b.engine, no_pause, tags.untag(b.engine, queue, list(SINGLE)))
+    assert not b.engine.registry.get(queue.key).is_single_delivery
+
+
+async def test_tag_is_refused_while_an_older_node_lives():
+    town, a, b, queue = await two_nodes()
+    b.engine.cluster.membership.me = msgspec.structs.replace(b.engine.cluster.membership.me, features=())
+    await town.beat()
+
+    with pytest.raises(UnsupportedOperation, match="these nodes: b"):
+        await tags.tag(a.engine, queue, SINGLE)
+
+
+async def test_two_data_centres_are_refused_unless_deletes_reach_both():
+    _, one, _, queue = await datacenters.two()
+
+    for refused in (pop(one, queue), tags.tag(one.engine, queue, SINGLE), one.create("new", SINGLE)):
+        with pytest.raises(UnsupportedOperation, match='cassandra_writes = "each"'):
+            await refused
+
+
+async def test_former_home_that_has_not_heard_of_the_move_delivers_nothing(monkeypatch):
+    monkeypatch.setattr(MemoryStore, "reads_confirm", False)
+    town, one, two, queue = await datacenters.two()
+    await one.send(queue, "m", "n")
+    assert await pop(two, queue) == []
+    assert await pop(one, queue, 1) == ["m"]
+    finish = await start_pop(one, queue, town.store, "delete")
+
+    assert await two.engine.cluster.homes.take(shard_of(queue))
+
+    assert await finish() == []
