@@ -2,4 +2,4 @@
 folder (docs/design/architecture.md).
 """
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
