@@ -1,4 +1,4 @@
-# README.md in this directory explains each alert and what to do.
+# docs/guides/alerts.md explains each alert and what to do.
 groups:
   - name: cqs
     rules:
@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: "Prometheus can't scrape the node: it has stopped or hangs, or the network is broken."
-          runbook: deploy/prometheus/README.md#cqsdown
+          runbook: docs/guides/alerts.md#cqsdown
       - alert: CqsNoNodes
         expr: >-
           absent(up{job="cqs"})
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: "Prometheus knows no CQS node"
           description: "All have left service discovery, so no other alert can fire."
-          runbook: deploy/prometheus/README.md#cqsnonodes
+          runbook: docs/guides/alerts.md#cqsnonodes
       # The median ignores the extra nodes of a rolling upgrade.
       - alert: CqsNodesVanished
         expr: >-
@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: "{{ $value }} nodes have vanished"
           description: "Fewer nodes send heartbeats than for most of the last two hours."
-          runbook: deploy/prometheus/README.md#cqsnodesvanished
+          runbook: docs/guides/alerts.md#cqsnodesvanished
       - alert: CqsStoreErrors
         expr: >-
           sum by (instance, call) (rate(cqs_store_errors_total[5m])) > 0
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "Store calls {{ $labels.call }} of {{ $labels.instance }} fail"
           description: "Calls to the store fail; clients get ServiceUnavailable and retry."
-          runbook: deploy/prometheus/README.md#cqsstoreerrors
+          runbook: docs/guides/alerts.md#cqsstoreerrors
       - alert: CqsStoreHostsLost
         expr: >-
           max by (instance) (cqs_store_hosts_lost) > 0
@@ -51,8 +51,8 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} Cassandra hosts are unreachable from {{ $labels.instance }}"
-          description: "In any data centre; the console's nodes page shows which. Their replicas are missing."
-          runbook: deploy/prometheus/README.md#cqsstorehostslost
+          description: "They may be in any data centre. The console's Nodes page shows which they are."
+          runbook: docs/guides/alerts.md#cqsstorehostslost
       - alert: CqsCommitsSlow
         expr: >-
           histogram_quantile(0.99, sum by (le, instance) (rate(cqs_commit_duration_seconds_bucket[5m]))) > 0.25
@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "Commits of {{ $labels.instance }} are slow"
           description: "One commit in a hundred takes more than 0.25 s; sends wait for it."
-          runbook: deploy/prometheus/README.md#cqscommitsslow
+          runbook: docs/guides/alerts.md#cqscommitsslow
       - alert: CqsCacheErrors
         expr: >-
           sum by (instance, call) (rate(cqs_cache_errors_total[1m])) > 0
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "Cache calls {{ $labels.call }} of {{ $labels.instance }} fail"
           description: "The cache is unreachable; queues are served from the store, more slowly and less in order."
-          runbook: deploy/prometheus/README.md#cqscacheerrors
+          runbook: docs/guides/alerts.md#cqscacheerrors
       - alert: CqsCacheServerOut
         expr: >-
           max by (job) (cqs_cache_servers{state="out"}) > 0
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "{{ $value }} Redis servers are out"
           description: "The others serve their queues, so clients notice nothing. Repair or remove them in working hours."
-          runbook: deploy/prometheus/README.md#cqscacheserverout
+          runbook: docs/guides/alerts.md#cqscacheserverout
       - alert: CqsCacheMemoryHigh
         expr: >-
           max by (job, server) (cqs_cache_memory_ratio) >= 0.7
@@ -91,8 +91,8 @@ groups:
           severity: warning
         annotations:
           summary: "Redis {{ $labels.server }} is running out of memory"
-          description: "From 75 % of maxmemory, windows shrink and large pools refuse sends with a key."
-          runbook: deploy/prometheus/README.md#cqscachememoryhigh
+          description: "From 75 % of maxmemory, fewer messages are cached and large pools refuse sends with a key."
+          runbook: docs/guides/alerts.md#cqscachememoryhigh
       - alert: CqsCacheMemoryFull
         expr: >-
           max by (job, server) (cqs_cache_memory_ratio) >= 0.95
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "Redis {{ $labels.server }} is nearly full"
           description: "From 97 % of maxmemory, its FIFO queues refuse sends."
-          runbook: deploy/prometheus/README.md#cqscachememoryfull
+          runbook: docs/guides/alerts.md#cqscachememoryfull
       - alert: CqsServedFromStore
         expr: >-
           sum by (instance) (cqs_dirty_shards) > 0 or sum by (instance) (rate(cqs_messages_from_store_total[5m])) > 0
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves queues from the store"
           description: "For five minutes the cache of some queues has been unavailable, being filled or under repair."
-          runbook: deploy/prometheus/README.md#cqsservedfromstore
+          runbook: docs/guides/alerts.md#cqsservedfromstore
       - alert: CqsRequestsFail
         expr: >-
           sum by (instance) (rate(cqs_requests_total{code="ServiceUnavailable"}[5m])) > 0.01 * sum by (instance) (rate(cqs_requests_total[5m]))
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "More than 1 % of the calls of {{ $labels.instance }} fail"
           description: "They get ServiceUnavailable, which is never the client's fault."
-          runbook: deploy/prometheus/README.md#cqsrequestsfail
+          runbook: docs/guides/alerts.md#cqsrequestsfail
       - alert: CqsEventLoopLate
         expr: >-
           histogram_quantile(0.99, sum by (le, instance) (rate(cqs_event_loop_lag_seconds_bucket[5m]))) > 0.1
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is overloaded"
           description: "The event loop is more than 0.1 s late; every call waits for it."
-          runbook: deploy/prometheus/README.md#cqseventlooplate
+          runbook: docs/guides/alerts.md#cqseventlooplate
       - alert: CqsFilesNearLimit
         expr: >-
           process_open_fds > 0.8 * process_max_fds
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running out of file descriptors"
           description: "Each connection uses one; at the limit new clients are refused."
-          runbook: deploy/prometheus/README.md#cqsfilesnearlimit
+          runbook: docs/guides/alerts.md#cqsfilesnearlimit
       - alert: CqsOldestMessageNearRetention
         expr: >-
           cqs_oldest_message_age_seconds > 0.8 * cqs_retention_seconds
@@ -152,7 +152,7 @@ groups:
         annotations:
           summary: "Messages of {{ $labels.queue }} will soon expire"
           description: "The oldest message has reached 80 % of the queue's retention period."
-          runbook: deploy/prometheus/README.md#cqsoldestmessagenearretention
+          runbook: docs/guides/alerts.md#cqsoldestmessagenearretention
       - alert: CqsMessagesExpired
         expr: >-
           sum by (account, queue) (increase(cqs_messages_expired_total[15m])) > 0
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "Messages of {{ $labels.queue }} have expired"
           description: "They reached the end of the retention period and were deleted."
-          runbook: deploy/prometheus/README.md#cqsmessagesexpired
+          runbook: docs/guides/alerts.md#cqsmessagesexpired
       - alert: CqsOldestMessageOld
         expr: >-
           cqs_oldest_message_age_seconds > 3600 unless on (account, queue) cqs_dead_letter_queue == 1
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "The oldest message of {{ $labels.queue }} has waited for over an hour"
           description: "Consumers do not keep up, or are gone. Adjust the limit to your needs."
-          runbook: deploy/prometheus/README.md#cqsoldestmessageold
+          runbook: docs/guides/alerts.md#cqsoldestmessageold
       - alert: CqsBacklogGrows
         expr: >-
           sum by (account, queue) (delta(cqs_messages_visible[15m])) > 100 and sum by (account, queue) (rate(cqs_messages_sent_total[15m])) > 1.1 * sum by (account, queue) (rate(cqs_messages_deleted_total[15m]))
@@ -182,7 +182,7 @@ groups:
         annotations:
           summary: "The backlog of {{ $labels.queue }} is growing"
           description: "For 15 minutes more messages have been sent than deleted."
-          runbook: deploy/prometheus/README.md#cqsbackloggrows
+          runbook: docs/guides/alerts.md#cqsbackloggrows
       - alert: CqsInFlightNearLimit
         expr: >-
           cqs_messages_in_flight > 0.8 * 120000
@@ -192,7 +192,7 @@ groups:
         annotations:
           summary: "{{ $labels.queue }} is near its limit of messages in flight"
           description: "At 120,000 messages in flight, receives fail with OverLimit."
-          runbook: deploy/prometheus/README.md#cqsinflightnearlimit
+          runbook: docs/guides/alerts.md#cqsinflightnearlimit
       - alert: CqsShardsAtCap
         expr: >-
           max by (account, queue) (cqs_shards_at_cap) == 1
@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: "{{ $labels.queue }} is at its cap of shards"
           description: "Its load needs more shards than the tag cqs:shards allows."
-          runbook: deploy/prometheus/README.md#cqsshardsatcap
+          runbook: docs/guides/alerts.md#cqsshardsatcap
       - alert: CqsShardsNeedServers
         expr: >-
           max by (account, queue) (cqs_shards_need_servers) == 1
@@ -212,7 +212,7 @@ groups:
         annotations:
           summary: "More Redis servers would help {{ $labels.queue }}"
           description: "Its load needs more shards than there are Redis servers, so its shards share servers."
-          runbook: deploy/prometheus/README.md#cqsshardsneedservers
+          runbook: docs/guides/alerts.md#cqsshardsneedservers
       - alert: CqsDeadLetters
         expr: >-
           cqs_messages_visible > 0 and on (account, queue) cqs_dead_letter_queue == 1
@@ -222,7 +222,7 @@ groups:
         annotations:
           summary: "{{ $value }} messages in the dead-letter queue {{ $labels.queue }}"
           description: "They were received too often, and nobody has dealt with them yet."
-          runbook: deploy/prometheus/README.md#cqsdeadletters
+          runbook: docs/guides/alerts.md#cqsdeadletters
       - alert: CqsDeadLettersGrow
         expr: >-
           sum by (account, queue) (increase(cqs_messages_dead_lettered_total[10m])) > 10
@@ -232,7 +232,7 @@ groups:
         annotations:
           summary: "{{ $labels.queue }} moves many messages to its dead-letter queue"
           description: "More than ten in ten minutes: a consumer fails for every message, or a bad release is out."
-          runbook: deploy/prometheus/README.md#cqsdeadlettersgrow
+          runbook: docs/guides/alerts.md#cqsdeadlettersgrow
       # The second part finds drops in a topic's first publishes, whose series has no earlier value to compare with.
       - alert: CqsTopicDropsCopies
         expr: >-
@@ -242,8 +242,8 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.topic }} cannot deliver to a subscription"
-          description: "A subscribed queue is gone or refuses them, or a webhook fails, and no dead-letter queue took them."
-          runbook: deploy/prometheus/README.md#cqstopicdropscopies
+          description: "A subscribed queue is gone or refuses messages, or a webhook fails, and no dead-letter queue took them."
+          runbook: docs/guides/alerts.md#cqstopicdropscopies
       - alert: CqsJournalIncomplete
         expr: >-
           sum by (instance) (increase(cqs_journal_missing_events_total[15m])) > 0
@@ -253,4 +253,4 @@ groups:
         annotations:
           summary: "Events are missing in the journal of {{ $labels.instance }}"
           description: "Clients are served, but an audit of this period can't prove that nothing was lost."
-          runbook: deploy/prometheus/README.md#cqsjournalincomplete
+          runbook: docs/guides/alerts.md#cqsjournalincomplete

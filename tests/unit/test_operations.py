@@ -16,7 +16,7 @@ from cqs.config.settings import settings
 from cqs.metrics.declarations import ALL
 from tests.unit.sources import ROOT
 
-TEXT = (ROOT / "docs/guides/operations.md").read_text()
+TEXT = "".join((ROOT / f"docs/guides/{page}.md").read_text() for page in ("production", "alerts", "operations"))
 CLI_TEXT = (ROOT / "docs/reference/cli.md").read_text()
 NAMES = {setting.name for setting in settings()}
 COMMANDS = sorted(set(re.findall(r"(?:^|`)(cqs [a-z][^`\n]*)", TEXT + CLI_TEXT, re.MULTILINE)))

@@ -127,15 +127,15 @@ def test_panels_do_not_overlap() -> None:
 
 def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     text = (PROMETHEUS / "alerts.yml").read_text()
-    guide = (PROMETHEUS / "README.md").read_text()
+    guide = (ROOT / "docs/guides/alerts.md").read_text()
     names = [name for name, _ in alerts()]
 
     assert len(names) == text.count("- alert:") == 25
     assert text.count("severity: critical") + text.count("severity: warning") == len(names)
     for name in names:
         assert f"### {name}\n" in guide
-        assert f"README.md#{name.lower()}\n" in text
-    assert guide.count("\nTo do: ") == len(names)
+        assert f"runbook: docs/guides/alerts.md#{name.lower()}\n" in text
+    assert guide.count("\n- **Check:** ") == guide.count("\n- **Do:** ") == len(names)
 
 
 _OF_TWO_WORKERS = """
