@@ -9,17 +9,29 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from tests.drills.drills import DRILLS
+from tests.drills.place import Kind
 from tests.drills.result import LOST_IN_POPS, Result
 
 DOCS = Path(__file__).parents[2] / "docs" / "design"
 _DRILLED = ("cqs", "deploy", "tests/drills")
 _FIGURES = ("acknowledged", "lost", "lost in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
+_HEADINGS: dict[str, str] = {
+    Kind.EMBEDDED: "An embedded server",
+    Kind.REDIS_SQLITE: "Redis and SQLite",
+    Kind.REDIS_CASSANDRA: "Redis and one Cassandra node",
+    Kind.RING: "Redis and three Cassandra nodes",
+    Kind.TWO_DATACENTERS: "Two data centres",
+}
 _INTRODUCTION = """\
 # Drills
 
-A drill runs real processes under load, injects a fault, and checks what became of every message. The load is numbered,
-checksummed messages of 1,000 bytes in up to ten queues, standard and FIFO. One goes through 1, 4, 2, 8 and 1 shards
-meanwhile. One has single delivery and one is read by `PopMessages` (with two data centres, only if writes go to each).
+Drills test the [guarantees](guarantees.md) on real processes: a drill puts CQS under load, injects a fault, and checks
+what became of every message. This page gives the rules and the latest results.
+
+The load consists of numbered, checksummed messages of 1,000 bytes in up to ten standard and FIFO queues. One queue
+changes from 1 to 4, 2, 8 and 1 shards during the drill. Two are read by pops, which delete a message before they return
+it: one is set to single delivery, and the other is read with `PopMessages`. With two data centres, these two take part
+only if `cassandra_writes` is `each`.
 
 ```sh
 make drills                                    # all long versions: six hours; writes this page
@@ -27,33 +39,43 @@ make drills DRILLS="FLUSHALL --messages 20000 --seed 7"
 python -m tests.drills                         # the short versions, which the tests use
 ```
 
-A drill fails if an acknowledged message is lost, stuck, out of FIFO order or resurrected (delivered after its delete),
-or if duplicates are unexplained or too many. Only deletes that die with their data centre may be undone. Where a Redis
-server fails over, messages in flight must also stay hidden; drills.json says how soon FIFO queues delivered again.
+## What a drill checks
 
-A drill also fails if a node logs an unexpected error, or if messages do not move.
-A fault that CQS [rides out](../guides/operations.md#failures) lasts until each node
-that should serve has sent, delivered and deleted on each queue three times in a row without an error; it has 60 s for
-that. Without Redis, FIFO queues and pops need only accept sends. After the faults, every node must do the same from the
-cache. Outside a fault and the 15 s after it, every send must be acknowledged, and at most 1 % of the attempts may fail.
+**Messages are safe.** A drill fails if an acknowledged message is lost, stuck, out of FIFO order or resurrected
+(delivered after its delete). A delete may be undone only if its data centre failed before replicating it. When a Redis
+server fails over, messages in flight must stay hidden.
 
-No popped message may come twice, so [an interrupted pop can lose its messages](../reference/extensions.md#popmessages).
-That is allowed only if a pop reached a node and failed, or if a node logged that very message as withheld during a
-fault or the 5 s after it. The drill prints their ids; they count as **lost in pops**, not as **lost**.
+**Service continues.** A fault that CQS [should tolerate](../guides/operations.md#failures) stays in place until every
+node that should serve has sent, delivered and deleted on each queue three times in a row without an error. That must
+happen within 60 s. Without Redis, FIFO queues and queues read by pops need only accept sends. After the faults, every
+node must pass the same check from the cache. Outside a fault and the 15 s after it, every send must be acknowledged,
+and at most 1 % of the attempts may fail. No node may log an unexpected error.
 
-Each duplicate needs its own cause: a retried send, a delete of unknown outcome, an expired lease, or a lease of a
-standard queue that was under a second old when it met a fault or, during one, another receive. Where leases can be
-lost, 0.1 % are allowed (1 % with a data centre); a killed API node may duplicate what its clients held; where calls
-time out, each unanswered attempt may add one.
+**No message is popped twice.** The price is that
+[an interrupted pop can lose its messages](../reference/extensions.md#popmessages). A drill allows that only if a pop
+reached a node and failed, or if a node logged that very message as withheld during a fault or the 5 s after it. It
+prints their ids and counts them as "lost in pops", not as "lost".
 
-`pytest tests/drills/test_partition.py` parts two data centres, with traffic and changes of queues on both sides.
-Topics have their own drill, `pytest tests/drills/test_topics.py`: a node and Redis are killed while publishes fan out
-to 24 queues. Each must get exactly the messages that match, a FIFO queue once and in order.
+**Every duplicate has its own cause.** That may be a retried send, a delete of unknown outcome, or an expired visibility
+timeout. On a standard queue, it may also be a receive that was followed within a second by a fault or, during a fault,
+by another receive.
 
-The tables show each drill's last run, on two cores that carry all servers, all clients and other work: times are no
-benchmark. **p99** covers successful sends and deletes, during the fault too. **Recovery** is the longest time from a
-fault's end to a failed call, before the next fault. **p** is the fault's probability, **MTTF** and **MTTR** are the
-mean times to failure and to repair. [drills.json](drills.json) has each run's command, seed, commit and other figures.
+**Duplicates are few.** If the fault can erase the record of a receive, 0.1 % of the messages may come twice, or 1 % if
+it affects a whole data centre. A killed API node may duplicate the messages that its clients held. Where calls time
+out, each unanswered attempt may add one duplicate.
+
+Two further drills are not in the tables. `pytest tests/drills/test_partition.py` cuts the link between two data centres
+while both take traffic and change queues. `pytest tests/drills/test_topics.py` kills a node and Redis while publishes
+fan out to 24 queues. Each queue must get exactly the messages that match, and a FIFO queue must get them once and in
+order.
+
+## Results
+
+The tables show each drill's last run. All servers, clients and other work shared two cores, so the times are not
+benchmarks. **p99** is the latency of successful sends and deletes, including those during the fault. **Recovery** is
+the longest time for which calls still failed after a fault had ended. **p** is the fault's probability, and **MTTF**
+and **MTTR** are the mean times to failure and to repair. [drills.json](drills.json) has each run's command, seed and
+commit, and further figures, such as how soon FIFO queues delivered again after a failover.
 """
 
 
@@ -157,13 +179,18 @@ def page(rows: list[Row]) -> str:
     shown = [row for row in rows if row.is_long or row.broken or row.name not in long]
     lines = [_INTRODUCTION]
     for place in dict.fromkeys(row.place for row in shown):
-        lines += [f"## Set-up: {place}", "", _line(["drill", "verdict", *_FIGURES])]
+        lines += [f"### {_heading(place)}", "", _line(["drill", "verdict", *_FIGURES])]
         lines += [_line(["---"] * 2 + ["--:"] * len(_FIGURES))]
         lines += [*(_cells(row) for row in shown if row.place == place), ""]
     missing = [drill.name for drill in DRILLS if all(row.name != drill.name for row in rows)]
     if missing:
         lines += [f"Not run: {'; '.join(missing)}.", ""]
     return "\n".join(lines)
+
+
+def _heading(place: str) -> str:
+    kind, comma, nodes = place.partition(",")
+    return _HEADINGS.get(kind, kind) + comma + nodes
 
 
 def _cells(row: Row) -> str:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from itertools import count, repeat
+from xml.etree import ElementTree
 
 import msgspec
 import pytest
 
-from benchmarks import calls, figures, fleet, page, plan, proc, run
+from benchmarks import calls, chart, figures, fleet, page, plan, proc, run
 from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
 from benchmarks.paper import PAPER, SYNCS, paper_table, scenario_of
 from benchmarks.plan import PLAN
@@ -116,6 +117,22 @@ def test_page_has_each_scenario_once_per_machine() -> None:
 
 def test_page_is_current() -> None:
     assert page.PAGE.read_text() == page.render(plan.list_results()), "run `python -m benchmarks.report`"
+
+
+def test_chart_is_current() -> None:
+    assert page.CHART.read_text() == page.render_chart(), "run `python -m benchmarks.report`"
+
+
+@pytest.mark.parametrize(
+    ("scenario", "mode", "ratio", "better"), [("mixed-64x1", "mixed", 0.25, "more"), ("rate-2000", "rate", 4, "less")]
+)
+def test_chart_is_to_scale_and_says_what_is_better(scenario: str, mode: str, ratio: float, better: str) -> None:
+    rates = {"goaws": 400, "cqs": 100}
+    svg = chart.render(run_of(*(sample(name, 0, rate, scenario=scenario, mode=mode) for name, rate in rates.items())))
+
+    _, ours, theirs = (float(bar.attrib["width"]) for bar in ElementTree.fromstring(svg).findall("{*}rect"))
+    assert ours / theirs == ratio
+    assert f"{better} is better" in svg
 
 
 def test_scenarios_have_one_meaning_each() -> None:
