@@ -7,7 +7,7 @@ PIP_INSTALL := -m pip install --quiet --disable-pip-version-check
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help run cluster cluster-2dc check test test-all simulate lint docs drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
+.PHONY: help run cluster cluster-2dc check test test-all simulate lint docs site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' Makefile
@@ -37,6 +37,11 @@ simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500
 docs: $(VENV)/.serve ## write the generated pages docs/reference/configuration.md and docs/reference/metrics.md
 	$(VENV)/bin/cqs config --format markdown > docs/reference/configuration.md
 	$(VENV)/bin/cqs metrics --format markdown > docs/reference/metrics.md
+
+site: $(VENV)/.docs ## build the manual as a searchable site in build/site, and check its links
+	rm -rf build/site build/doctrees
+	$(PY) -m sphinx --quiet --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/site
+	@echo "Open build/site/index.html in a browser."
 
 drills: $(VENV)/.dev ## run the long fault-injection drills and write docs/design/drills.md (DRILLS="--help")
 	$(PY) -m tests.drills --long $(DRILLS)
@@ -96,7 +101,12 @@ $(VENV)/.dev: pyproject.toml
 	@.ci/venv $(VENV)
 	@echo "Installing CQS and its tests' tools into $(VENV) ..." >&2
 	@$(PY) $(PIP_INSTALL) --editable '.[dev]'
-	@touch $@ $(VENV)/.serve $(VENV)/.cluster
+	@touch $@ $(VENV)/.serve $(VENV)/.cluster $(VENV)/.docs
+
+$(VENV)/.docs: $(VENV)/.serve
+	@echo "Installing Sphinx into $(VENV) ..." >&2
+	@$(PY) $(PIP_INSTALL) --editable '.[docs]'
+	@touch $@
 
 $(VENV)/.bench: $(VENV)/.dev
 	@$(PY) $(PIP_INSTALL) --editable '.[bench]'

@@ -56,6 +56,8 @@ class PreparedJob(msgspec.Struct, kw_only=True, omit_defaults=True):
 
 @dataclass(slots=True)
 class Job:
+    """The job that a handler is running, as `get_current_job` returns it."""
+
     id: str
     """What `enqueue` returned; the same in every attempt."""
     zone: str
