@@ -86,7 +86,7 @@ QUEUE_COUNTERS: dict[str, Metric] = {
     ),
     "deduplicated": _of_queue(
         "messages_deduplicated",
-        "Sends that were duplicates by deduplication id; FIFO queues.",
+        "Sends that were duplicates by deduplication id (only FIFO queues).",
         "NumberOfDeduplicatedSentMessages",
     ),
     "from_store": _of_queue(
@@ -148,22 +148,26 @@ QUEUE_OLDEST = _depth(
 QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue; older messages are deleted.")
 QUEUE_GROUPS = _depth(
     "groups_in_flight",
-    "Message groups with messages in flight; FIFO queues.",
+    "Message groups with messages in flight (only FIFO queues).",
     "ApproximateNumberOfGroupsWithInflightMessages",
 )
 QUEUE_NOISY = _depth(
     "noisy_groups",
-    "Tenants (message groups) that use more than their share; standard queues.",
+    "Tenants (message groups) that use more than their share (only standard queues).",
     "ApproximateNumberOfNoisyGroups",
 )
-POOL_TENANTS = _depth("pool_ready_tenants", "Tenants that are waiting for their turn; pools.")
-POOL_ZONES = _depth("pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants; pools.")
-POOL_PAUSED = _depth("pool_paused_tenants", "Tenants that are paused; pools.")
+POOL_TENANTS = _depth("pool_ready_tenants", "Tenants that are waiting for their turn (only pools).")
+POOL_ZONES = _depth(
+    "pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants (only pools)."
+)
+POOL_PAUSED = _depth("pool_paused_tenants", "Tenants that are paused (only pools).")
 SHARD_GAUGES: dict[str, Metric] = {
-    "wanted": _depth("shards_wanted", "Shards that the load asks for, also above the cap; queues with shards."),
-    "writable": _depth("shards_writable", "Shards that take sends; queues with shards."),
-    "readable": _depth("shards_readable", "Shards that are read: writable or draining; queues with shards."),
-    "is_at_cap": _depth("shards_at_cap", "1 if the load needs more shards than cqs:shards allows; queues with shards."),
+    "wanted": _depth("shards_wanted", "Shards that the load asks for, also above the cap (only sharded queues)."),
+    "writable": _depth("shards_writable", "Shards that take sends (only sharded queues)."),
+    "readable": _depth("shards_readable", "Shards that are read: writable or draining (only sharded queues)."),
+    "is_at_cap": _depth(
+        "shards_at_cap", "1 if the load needs more shards than cqs:shards allows (only sharded queues)."
+    ),
     "needs_servers": _depth(
         "shards_need_servers", "1 if more Redis servers would help: the load needs more shards than there are servers."
     ),
@@ -203,14 +207,16 @@ STORE_SECONDS = _seconds(
 )  # fmt: skip
 STORE_ERRORS = _declare("cqs_store_errors_total", Kind.COUNTER, "Failed calls to the store.", labels=("call",))
 COMMIT_JOBS = _declare(
-    "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit; SQLite.",
+    "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit (only with SQLite).",
     bounds=(1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0),
 )  # fmt: skip
 COMMIT_WAIT = _seconds(
-    "commit_wait", "How long the first write of a commit waited for it to start; SQLite.", bounds=_STORE_BOUNDS
+    "commit_wait",
+    "How long the first write of a commit waited for it to start (only with SQLite).",
+    bounds=_STORE_BOUNDS,
 )
 COMMIT_SECONDS = _seconds(
-    "commit_duration", "Duration of commits, including the disk sync; SQLite.", bounds=_STORE_BOUNDS
+    "commit_duration", "Duration of commits, including the disk sync (only with SQLite).", bounds=_STORE_BOUNDS
 )
 
 FILL_SECONDS = _seconds(
