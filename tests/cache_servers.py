@@ -1,13 +1,16 @@
-"""Cache servers in memory, as one node reaches them."""
+"""Cache servers as one node reaches them: in memory, by a link that can be cut, or with its calls counted."""
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, field
 
-from cqs.cache.interface import ServerReport
+from cqs.cache.interface import ServerReport, Taken, TakeRequest
+from cqs.cache.routed import RoutedCache
 from cqs.cache.wakeups import LocalWakeups
 from cqs.errors import CacheUnavailable
 from cqs.sharding.server_list import ListedServer
+from cqs.sharding.shard import Shard
 
 
 @dataclass
@@ -65,3 +68,35 @@ class MemoryServer:
 
     def doubt(self, run_id):
         self.doubted.append(run_id)
+
+
+class CacheLink:
+    """One node's connection to a cache. While `away` is set, that gets the calls."""
+
+    def __init__(self, target):
+        self.target, self.away = target, None
+
+    def __getattr__(self, name):
+        return getattr(self.away or self.target, name)
+
+
+class WatchedCache(RoutedCache):
+    """Counts how often waiting receives have looked for messages."""
+
+    looks = 0
+    looked: asyncio.Event | None = None
+
+    async def take(self, shard: Shard, request: TakeRequest) -> Taken:
+        taken = await super().take(shard, request)
+        self._count_look(request)
+        return taken
+
+    async def find_ready(self, shards, request):
+        found = await super().find_ready(shards, request)
+        self._count_look(request)
+        return found
+
+    def _count_look(self, request):
+        self.looks += request.is_waiting
+        if request.is_waiting and self.looked is not None:
+            self.looked.set()

@@ -1,37 +1,51 @@
-"""Several nodes in one process: each has its own engine; they share a store, a cache, a cluster, and a clock.
+"""Several nodes in one process: each is a `Bench`; they share a store, cache servers, and a clock.
 
-town = Town()
-a, b = await town.node("a"), await town.node("b")
-queue = await a.create("orders")
+town = Town()                                       one cache in memory for each data centre
+town = Town("x", "y")                               cache servers in memory, behind each node's router
+a, b = await town.node("a"), await town.node("b")   `town.node("b", "dc2")` names the data centre
 await town.beat()                                   every node sends one heartbeat
+await town.pass_ms(5_000)                           with heartbeats and background work
 await town.kill("a")                                a sends no more heartbeats, and its last one expires
+
+async with Town(redis_process).running(2) as (a, b):
+    queue = await a.create("orders", known_to=[b])
 """
 
 from __future__ import annotations
 
+import asyncio
+import copy
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
 
 import msgspec
 import pytest
 
-from cqs.cache.routed import RoutedCache
+from cqs.cache.interface import Residency
+from cqs.cache.routed import RoutedCache, RoutedWakeups
 from cqs.cache.router import Router
-from cqs.cluster.cluster import build_clustered
+from cqs.cluster.cluster import build_clustered, build_standalone
+from cqs.cluster.homes import COVER_MS, GRACE_FIFO_MS, HOLD_MS
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.coherence.recovery import dirty_marks
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.errors import CacheUnavailable
 from cqs.node import heartbeat
 from cqs.queue import Queue
+from cqs.service import revisibility
 from cqs.sharding.server_list import build_configured
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
-from cqs.testing.listener import RecordingListener
-from tests.cache_servers import MemoryConnector
+from tests.cache_servers import CacheLink, MemoryConnector, WatchedCache
 from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, FailingStore, make_bench, sleeping
+from tests.redis_server import RedisProcess, router_over, server_at, started
 
+SECOND_MS = 1_000
+LONG_MS = 10 * COVER_MS
 DATACENTERS = ("dc1", "dc2")
 PLACE = "redis-1"
 """The name of the one cache server."""
@@ -41,33 +55,29 @@ def configure(version: int, *names: str):
     return build_configured(version, {name: f"memory://{name}" for name in names})
 
 
-class CacheLink:
-    """One node's connection to a cache, which `Cut` redirects."""
-
-    def __init__(self, target):
-        self.target = target
-
-    def __getattr__(self, name):
-        return getattr(self.target, name)
-
-
 class Town:
-    """What the nodes share. With `servers`, the names of several cache servers, calls pass each node's router."""
+    """What the nodes share. `servers` are names of cache servers in memory, or Redis processes. Nodes on Redis are
+    standalone and skip the bootstrap, so that only Redis carries news between them."""
 
-    def __init__(self, *servers: str) -> None:
+    def __init__(self, *servers: str | RedisProcess) -> None:
         self.clock = ManualClock()
         self.store = FailingStore(self.clock)
         self.cache = FailingCache(self.clock, random.Random(0), BODY_BUDGET_BYTES)
         self.caches: dict[str, FailingCache] = {}
         self.shared = MemoryCluster(self.clock)
-        self.links: dict[str, CacheLink] = {}
+        self.links: dict[str, CacheLink | RoutedCache] = {}
         self.nodes: dict[str, Bench] = {}
         self.lost: dict[str, list[str]] = {}
         self._lives = 0
-        self.servers = {name: self.make_cache() for name in servers}
-        self.configured = configure(1, *(servers or [PLACE]))
+        self._processes = [one for one in servers if not isinstance(one, str)]
+        self.servers = {one: self.make_cache() for one in servers if isinstance(one, str)}
+        self.configured = configure(1, *(self.servers or [PLACE]))
         if not servers:
             self.shared.server_lists = dict.fromkeys(DATACENTERS, msgspec.structs.replace(self.configured, revision=1))
+
+    @property
+    def stored(self):
+        return self.shared.server_lists.get("dc1")
 
     def make_cache(self) -> FailingCache:
         return FailingCache(self.clock, random.Random(len(self.nodes)), BODY_BUDGET_BYTES)
@@ -80,22 +90,37 @@ class Town:
             self.caches[datacenter] = FailingCache(self.clock, random.Random(0), BODY_BUDGET_BYTES)
         return self.caches[datacenter]
 
-    def pause_of(self, name: str) -> Callable[[int], Awaitable[None]]:
-        """Returns a pause during which that node's beats go on, and all others are stopped."""
-
-        async def pause(duration_ms: int) -> None:
-            self.clock.advance_ms(duration_ms)
-            await self.beat(name)
-
-        return pause
-
-    async def node(self, name: str, datacenter: str = "", *, is_cache_shared: bool = True, configured=None) -> Bench:
+    async def node(self, name: str, datacenter: str = "", **options) -> Bench:
         """Starts a node; an earlier node of the same name is its previous incarnation. `datacenter`: "" = there is only
-        one."""
+        one. `options` are those of `_connect_memory` or `_connect_redis`."""
+        assert not (self._processes and (datacenter or self.servers)), "Redis goes with no other cache or data centre"
         self._lives += 1
-        now_ms = self.clock.now_ms()
+        parts = self._connect_redis(**options) if self._processes else self._connect_memory(name, datacenter, **options)
+        starting = make_bench(store=self.store, clock=self.clock, seed=self._lives, **parts)
+        bench = self.nodes[name] = await (self.wait_for(starting) if self.servers else starting)
+        return bench
+
+    @asynccontextmanager
+    async def running(self, count: int, **options) -> AsyncIterator[list[Bench]]:
+        """Starts nodes with open connections, as those on Redis need, and stops them at the end."""
+        async with AsyncExitStack() as stack:
+            nodes = [await self.node(str(number), **options) for number in range(count)]
+            for node in nodes:
+                await stack.enter_async_context(started(node.router))
+                stack.push_async_callback(node.engine.background.drain)
+                stack.callback(node.engine.waiters.end_all)
+            yield nodes
+
+    def _connect_redis(self, ping_s: float = 0.01, look_s: float = 0.01, timeout_s: float = 60.0) -> dict:
+        links = [server_at(process, look_s=look_s, timeout_s=timeout_s) for process in self._processes]
+        router = router_over(links, self.clock, random.Random(f"router {self._lives}"), ping_s)
+        cache, cluster = WatchedCache(router), build_standalone(self.clock, router)
+        return {"cache": cache, "wakeups": RoutedWakeups(router), "cluster": cluster, "is_started": False}
+
+    def _connect_memory(self, name: str, datacenter: str, is_cache_shared: bool = True, configured=None) -> dict:
+        now_ms, cache = self.clock.now_ms(), self.cache_of(datacenter)
         lost = self.lost[name] = []
-        connector = MemoryConnector(self.servers or {PLACE: self.cache_of(datacenter)}, lost)
+        connector = MemoryConnector(self.servers or {PLACE: cache}, lost)
         router = Router(connector, self.clock, configured or self.configured)
         cluster = build_clustered(
             MemoryCoordination(self.shared, datacenter or "dc1"),
@@ -107,24 +132,48 @@ class Town:
             is_cache_shared=is_cache_shared,
             router=router,
         )
-        link = self.links[name] = CacheLink(self.cache_of(datacenter))
-        bench = await make_bench(
-            store=self.store,
-            clock=self.clock,
-            seed=self._lives,
-            listener=RecordingListener(),
-            cache=self.cache_of(datacenter),
-            link=RoutedCache(router) if self.servers else link,
-            cluster=cluster,
-            scans=StoreScans(deep_scan=self.store.scan),
-        )
-        self.nodes[name] = bench
-        return bench
+        link = self.links[name] = RoutedCache(router) if self.servers else CacheLink(cache)
+        return {"cache": cache, "link": link, "cluster": cluster, "scans": StoreScans(deep_scan=self.store.scan)}
 
     async def beat(self, *names: str) -> None:
         """Sends one heartbeat from each of these nodes, or from all."""
         for name in names or list(self.nodes):
             await heartbeat.step(self.nodes[name].engine)
+
+    async def pass_ms(self, span_ms: int, *names: str, is_working: bool = True) -> None:
+        """Lets time pass. After each second, and at the end, these nodes, or all, send a heartbeat and, if
+        `is_working`, do a server's background work."""
+        for left_ms in range(span_ms, 0, -SECOND_MS):
+            self.clock.advance_ms(min(left_ms, SECOND_MS))
+            await self.beat(*names)
+            if is_working:
+                for engine in [self.nodes[name].engine for name in names or self.nodes]:
+                    with suppress(CacheUnavailable):
+                        await revisibility.step(engine)
+                    await engine.coherence.repair.step()
+                    await engine.background.drain()
+        await asyncio.sleep(0)
+
+    async def wait_for(self, work, *names: str, is_working: bool = True):
+        """Awaits `work`; each time it sleeps, that time passes by `pass_ms`."""
+        return await sleeping(self, lambda ms: self.pass_ms(ms, *names, is_working=is_working), work)
+
+    def cut(self, server: str, *names: str, is_known: bool = True) -> None:
+        """These nodes, or all, no longer reach the server, which keeps its contents. `is_known`: they have detected
+        it, as a router always has."""
+        assert is_known or not self.servers
+        for name in names or self.nodes:
+            if is_known:
+                self.lost[name].append(server)
+            if isinstance(link := self.links[name], CacheLink):
+                link.away = copy.copy(link.target)
+                link.away.cut()
+
+    def mend(self) -> None:
+        for name, link in self.links.items():
+            self.lost[name].clear()
+            if isinstance(link, CacheLink):
+                link.away = None
 
     async def lose_cache(self, queue: Queue) -> None:
         """Makes the shared cache unreachable; each node has announced that it serves the queue from the store."""
@@ -144,37 +193,50 @@ class Town:
         self.clock.advance_ms(NODE_TTL_MS)
         await self.beat()
 
+    async def set_state(self, name, state):
+        changed = self.stored.revise([msgspec.structs.replace(self.stored.listed[name], state=state)])
+        assert await MemoryCoordination(self.shared).replace_server_list(changed)
 
-class Cut:
-    """Makes the shared cache unreachable for one node only."""
+    async def create_on(self, server, bench, suffix=""):
+        """A queue that lives on this server, and that all nodes know."""
+        while True:
+            queue = await bench.create(f"q{len(bench.engine.registry)}{suffix}")
+            if bench.router.locate(shard_of(queue)).name == server:
+                await self.beat()
+                return queue
 
-    def __init__(self, town: Town, name: str) -> None:
-        self._town, self._name = town, name
-        self.bench = town.nodes[name]
-        self._link = town.links[name]
-        self._whole = self._link.target
-
-    def cut(self, *, is_known: bool = True) -> None:
-        """`is_known`: the node has detected it."""
-        away = FailingCache.__new__(FailingCache)
-        away.__dict__.update(self._town.cache.__dict__)
-        away.cut()
-        self._link.target = away
-        if is_known:
-            self._town.lost[self._name].append(PLACE)
-
-    def mend(self) -> None:
-        self._link.target = self._whole
-        self._town.lost[self._name].clear()
+    async def move_to(self, bench: Bench, queue: Queue) -> list[str]:
+        """Sends traffic to the node until its data centre is the queue's home and its cache is filled. Returns the
+        bodies received and deleted meanwhile."""
+        bodies: list[str] = []
+        for _ in range((HOLD_MS + 2 * GRACE_FIFO_MS) // SECOND_MS):
+            bodies += await bench.drain(queue)
+            await self.pass_ms(SECOND_MS)
+        homes = bench.engine.cluster.homes
+        assert homes is not None
+        assert await homes.is_here(shard_of(queue))
+        assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY
+        return bodies
 
 
-async def two_nodes(queue: str = "orders") -> tuple[Town, Bench, Bench, Queue]:
-    """Nodes a and b of a town, and a queue that both know."""
+async def two_nodes(queue: str = "orders", datacenters=("", ""), **changes) -> tuple[Town, Bench, Bench, Queue]:
+    """Nodes a and b of a town, and a queue that a has created and both know."""
     town = Town()
-    a, b = await town.node("a"), await town.node("b")
-    made = await a.create(queue)
+    a, b = await town.node("a", datacenters[0]), await town.node("b", datacenters[1])
+    made = await a.create(queue, **changes)
     await town.beat()
     return town, a, b, made
+
+
+two_datacenters = partial(two_nodes, datacenters=DATACENTERS, visibility_ms=LONG_MS, retention_ms=10 * LONG_MS)
+
+
+async def unserved() -> tuple[Town, Bench, Bench, Queue]:
+    """Like `two_datacenters`, but no data centre has served the queue: its node died right after creating it."""
+    town, _, b, queue = await two_datacenters()
+    town.shared.homes.clear()
+    del town.nodes["a"]
+    return town, await town.node("a", "dc1"), b, queue
 
 
 _wait_until_visible = DirtyMarks.wait_until_visible

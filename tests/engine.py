@@ -12,15 +12,17 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from unittest import mock
 
 from cqs.cache.interface import Counts
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
+from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.coherence.datacenters.home_cache import HomeCache
+from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses
@@ -29,18 +31,22 @@ from cqs.node import bootstrap
 from cqs.queue import Queue, QueueName
 from cqs.receipt import Receipts
 from cqs.service import counts, queues
+from cqs.service.delete import delete
 from cqs.service.engine import Engine, Tuning
 from cqs.service.receive import Delivery, ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
+from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
 from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
 from cqs.testing.listener import RecordingListener
+from tests.cache_servers import WatchedCache
 
 ACCOUNT = "000000000000"
 TURNS_MAX = 10_000
-
-
+PATIENCE_S = 90
+"""A timeout that only a broken test reaches."""
+WAIT_MS = 600_000
 BODY_BUDGET_BYTES = 1_000_000
 
 
@@ -112,15 +118,28 @@ class Bench:
 
     engine: Engine
     clock: ManualClock
-    cache: FailingCache
+    cache: FailingCache | WatchedCache
     store: FailingStore
     listener: RecordingListener
     seed: int
 
-    async def create(self, name: str, tags: dict[str, str] | None = None, **changes: object) -> Queue:
-        """Creates a queue with these settings; a FIFO queue if the name ends in `.fifo`."""
+    @property
+    def router(self):
+        return self.engine.cluster.router
+
+    def server_of(self, queue: Queue):
+        return self.router.locate(shard_of(queue)).server
+
+    async def create(
+        self, name: str, tags: dict[str, str] | None = None, *, known_to: Iterable[Bench] = (), **changes: object
+    ) -> Queue:
+        """Creates a queue with these settings; a FIFO queue if the name ends in `.fifo`. `known_to`: nodes that know
+        it without a heartbeat."""
         fifo: dict[str, object] = {"is_fifo": True} if name.endswith(".fifo") else {}
-        return await queues.create(self.engine, QueueName(ACCOUNT, name), fifo | changes, tags or {})
+        queue = await queues.create(self.engine, QueueName(ACCOUNT, name), fifo | changes, tags or {})
+        for node in known_to:
+            node.engine.registry.put(queue)
+        return queue
 
     async def activate(self, queue: Queue) -> Queue:
         """Gives an idle queue its shard, as its first send would."""
@@ -133,13 +152,17 @@ class Bench:
         self.cache.slow("begin_fill", "fill", "put", "drop")
 
     async def send(self, queue: Queue, *bodies: str, group: str | None = None, producer: str = "") -> None:
-        """Sends the bodies in this order. On a FIFO queue they go to `group` (or "g"), each with a new deduplication
-        id."""
-        is_fifo = queue.settings.is_fifo
+        """Sends the bodies one by one, in this order."""
+        for body in bodies:
+            await self.send_batch(queue, body, group=group, producer=producer)
+
+    async def send_batch(self, queue: Queue, *bodies: str, group: str | None = None, producer: str = "") -> None:
+        """On a FIFO queue the bodies go to `group` (or "g"), each with a new deduplication id."""
+        is_fifo, drafts = queue.settings.is_fifo, []
         for body in bodies:
             dedup_id = str(self.engine.rng.getrandbits(64)) if is_fifo else None
-            draft = MessageInput(body, group=group or "g" if is_fifo else group, dedup_id=dedup_id)
-            await send_batch(self.engine, queue, [draft], "sender", producer)
+            drafts.append(MessageInput(body, group=group or "g" if is_fifo else group, dedup_id=dedup_id))
+        await send_batch(self.engine, queue, drafts, "sender", producer)
 
     async def send_same(self, queue: Queue, body: str) -> None:
         """Sends to a FIFO queue with content-based deduplication."""
@@ -153,6 +176,34 @@ class Bench:
     async def bodies(self, queue: Queue) -> list[str]:
         """Receives up to ten messages, which are then in flight, and returns their bodies."""
         return [delivery.message.body for delivery in await self.receive(queue)]
+
+    async def drain(self, queue: Queue) -> list[str]:
+        """Receives and deletes until the queue is empty. Returns the bodies."""
+        bodies: list[str] = []
+        while deliveries := await self.receive(queue):
+            for delivery in deliveries:
+                bodies.append(delivery.message.body)
+                await delete(self.engine, queue, delivery.handle)
+        return bodies
+
+    async def repair(self) -> None:
+        """Repeats this node's unconfirmed cache updates until the cache confirms them. A server does this in a
+        background loop."""
+        async with asyncio.timeout(PATIENCE_S):
+            while len(self.engine.coherence.dirty):
+                await self.engine.coherence.repair.step()
+                await asyncio.sleep(0)
+
+    async def poll(self, queue: Queue) -> asyncio.Task[list[Delivery]]:
+        """Starts a receive of one message that waits, and returns once it has looked for messages, or need not.
+        Only for a node on Redis."""
+        looked = self.cache.looked = asyncio.Event()
+        request = ReceiveRequest(1, wait_ms=WAIT_MS)
+        task = asyncio.create_task(receive(self.engine, queue, request, lambda: True))
+        await asyncio.sleep(0)
+        if not self.engine.waiters.is_idle() or not self.engine.coherence.router.is_known_empty(queue):
+            await asyncio.wait((task, asyncio.ensure_future(looked.wait())), return_when=asyncio.FIRST_COMPLETED)
+        return task
 
     async def counts(self, queue: Queue) -> Counts:
         return await counts.count(self.engine, queue)
@@ -171,6 +222,19 @@ class Bench:
         return await make_bench(
             tuning=self.engine.tuning, store=self.store, clock=self.clock, seed=self.seed + 1, listener=self.listener
         )
+
+
+async def ended(*polls: asyncio.Task[list[Delivery]]) -> list[str]:
+    """Waits until all of these receives have ended and returns the bodies they got."""
+    async with asyncio.timeout(PATIENCE_S):
+        return [delivery.message.body for found in await asyncio.gather(*polls) for delivery in found]
+
+
+async def first_of(*polls: asyncio.Task[list[Delivery]]) -> list[asyncio.Task[list[Delivery]]]:
+    """Waits until one of these receives has ended and returns the others."""
+    done, left = await asyncio.wait(polls, timeout=PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
+    assert done
+    return [poll for poll in polls if poll in left]
 
 
 async def no_pause(_):
@@ -200,13 +264,15 @@ async def make_bench(
     seed: int = 1,
     listener: RecordingListener | None = None,
     body_budget_bytes: int = BODY_BUDGET_BYTES,
-    cache: FailingCache | None = None,
+    cache: FailingCache | WatchedCache | None = None,
     link: object = None,
     cluster: Cluster | None = None,
     scans: StoreScans | None = None,
+    wakeups: Wakeups | None = None,
+    is_started: bool = True,
 ) -> Bench:
-    """Builds an engine and fills its cache from the store. `cluster`: makes it one of several nodes that share a store
-    and a cache. `link`: what the engine calls in place of `cache`."""
+    """Builds an engine and, if `is_started`, fills its cache from the store. `cluster`: makes it one of several nodes
+    that share a store and a cache. `link`: what the engine calls in place of `cache`."""
     clock = clock or ManualClock()
     rng = random.Random(seed)
     store = store or FailingStore(clock)
@@ -227,8 +293,12 @@ async def make_bench(
         tuning=tuning or Tuning(),
         cluster=cluster or build_standalone(clock),
         scans=scans or StoreScans(),
+        wakeups=wakeups or LocalWakeups(),
     )
-    await bootstrap.start(engine)
+    if wakeups:
+        wakeups.attach(LocalWaiters(engine.registry, engine.waiters))
+    if is_started:
+        await bootstrap.start(engine)
     return Bench(engine, clock, cache, store, listener, seed)
 
 

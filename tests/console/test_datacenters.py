@@ -18,8 +18,8 @@ from cqs.queue import Redrive
 from cqs.service.engine import Engine
 from cqs.service.peek import oldest
 from cqs.store.interface import StoreHost, StoreReport
+from tests.cluster import two_datacenters, unserved
 from tests.console.desk import Desk, make_desk
-from tests.datacenters import move_to, two, unserved
 from tests.engine import ACCOUNT, Bench, until
 
 pytestmark = pytest.mark.slow
@@ -40,7 +40,7 @@ async def desk_of(bench: Bench) -> AsyncIterator[Desk]:
 
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
 async def test_a_queues_page_names_its_home_in_each_data_centre(name: str) -> None:
-    town, a, b, queue = await two(name)
+    town, a, b, queue = await two_datacenters(name)
     await a.send(queue, "one")
     async with desk_of(a) as here, desk_of(b) as there:
         at_home, probe = [(await desk.get(f"/q/{ACCOUNT}/{name}")).words for desk in (here, there)]
@@ -51,13 +51,13 @@ async def test_a_queues_page_names_its_home_in_each_data_centre(name: str) -> No
         assert NOT_HERE.format("dc1") in probe
         assert (REFUSED in probe) == queue.settings.is_fifo
 
-        await move_to(town, b, queue)
+        await town.move_to(b, queue)
         assert "Home dc2, another data centre" in (await here.get(f"/q/{ACCOUNT}/{name}")).words
         assert NOT_HERE.format("dc2") in (await here.get(f"/q/{ACCOUNT}/{name}/messages")).words
 
 
 async def test_messages_are_also_shown_away_from_their_home() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.create("work", redrive=Redrive(queue.arn, 3))
     await town.beat()
     await a.send(queue, "one")
@@ -83,7 +83,7 @@ async def test_a_queue_that_no_data_centre_has_served_has_no_home_yet() -> None:
 async def test_a_home_that_cannot_be_read_is_not_known_and_hides_nothing_else(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    town, a, _, queue = await two()
+    town, a, _, queue = await two_datacenters()
     await a.send(queue, "one")
     town.clock.advance_ms(BELIEVED_MS)
 
@@ -107,7 +107,7 @@ async def test_where_the_store_has_one_data_centre_none_is_named(desk: Desk) -> 
 
 
 async def test_nodes_of_all_data_centres_are_told_with_theirs() -> None:
-    town, a, b, _ = await two()
+    town, a, b, _ = await two_datacenters()
     await town.node("a2", "dc1")
     b.engine.cluster.membership.me = msgspec.structs.replace(b.engine.cluster.membership.me, url="http://10.0.2.1:9324")
     town.lost["b"].append("redis-1")
@@ -125,7 +125,7 @@ async def test_nodes_of_all_data_centres_are_told_with_theirs() -> None:
 
 
 async def test_a_data_centre_whose_nodes_are_gone_needs_attention() -> None:
-    town, a, _, _ = await two()
+    town, a, _, _ = await two_datacenters()
     async with desk_of(a) as desk:
         assert "Nothing needs attention." in (await desk.get("/")).words
 
@@ -155,7 +155,7 @@ def counted(monkeypatch: pytest.MonkeyPatch, engine: Engine) -> list[str]:
 async def test_other_data_centres_are_asked_for_while_somebody_looks_and_seldom_then(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    town, a, _, _ = await two()
+    town, a, _, _ = await two_datacenters()
     asked = counted(monkeypatch, a.engine)
     for _ in range(5):
         await town.beat("a")
@@ -175,7 +175,7 @@ async def test_other_data_centres_are_asked_for_while_somebody_looks_and_seldom_
 async def test_a_store_that_hangs_does_not_hang_pages_and_what_was_heard_stays(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    town, a, _, _ = await two()
+    town, a, _, _ = await two_datacenters()
     probe, let_go = RemoteNodesProbe(a.engine, wait_s=0, first_wait_s=1), asyncio.Event()
     assert [node.name for node in (await probe.get()).nodes["dc2"]] == ["b"]
 

@@ -16,7 +16,7 @@ from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.event_listener import CompositeListener
 from cqs.node.statistics import Sampler
 from cqs.store.interface import StoreHost, StoreReport
-from tests.datacenters import two, unserved
+from tests.cluster import two_datacenters, unserved
 from tests.engine import Bench, make_bench
 from tests.protocol.extension_world import refused, told, world_with
 from tests.protocol.world import STANDARD, headers_of, json_request, make_world, read_answer, wire_of
@@ -211,7 +211,7 @@ async def test_statistics_name_the_data_centre_that_serves_a_queue() -> None:
 
 
 async def test_statistics_of_a_queue_whose_home_cannot_be_read_leave_it_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    town, a, _, _ = await two("other")
+    town, a, _, _ = await two_datacenters("other")
     world = await make_world(bench=a)
 
     async def away(*_: object) -> None:

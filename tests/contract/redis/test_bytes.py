@@ -8,8 +8,8 @@ import redis
 from cqs.cache.interface import State
 from cqs.service import peek
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
 from tests.needs import needs
-from tests.nodes import nodes_on
 
 pytestmark = needs("redis-server")
 
@@ -22,7 +22,7 @@ def count_bytes(process):
 
 @pytest.mark.parametrize("body", ["x" * 1_000_000, "€" * 15_000], ids=["long", "wide"])
 async def test_large_messages_are_delivered_without_passing_through_redis(own, body):
-    async with nodes_on(own, count=1, look_s=60, ping_s=60) as (node,):
+    async with Town(own).running(1, look_s=60, ping_s=60) as (node,):
         queue = await node.create("orders")
         before = count_bytes(own)
 
@@ -34,7 +34,7 @@ async def test_large_messages_are_delivered_without_passing_through_redis(own, b
 
 
 async def test_a_search_and_the_lookups_of_a_sweep_fetch_no_contents_from_redis(own):
-    async with nodes_on(own, count=1, look_s=60, ping_s=60) as (node,):
+    async with Town(own).running(1, look_s=60, ping_s=60) as (node,):
         queue = await node.create("orders")
         for number in range(100):
             await node.send(queue, f"<{number}>" + "x" * 10_000)

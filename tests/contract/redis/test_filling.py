@@ -10,27 +10,28 @@ from cqs.cache.interface import Entry
 from cqs.queue import Queue
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import Bench, ended
 from tests.needs import needs
-from tests.nodes import Node, ended, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 
 
 @pytest.fixture
-async def two(own: RedisProcess) -> AsyncIterator[list[Node]]:
-    async with nodes_on(own, count=2) as nodes:
+async def two(own: RedisProcess) -> AsyncIterator[list[Bench]]:
+    async with Town(own).running(2) as nodes:
         yield nodes
 
 
 class Filling:
     """A fill of the queue's shard that ends when the test says so."""
 
-    def __init__(self, node: Node, queue: Queue, epoch: int) -> None:
+    def __init__(self, node: Bench, queue: Queue, epoch: int) -> None:
         self._node, self._queue, self._epoch = node, queue, epoch
 
     @classmethod
-    async def begin(cls, node: Node, queue: Queue) -> Filling:
+    async def begin(cls, node: Bench, queue: Queue) -> Filling:
         await node.cache.drop(shard_of(queue))
         epoch = await node.cache.begin_fill(shard_of(queue), queue.settings.retention_ms)
         assert epoch is not None
@@ -45,10 +46,10 @@ class Filling:
         assert await self._node.cache.fill(shard_of(self._queue), self._epoch, entries, is_last=True)
 
 
-async def test_receive_waits_for_the_fill_and_gets_the_first_message(two: list[Node]) -> None:
+async def test_receive_waits_for_the_fill_and_gets_the_first_message(two: list[Bench]) -> None:
     a, b = two
-    queue = await a.create("orders.fifo", *two)
-    await a.send(queue, "one", "two")
+    queue = await a.create("orders.fifo", known_to=two)
+    await a.send_batch(queue, "one", "two")
     filling = await Filling.begin(a, queue)
     poll = await b.poll(queue)
 
@@ -58,9 +59,9 @@ async def test_receive_waits_for_the_fill_and_gets_the_first_message(two: list[N
     assert not b.listener.of("received_from_store")
 
 
-async def test_receive_whose_time_is_over_before_the_fill_answers_empty(two: list[Node]) -> None:
+async def test_receive_whose_time_is_over_before_the_fill_answers_empty(two: list[Bench]) -> None:
     a, b = two
-    queue = await a.create("orders.fifo", *two)
+    queue = await a.create("orders.fifo", known_to=two)
     await a.send(queue, "one")
     await Filling.begin(a, queue)
 
@@ -69,9 +70,9 @@ async def test_receive_whose_time_is_over_before_the_fill_answers_empty(two: lis
         assert await receive(b.engine, queue, request, lambda: True) == []
 
 
-async def test_what_is_sent_while_filling_comes_after_what_was_there(two: list[Node]) -> None:
+async def test_what_is_sent_while_filling_comes_after_what_was_there(two: list[Bench]) -> None:
     a, b = two
-    queue = await a.create("orders.fifo", *two)
+    queue = await a.create("orders.fifo", known_to=two)
     await a.send(queue, "one")
     filling = await Filling.begin(a, queue)
 

@@ -11,8 +11,9 @@ import redis
 from cqs.errors import ServiceUnavailable
 from cqs.node.statistics import snapshot
 from cqs.service.delete import delete
+from tests.cluster import Town
+from tests.engine import PATIENCE_S
 from tests.needs import needs
-from tests.nodes import PATIENCE_S, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -28,7 +29,7 @@ def own() -> Iterator[RedisProcess]:
 
 
 async def test_it_makes_room_for_what_a_full_redis_refused_and_hands_all_out_in_order(own: RedisProcess) -> None:
-    async with nodes_on(own, count=1) as (node,):
+    async with Town(own).running(1) as (node,):
         queue = await node.create("orders.fifo")
         bodies = [f"{number}".ljust(BODY_BYTES) for number in range(100)]
         for body in bodies[:-1]:
@@ -50,7 +51,7 @@ async def test_it_makes_room_for_what_a_full_redis_refused_and_hands_all_out_in_
 
 
 async def test_it_takes_nothing_while_its_redis_has_hardly_any_room(own: RedisProcess) -> None:
-    async with nodes_on(own, count=1) as (node,):
+    async with Town(own).running(1) as (node,):
         queue, standard = await node.create("orders.fifo"), await node.create("orders")
         with redis.Redis(unix_socket_path=own.path) as admin:
             admin.setrange("ballast", BALLAST_BYTES - 1, "x")
@@ -72,7 +73,7 @@ async def test_it_takes_nothing_while_its_redis_has_hardly_any_room(own: RedisPr
 
 
 async def test_it_takes_messages_when_the_redis_that_was_full_is_gone(own: RedisProcess) -> None:
-    async with nodes_on(own, count=1, look_s=1_000) as (node,):
+    async with Town(own).running(1, look_s=1_000) as (node,):
         queue = await node.create("orders.fifo")
         with redis.Redis(unix_socket_path=own.path) as admin:
             admin.config_set("maxmemory", 1)

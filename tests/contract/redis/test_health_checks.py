@@ -19,9 +19,10 @@ from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.service import delete
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
 from tests.contract.redis.world import admin_of
+from tests.engine import Bench
 from tests.needs import needs
-from tests.nodes import Node, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -29,12 +30,12 @@ PATIENCE_S = 90
 
 
 @pytest.fixture
-async def two(own: RedisProcess) -> AsyncIterator[list[Node]]:
-    async with nodes_on(own, count=2) as nodes:
+async def two(own: RedisProcess) -> AsyncIterator[list[Bench]]:
+    async with Town(own).running(2) as nodes:
         yield nodes
 
 
-def server_of(node: Node, queue: Queue) -> RedisServer:
+def server_of(node: Bench, queue: Queue) -> RedisServer:
     server = node.server_of(queue).link
     assert isinstance(server, RedisServer)
     return server
@@ -46,18 +47,18 @@ async def eventually(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0)
 
 
-async def told(node: Node, queue: Queue, words: str) -> None:
+async def told(node: Bench, queue: Queue, words: str) -> None:
     """Waits until the node's own periodic checks detect it, without any calls."""
     server = server_of(node, queue)
     await eventually(lambda: words in server.trouble)
 
 
-async def in_order(node: Node, queue: Queue) -> None:
+async def in_order(node: Bench, queue: Queue) -> None:
     server = server_of(node, queue)
     await eventually(lambda: not server.trouble)
 
 
-async def drained(queue: Queue, *nodes: Node) -> list[str]:
+async def drained(queue: Queue, *nodes: Bench) -> list[str]:
     """Receives and deletes on the nodes in turn until the queue is served by the cache and empty. Returns all
     bodies."""
     bodies: list[str] = []
@@ -81,11 +82,11 @@ class TestLostContents:
     """No acknowledged message is lost, no deleted one reappears, none in flight is delivered again."""
 
     @pytest.fixture
-    async def used(self, two: list[Node], own: RedisProcess) -> Queue:
+    async def used(self, two: list[Bench], own: RedisProcess) -> Queue:
         """Four messages, of which one is in flight and one deleted; a copy of Redis was taken before that."""
         a, b = two
-        queue = await a.create("orders", *two)
-        await a.send(queue, "one", "two", "three", "four")
+        queue = await a.create("orders", known_to=two)
+        await a.send_batch(queue, "one", "two", "three", "four")
         with admin_of(own) as admin:
             admin.save()
         (gone,) = await a.receive(queue, 1)
@@ -94,20 +95,20 @@ class TestLostContents:
         assert (gone.message.body, held.message.body) == ("one", "two")
         return queue
 
-    async def test_restarted_empty(self, two: list[Node], own: RedisProcess, used: Queue) -> None:
+    async def test_restarted_empty(self, two: list[Bench], own: RedisProcess, used: Queue) -> None:
         own.stop()
         (Path(own.folder) / "dump.rdb").unlink()
         own.start()
 
         assert await drained(used, *two) == ["four", "three"]
 
-    async def test_flushed(self, two: list[Node], own: RedisProcess, used: Queue) -> None:
+    async def test_flushed(self, two: list[Bench], own: RedisProcess, used: Queue) -> None:
         with admin_of(own) as admin:
             admin.flushall()
 
         assert await drained(used, *two) == ["four", "three"]
 
-    async def test_replaced_by_a_stale_copy(self, two: list[Node], own: RedisProcess, used: Queue) -> None:
+    async def test_replaced_by_a_stale_copy(self, two: list[Bench], own: RedisProcess, used: Queue) -> None:
         own.stop()
         own.start()
         with admin_of(own) as admin:
@@ -116,7 +117,7 @@ class TestLostContents:
         assert await drained(used, *two) == ["four", "three"]
 
     async def test_replaced_by_a_copy_on_another_server(
-        self, two: list[Node], own: RedisProcess, used: Queue, tmp_path: Path
+        self, two: list[Bench], own: RedisProcess, used: Queue, tmp_path: Path
     ) -> None:
         shutil.copy(Path(own.folder) / "dump.rdb", tmp_path / "dump.rdb")
         own.stop()
@@ -127,9 +128,9 @@ class TestLostContents:
 
 
 class TestUnfit:
-    async def test_replica_is_given_up_until_it_is_a_master_again(self, two: list[Node], own: RedisProcess) -> None:
+    async def test_replica_is_given_up_until_it_is_a_master_again(self, two: list[Bench], own: RedisProcess) -> None:
         a, b = two
-        queue = await a.create("orders", *two)
+        queue = await a.create("orders", known_to=two)
         await a.send(queue, "one")
         with admin_of(own) as admin:
             admin.execute_command("REPLICAOF", "127.0.0.1", "1")
@@ -148,9 +149,9 @@ class TestUnfit:
         await a.send(queue, "three")
         assert await drained(queue, a, b) == ["three"]
 
-    async def test_server_that_begins_to_evict_is_given_up(self, two: list[Node], own: RedisProcess) -> None:
+    async def test_server_that_begins_to_evict_is_given_up(self, two: list[Bench], own: RedisProcess) -> None:
         a, _ = two
-        queue = await a.create("orders", *two)
+        queue = await a.create("orders", known_to=two)
         with admin_of(own) as admin:
             admin.config_set("maxmemory", 1 << 30)
             admin.config_set("maxmemory-policy", "allkeys-lru")
@@ -163,10 +164,10 @@ class TestUnfit:
         assert await drained(queue, a) == ["one"]
 
     async def test_server_that_wants_another_password_is_told_with_its_reason_alone(
-        self, two: list[Node], own: RedisProcess
+        self, two: list[Bench], own: RedisProcess
     ) -> None:
         a, _ = two
-        queue = await a.create("orders", *two)
+        queue = await a.create("orders", known_to=two)
         with admin_of(own) as admin:
             admin.config_set("requirepass", "new")
             admin.client_kill_filter(_type="normal", skipme=True)
@@ -178,9 +179,9 @@ class TestUnfit:
         assert problems == ("it requires a password and none is given",)
         await in_order(a, queue)
 
-    async def test_server_that_turns_persistent_is_used_on(self, two: list[Node], own: RedisProcess) -> None:
+    async def test_server_that_turns_persistent_is_used_on(self, two: list[Bench], own: RedisProcess) -> None:
         a, b = two
-        queue = await a.create("orders", *two)
+        queue = await a.create("orders", known_to=two)
         with admin_of(own) as admin:
             admin.config_set("save", "1 1")
             admin.config_set("appendonly", "yes")
@@ -193,14 +194,14 @@ class TestUnfit:
 
 
 class TestFull:
-    async def test_sends_go_on_in_the_store_and_nothing_is_evicted(self, two: list[Node], own: RedisProcess) -> None:
+    async def test_sends_go_on_in_the_store_and_nothing_is_evicted(self, two: list[Bench], own: RedisProcess) -> None:
         a, b = two
-        queue = await a.create("orders", *two)
+        queue = await a.create("orders", known_to=two)
         await a.send(queue, "kept")
         with admin_of(own) as admin:
             admin.config_set("maxmemory", 1)
 
-            await a.send(queue, "one", "two")
+            await a.send_batch(queue, "one", "two")
             await told(a, queue, "it is full")
             assert a.router.count_troubled() == 1
             await told(b, queue, "it is full")
@@ -219,8 +220,8 @@ class TestFull:
 class TestSilence:
     async def test_silent_server_costs_its_own_queues_one_time_out_and_others_nothing(self, own: RedisProcess) -> None:
         with RedisProcess() as other:
-            async with nodes_on(own, other, count=1, timeout_s=2.0) as (node,):
-                queues = [await node.create(f"queue-{number}", node) for number in range(20)]
+            async with Town(own, other).running(1, timeout_s=2.0) as (node,):
+                queues = [await node.create(f"queue-{number}") for number in range(20)]
                 silent = next(queue for queue in queues if server_of(node, queue).address.path == own.path)
                 living = next(queue for queue in queues if server_of(node, queue).address.path == other.path)
                 os.kill(own.pid, signal.SIGSTOP)

@@ -9,8 +9,9 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.node import bootstrap
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import ended
 from tests.needs import needs
-from tests.nodes import ended, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -19,7 +20,7 @@ pytestmark = needs("redis-server")
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
 async def test_start_drops_the_stale_shard_of_an_empty_queue_and_first_sends_make_a_new_one(name: str) -> None:
     with RedisProcess() as process:
-        async with nodes_on(process) as (earlier, node):
+        async with Town(process).running(2) as (earlier, node):
             queue, store = await earlier.create(name), node.engine.store
             await earlier.send(queue, "deleted")
             await store.delete(queue, [stored.address async for page in store.scan(queue) for stored in page])
@@ -35,7 +36,7 @@ async def test_start_drops_the_stale_shard_of_an_empty_queue_and_first_sends_mak
 
 async def test_concurrent_first_sends_all_reach_the_cache() -> None:
     with RedisProcess() as process:
-        async with nodes_on(process, count=1) as (node,):
+        async with Town(process).running(1) as (node,):
             await bootstrap.start(node.engine)
             queue = await node.create("orders.fifo")
 

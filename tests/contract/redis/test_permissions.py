@@ -7,8 +7,9 @@ import pytest
 from cqs.doctor.redis_checks import ACL_RULES
 from cqs.service import delete
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import Bench, ended
 from tests.needs import needs
-from tests.nodes import Node, ended, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -18,7 +19,7 @@ def allowing(rules: str) -> tuple[str, ...]:
     return ("--user", "default", "reset", "on", "nopass", *rules.split())
 
 
-async def problems_of(node: Node) -> tuple[str, ...]:
+async def problems_of(node: Bench) -> tuple[str, ...]:
     (report,) = (await node.router.read_reports()).values()
     return report.problems
 
@@ -27,15 +28,15 @@ async def problems_of(node: Node) -> tuple[str, ...]:
 @pytest.mark.parametrize("options", [allowing(ACL_RULES), ("--rename-command", "CONFIG", "")], ids=["acl", "renamed"])
 async def test_without_config_the_cache_serves_and_wakes_long_polls(options: tuple[str, ...], name: str) -> None:
     with RedisProcess(*options) as process:
-        async with nodes_on(process) as (a, b):
+        async with Town(process).running(2) as (a, b):
             assert await problems_of(b) == ()
-            queue = await a.create(name, a, b)
+            queue = await a.create(name, known_to=[b])
             poll = await b.poll(queue)
 
             await a.send(queue, "one")
 
             assert await ended(poll) == ["one"]
-            assert b.wakeups.is_subscribed(shard_of(queue))
+            assert b.engine.wakeups.is_subscribed(shard_of(queue))
             assert (await a.cache.counts(shard_of(queue))).in_flight == 1
             await delete.delete(b.engine, queue, poll.result()[0].handle)
             assert (await a.cache.counts(shard_of(queue))).in_flight == 0
@@ -44,9 +45,9 @@ async def test_without_config_the_cache_serves_and_wakes_long_polls(options: tup
 @pytest.mark.parametrize("rules", ["~* +@all", "~* &* +@all -subscribe", "~* &* +@all -publish"])
 async def test_without_pub_sub_long_polls_look_and_the_reason_is_reported(rules: str) -> None:
     with RedisProcess(*allowing(f"resetchannels {rules}")) as process:
-        async with nodes_on(process) as (a, b):
+        async with Town(process).running(2) as (a, b):
             (problem,) = await problems_of(b)
-            queue = await a.create("orders", a, b)
+            queue = await a.create("orders", known_to=[b])
             poll = await b.poll(queue)
 
             await a.send(queue, "one")

@@ -7,9 +7,9 @@ from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.peek import peek
 from cqs.service.send import MessageInput, send
+from tests.cluster import Town
 from tests.engine import ACCOUNT
 from tests.needs import needs
-from tests.nodes import nodes_on
 from tests.unit.service.shards.test_shards import key_on
 
 pytestmark = [needs("redis-server"), pytest.mark.slow]
@@ -23,7 +23,7 @@ async def list_bodies(engine, queue, **options):
 
 
 async def test_pages_of_any_size_show_each_message_once(processes):
-    async with nodes_on(*processes, count=1) as (node,):
+    async with Town(*processes).running(1) as (node,):
         queue = await queues.create(node.engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:shards": "4"})
         for number, shard in enumerate([3, 3, 1, 3, 0, 1, 3, 3, 0]):
             await send(node.engine, queue, MessageInput(str(number)), "sender", key_on(shard, 4))

@@ -22,9 +22,9 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
-from tests.engine import FailingCache
+from tests.cluster import Town
+from tests.engine import PATIENCE_S, FailingCache, ended
 from tests.needs import needs
-from tests.nodes import PATIENCE_S, ended, nodes_on
 from tests.redis_server import RedisProcess
 from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, key_on
 
@@ -47,7 +47,7 @@ def servers(four):
 
 async def create(nodes, count, name="jobs", **settings):
     """All shards are filled, and no node has a hint."""
-    queue = await nodes[0].create(name, *nodes, tags={"cqs:shards": str(count)}, **settings)
+    queue = await nodes[0].create(name, known_to=nodes, tags={"cqs:shards": str(count)}, **settings)
     for shard in queue.list_readable():
         await nodes[0].engine.coherence.filler.fill_for_peek(shard)
     return queue
@@ -83,7 +83,7 @@ async def wait_until(condition):
 
 
 async def test_concurrent_receives_share_a_script_and_no_message(servers):
-    async with nodes_on(servers[0]) as (a, b):
+    async with Town(servers[0]).running(2) as (a, b):
         queue = await create([a, b], 1)
         await send_batch(a.engine, queue, [MessageInput(body) for body in "abcde"], "sender")
 
@@ -98,7 +98,7 @@ async def test_concurrent_receives_share_a_script_and_no_message(servers):
 @pytest.mark.parametrize("server_count", [1, 4])
 @pytest.mark.parametrize("shards", [1, 4, 64])
 async def test_a_send_makes_two_calls_at_worst_and_a_look_three(servers, shards, server_count):
-    async with nodes_on(*servers[:server_count]) as (a, b):
+    async with Town(*servers[:server_count]).running(2) as (a, b):
         queue, used = await create([a, b], shards), min(shards, server_count)
         first, last = key_on(0, shards), key_on(shards - 1, shards)
 
@@ -115,7 +115,7 @@ async def test_a_send_makes_two_calls_at_worst_and_a_look_three(servers, shards,
 
 
 async def test_no_server_takes_over_35_percent_of_the_calls(servers):
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue, received = await create([a, b], 4), 0
         with counting() as (_, scripts):
             for start in range(0, 200, 20):
@@ -130,7 +130,7 @@ async def test_no_server_takes_over_35_percent_of_the_calls(servers):
 
 
 async def test_a_retried_receive_finds_its_attempt_on_any_server(servers):
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue = await create([a, b], 4, "jobs.fifo", **HIGH_THROUGHPUT)
         inputs = [MessageInput(str(n), group=key_on(n % 4, 4), dedup_id=str(n)) for n in range(4)]
         await send_batch(a.engine, queue, inputs, "sender")
@@ -142,7 +142,7 @@ async def test_a_retried_receive_finds_its_attempt_on_any_server(servers):
 
 
 async def test_a_long_poll_is_woken_by_a_send_to_any_shard_and_takes_with_one_call(servers):
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue = await create([a, b], 8)
         for shard in range(8):
             poll = await b.poll(queue)
@@ -162,7 +162,7 @@ async def test_no_receive_sleeps_while_a_message_is_ready(servers, seed):
         await asyncio.sleep(rng.choice([0, 0, 0.001, 0.002]))
         return await work
 
-    async with nodes_on(*servers, count=3) as nodes:
+    async with Town(*servers).running(3) as nodes:
         queue = await create(nodes, 6)
         for _ in range(15):
             bodies = [str(n) for n in range(rng.randint(1, 5))]
@@ -176,7 +176,7 @@ async def test_no_receive_sleeps_while_a_message_is_ready(servers, seed):
 
 async def test_a_receive_takes_from_the_shard_for_which_it_was_woken(servers):
     """The race is drawn in `cqs.cache.long_poll`."""
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue = await create([a, b], 2)
         first = await a.poll(queue)
         slow, may_look, may_take = b.server_of(queue.with_shard(1)).cache, asyncio.Event(), asyncio.Event()
@@ -203,7 +203,7 @@ async def hold(event, work):
 
 
 async def test_an_unused_wake_up_is_passed_on_with_one_command(servers):
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue = await create([a, b], 64)
         leaving, staying = await a.poll(queue), await b.poll(queue)
         a.cache.take = mock.Mock(side_effect=lambda *_: asyncio.Event().wait())
@@ -219,7 +219,7 @@ async def test_an_unused_wake_up_is_passed_on_with_one_command(servers):
 
 @pytest.mark.parametrize("before", [1, 2])
 async def test_receives_that_sleep_while_the_layout_grows_are_woken_by_the_new_shards(servers, before):
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue = await create([a, b], before)
         poll = await a.poll(queue)
         for shard in range(before, 4):
@@ -235,7 +235,7 @@ async def test_receives_that_sleep_while_the_layout_grows_are_woken_by_the_new_s
 
 
 async def test_delays_and_visibility_timeouts_end_on_every_shard(servers):
-    async with nodes_on(*servers) as (a, b):
+    async with Town(*servers).running(2) as (a, b):
         queue = await create([a, b], 8, delay_ms=5_000, visibility_ms=5_000)
         for shard in range(8):
             await a.send(queue, str(shard), producer=key_on(shard, 8))
@@ -249,7 +249,7 @@ async def test_delays_and_visibility_timeouts_end_on_every_shard(servers):
 
 async def test_a_dead_server_fails_over_only_its_shards_and_nothing_is_lost(servers):
     with RedisProcess() as doomed:
-        async with nodes_on(doomed, *servers[:3], count=1) as (a,):
+        async with Town(doomed, *servers[:3]).running(1) as (a,):
             queue, router = await create([a], 8), a.router
             shards, dead = list(map(shard_of, queue.list_readable())), router.list.servers[0]
             for shard in range(8):

@@ -11,8 +11,9 @@ import pytest
 from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import Bench, ended
 from tests.needs import needs
-from tests.nodes import Node, ended, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -21,14 +22,14 @@ VISIBILITY_MS = 5_000
 
 
 @pytest.fixture
-async def two(own: RedisProcess) -> AsyncIterator[list[Node]]:
-    async with nodes_on(own, count=2) as nodes:
+async def two(own: RedisProcess) -> AsyncIterator[list[Bench]]:
+    async with Town(own).running(2) as nodes:
         yield nodes
 
 
-async def test_two_nodes_share_the_due_shards(two: list[Node]) -> None:
+async def test_two_nodes_share_the_due_shards(two: list[Bench]) -> None:
     a, b = two
-    queues = [await a.create(f"queue-{number}", *two, visibility_ms=VISIBILITY_MS) for number in range(QUEUES)]
+    queues = [await a.create(f"queue-{number}", known_to=two, visibility_ms=VISIBILITY_MS) for number in range(QUEUES)]
     for queue in queues:
         await a.send(queue, "one")
         await a.receive(queue)
@@ -41,9 +42,9 @@ async def test_two_nodes_share_the_due_shards(two: list[Node]) -> None:
     assert await a.cache.vesting(QUEUES) == await b.cache.vesting(QUEUES) == []
 
 
-async def test_each_message_is_revealed_and_woken_for_once(two: list[Node]) -> None:
+async def test_each_message_is_revealed_and_woken_for_once(two: list[Bench]) -> None:
     a, b = two
-    queue = await a.create("orders", *two, visibility_ms=VISIBILITY_MS)
+    queue = await a.create("orders", known_to=two, visibility_ms=VISIBILITY_MS)
     await a.send(queue, "one")
     await a.receive(queue)
     poll = await b.poll(queue)
@@ -57,9 +58,9 @@ async def test_each_message_is_revealed_and_woken_for_once(two: list[Node]) -> N
     assert len(a.listener.of("revealed")) + len(b.listener.of("revealed")) == 1
 
 
-async def test_node_that_dies_between_taking_and_revealing_strands_nothing(two: list[Node]) -> None:
+async def test_node_that_dies_between_taking_and_revealing_strands_nothing(two: list[Bench]) -> None:
     a, b = two
-    queue = await a.create("orders", *two, visibility_ms=VISIBILITY_MS)
+    queue = await a.create("orders", known_to=two, visibility_ms=VISIBILITY_MS)
     await a.send(queue, "one")
     await a.receive(queue)
     a.clock.advance_ms(VISIBILITY_MS)
@@ -73,10 +74,10 @@ async def test_node_that_dies_between_taking_and_revealing_strands_nothing(two: 
     assert (before, (await b.cache.counts(shard_of(queue))).ready) == (0, 1)
 
 
-async def test_work_that_turns_up_while_a_shard_is_leased_is_not_forgotten(two: list[Node]) -> None:
+async def test_work_that_turns_up_while_a_shard_is_leased_is_not_forgotten(two: list[Bench]) -> None:
     a, b = two
-    queue = await a.create("orders", *two, visibility_ms=VISIBILITY_MS)
-    await a.send(queue, "one", "two")
+    queue = await a.create("orders", known_to=two, visibility_ms=VISIBILITY_MS)
+    await a.send_batch(queue, "one", "two")
     await a.receive(queue, 1)
     a.clock.advance_ms(VISIBILITY_MS)
     assert await a.cache.vesting(10) == [shard_of(queue)]

@@ -16,16 +16,17 @@ from cqs.queue import Queue
 from cqs.service import delete, queues, revisibility, visibility
 from cqs.service.receive import Delivery, ReceiveRequest, receive, release
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import PATIENCE_S, WAIT_MS, Bench, ended, first_of
 from tests.needs import needs
-from tests.nodes import PATIENCE_S, WAIT_MS, Node, ended, first_of, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 
 
 @pytest.fixture
-async def three(own: RedisProcess) -> AsyncIterator[list[Node]]:
-    async with nodes_on(own, count=3) as nodes:
+async def three(own: RedisProcess) -> AsyncIterator[list[Bench]]:
+    async with Town(own).running(3) as nodes:
         yield nodes
 
 
@@ -41,12 +42,12 @@ def publishes(process: RedisProcess) -> int:
         return int(stats.get("cmdstat_publish", {}).get("calls", 0))
 
 
-async def hear_all(node: Node, queue: Queue) -> None:
+async def hear_all(node: Bench, queue: Queue) -> None:
     """Waits for what was published so far: the news of a new queue's fill makes receives look again."""
     await node.server_of(queue).wakeups._ear.link.call(b"PING")
 
 
-async def until_unregistered(process: RedisProcess, queue: Queue, node: Node) -> None:
+async def until_unregistered(process: RedisProcess, queue: Queue, node: Bench) -> None:
     """Waits until the node, the only one that was registered for the queue's wake-ups, no longer is."""
     name = node.server_of(queue).cache.scripts.node
     async with asyncio.timeout(PATIENCE_S):
@@ -56,18 +57,18 @@ async def until_unregistered(process: RedisProcess, queue: Queue, node: Node) ->
 
 
 class TestWhatWakes:
-    async def test_send(self, three: list[Node]) -> None:
+    async def test_send(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         poll = await b.poll(queue)
 
         await a.send(queue, "one")
 
         assert await ended(poll) == ["one"]
 
-    async def test_visibility_that_ran_out(self, three: list[Node]) -> None:
+    async def test_visibility_that_ran_out(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three, visibility_ms=5_000)
+        queue = await a.create("orders", known_to=three, visibility_ms=5_000)
         await a.send(queue, "one")
         await a.receive(queue)
         poll = await b.poll(queue)
@@ -77,9 +78,9 @@ class TestWhatWakes:
 
         assert await ended(poll) == ["one"]
 
-    async def test_visibility_set_to_zero(self, three: list[Node]) -> None:
+    async def test_visibility_set_to_zero(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         await a.send(queue, "one")
         (delivery,) = await a.receive(queue)
         poll = await b.poll(queue)
@@ -88,9 +89,9 @@ class TestWhatWakes:
 
         assert await ended(poll) == ["one"]
 
-    async def test_answer_that_reached_nobody(self, three: list[Node]) -> None:
+    async def test_answer_that_reached_nobody(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         await a.send(queue, "one")
         deliveries = await a.receive(queue)
         poll = await b.poll(queue)
@@ -99,10 +100,10 @@ class TestWhatWakes:
 
         assert await ended(poll) == ["one"]
 
-    async def test_freed_group(self, three: list[Node]) -> None:
+    async def test_freed_group(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders.fifo", *three)
-        await a.send(queue, "one", "two")
+        queue = await a.create("orders.fifo", known_to=three)
+        await a.send_batch(queue, "one", "two")
         (delivery,) = await a.receive(queue, 1)
         poll = await b.poll(queue)
 
@@ -110,9 +111,9 @@ class TestWhatWakes:
 
         assert await ended(poll) == ["two"]
 
-    async def test_deleted_queue_ends_receives_on_every_node(self, three: list[Node]) -> None:
+    async def test_deleted_queue_ends_receives_on_every_node(self, three: list[Bench]) -> None:
         a, b, c = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         polls = [await b.poll(queue), await c.poll(queue)]
 
         await queues.delete(a.engine, queue)
@@ -123,9 +124,9 @@ class TestWhatWakes:
 
 
 class TestHowManyAreWoken:
-    async def test_one_message_is_looked_for_once(self, three: list[Node]) -> None:
+    async def test_one_message_is_looked_for_once(self, three: list[Bench]) -> None:
         a, b, c = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         polls = [await b.poll(queue), await c.poll(queue)]
         looks = b.cache.looks + c.cache.looks
 
@@ -136,9 +137,9 @@ class TestHowManyAreWoken:
         await a.send(queue, "two")
         assert await ended(left) == ["two"]
 
-    async def test_own_receives_come_first_and_others_hear_nothing(self, three: list[Node], own: RedisProcess) -> None:
+    async def test_own_receives_come_first_and_others_hear_nothing(self, three: list[Bench], own: RedisProcess) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         theirs = await b.poll(queue)
         ours = await a.poll(queue)
         before = publishes(own)
@@ -150,22 +151,22 @@ class TestHowManyAreWoken:
         await a.send(queue, "two")
         assert await ended(theirs) == ["two"]
 
-    async def test_as_many_as_messages_over_all_nodes(self, three: list[Node]) -> None:
+    async def test_as_many_as_messages_over_all_nodes(self, three: list[Bench]) -> None:
         a, b, c = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         polls = [
             await a.poll(queue),
             *[await b.poll(queue) for _ in range(2)],
             *[await c.poll(queue) for _ in range(3)],
         ]
 
-        await a.send(queue, "one", "two", "three", "four", "five", "six")
+        await a.send_batch(queue, "one", "two", "three", "four", "five", "six")
 
         assert sorted(await ended(*polls)) == ["five", "four", "one", "six", "three", "two"]
 
-    async def test_lost_client_passes_its_wake_up_on(self, three: list[Node]) -> None:
+    async def test_lost_client_passes_its_wake_up_on(self, three: list[Bench]) -> None:
         a, b, c = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         lost, other = await b.poll(queue), await c.poll(queue)
 
         lost.cancel()
@@ -174,9 +175,9 @@ class TestHowManyAreWoken:
 
         assert await ended(other) == ["one"]
 
-    async def test_dead_node_is_passed_over_and_forgotten(self, three: list[Node], own: RedisProcess) -> None:
+    async def test_dead_node_is_passed_over_and_forgotten(self, three: list[Bench], own: RedisProcess) -> None:
         a, b, c = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         await b.poll(queue)
         poll = await c.poll(queue)
         await b.server_of(queue).wakeups.close()
@@ -196,7 +197,7 @@ class TestFirstTake:
     """What happens after Redis has run a receive's first take, and before the receive has the answer."""
 
     @asynccontextmanager
-    async def held(self, node: Node, queue: Queue) -> AsyncIterator[asyncio.Task[list[Delivery]]]:
+    async def held(self, node: Bench, queue: Queue) -> AsyncIterator[asyncio.Task[list[Delivery]]]:
         await hear_all(node, queue)
         take, has_run, may_return = node.cache.take, asyncio.Event(), asyncio.Event()
 
@@ -213,9 +214,9 @@ class TestFirstTake:
         may_return.set()
 
     @pytest.mark.parametrize("sender", [0, 1], ids=["here", "elsewhere"])
-    async def test_send_is_not_missed(self, three: list[Node], own: RedisProcess, sender: int) -> None:
+    async def test_send_is_not_missed(self, three: list[Bench], own: RedisProcess, sender: int) -> None:
         a = three[0]
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
 
         async with self.held(a, queue) as poll:
             await three[sender].send(queue, "one")
@@ -225,21 +226,21 @@ class TestFirstTake:
         assert await ended(poll) == ["one"]
 
     async def test_earlier_wake_up_that_is_passed_on_does_not_end_the_registration(
-        self, three: list[Node], own: RedisProcess
+        self, three: list[Bench], own: RedisProcess
     ) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
 
         async with self.held(a, queue) as poll:
-            a.wakeups.forward(shard_of(queue), 1)
+            a.engine.wakeups.forward(shard_of(queue), 1)
             await until_unregistered(own, queue, a)
         await b.send(queue, "one")
 
         assert await ended(poll) == ["one"]
 
-    async def test_purge_is_not_missed(self, three: list[Node]) -> None:
+    async def test_purge_is_not_missed(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
 
         async with self.held(a, queue) as poll:
             await queues.purge(a.engine, queue)
@@ -248,9 +249,9 @@ class TestFirstTake:
 
         assert await ended(poll) == ["one"]
 
-    async def test_receive_that_shared_it_and_got_nothing_is_registered(self, three: list[Node]) -> None:
+    async def test_receive_that_shared_it_and_got_nothing_is_registered(self, three: list[Bench]) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         await b.send(queue, "one")
         request = ReceiveRequest(1, wait_ms=WAIT_MS)
 
@@ -263,9 +264,9 @@ class TestFirstTake:
 class TestCost:
     @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
     @pytest.mark.parametrize("sender", [0, 1], ids=["here", "elsewhere"])
-    async def test_woken_long_poll_runs_two_takes(self, three: list[Node], name: str, sender: int) -> None:
+    async def test_woken_long_poll_runs_two_takes(self, three: list[Bench], name: str, sender: int) -> None:
         a = three[0]
-        queue = await a.create(name, *three)
+        queue = await a.create(name, known_to=three)
         await hear_all(a, queue)
 
         with mock.patch.object(a.cache, "take", wraps=a.cache.take) as take:
@@ -276,8 +277,8 @@ class TestCost:
         assert take.call_count == 2
 
     async def test_nobody_else_waits_nothing_is_published(self, own: RedisProcess) -> None:
-        async with nodes_on(own, count=1) as (only,):
-            queue = await only.create("orders", only)
+        async with Town(own).running(1) as (only,):
+            queue = await only.create("orders")
             before = publishes(own)
             for body in ("one", "two"):
                 poll = await only.poll(queue)
@@ -288,9 +289,9 @@ class TestCost:
 
             assert publishes(own) == before
 
-    async def test_node_is_noted_although_redis_is_full(self, three: list[Node], own: RedisProcess) -> None:
+    async def test_node_is_noted_although_redis_is_full(self, three: list[Bench], own: RedisProcess) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         await a.send(queue, "one")
         (delivery,) = await a.receive(queue)
         with admin_of(own) as admin:
@@ -304,9 +305,9 @@ class TestCost:
 
 
 class TestLosses:
-    async def test_receives_of_an_earlier_life_hear_of_a_fill(self, three: list[Node], own: RedisProcess) -> None:
+    async def test_receives_of_an_earlier_life_hear_of_a_fill(self, three: list[Bench], own: RedisProcess) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         poll = await b.poll(queue)
         with admin_of(own) as admin:
             admin.flushall()
@@ -316,10 +317,10 @@ class TestLosses:
         assert await ended(poll) == ["one"]
 
     async def test_subscription_that_is_lost_is_made_good_by_looking(
-        self, three: list[Node], own: RedisProcess
+        self, three: list[Bench], own: RedisProcess
     ) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         with admin_of(own) as admin:
             admin.acl_setuser("default", enabled=True, nopass=True, commands=["+@all"], keys=["*"], reset_channels=True)
             poll = await b.poll(queue)
@@ -328,11 +329,11 @@ class TestLosses:
         await a.send(queue, "one")
 
         assert await ended(poll) == ["one"]
-        assert not b.wakeups.is_subscribed(shard_of(queue))
+        assert not b.engine.wakeups.is_subscribed(shard_of(queue))
 
-    async def test_subscription_comes_back_after_a_restart(self, three: list[Node], own: RedisProcess) -> None:
+    async def test_subscription_comes_back_after_a_restart(self, three: list[Bench], own: RedisProcess) -> None:
         a, b, _ = three
-        queue = await a.create("orders", *three)
+        queue = await a.create("orders", known_to=three)
         poll = await b.poll(queue)
         own.stop()
         own.start()

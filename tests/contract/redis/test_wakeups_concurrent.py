@@ -17,20 +17,21 @@ from cqs.service import queues, revisibility
 from cqs.service.receive import Delivery, ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import PATIENCE_S, WAIT_MS, Bench, ended
 from tests.needs import needs
-from tests.nodes import PATIENCE_S, WAIT_MS, Node, ended, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 
 
 @pytest.fixture
-async def three(own: RedisProcess) -> AsyncIterator[list[Node]]:
-    async with nodes_on(own, count=3) as nodes:
+async def three(own: RedisProcess) -> AsyncIterator[list[Bench]]:
+    async with Town(own).running(3) as nodes:
         yield nodes
 
 
-async def stored(node: Node, queue: Queue, body: str) -> Message:
+async def stored(node: Bench, queue: Queue, body: str) -> Message:
     """Adds a message to the store only, not to the cache."""
     message = Message(
         address=node.engine.addresses.next(node.engine.store.rows),
@@ -42,9 +43,9 @@ async def stored(node: Node, queue: Queue, body: str) -> Message:
     return message
 
 
-async def test_sends_at_once_through_one_node_wake_receives_of_others(three: list[Node]) -> None:
+async def test_sends_at_once_through_one_node_wake_receives_of_others(three: list[Bench]) -> None:
     a, b, _ = three
-    queue = await a.create("orders", *three)
+    queue = await a.create("orders", known_to=three)
     polls = [await a.poll(queue), *[await b.poll(queue) for _ in range(4)]]
     bodies = ["five", "four", "one", "three", "two"]
 
@@ -54,9 +55,9 @@ async def test_sends_at_once_through_one_node_wake_receives_of_others(three: lis
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_as_many_as_messages_are_woken_whichever_nodes_do_what_at_once(three: list[Node], seed: int) -> None:
+async def test_as_many_as_messages_are_woken_whichever_nodes_do_what_at_once(three: list[Bench], seed: int) -> None:
     rng = random.Random(seed)
-    queue = await three[0].create("orders", *three)
+    queue = await three[0].create("orders", known_to=three)
     for _ in range(20):
         count = rng.randint(2, 6)
         bodies = [str(number) for number in range(count)]
@@ -70,15 +71,15 @@ async def test_as_many_as_messages_are_woken_whichever_nodes_do_what_at_once(thr
         assert sorted(await ended(*polls)) == bodies
 
 
-async def waiting(node: Node, queue: Queue, polls: list[asyncio.Task[list[Delivery]]]) -> None:
+async def waiting(node: Bench, queue: Queue, polls: list[asyncio.Task[list[Delivery]]]) -> None:
     """Adds a receive that has not looked for messages yet."""
     request = ReceiveRequest(1, wait_ms=WAIT_MS)
     polls.append(asyncio.create_task(receive(node.engine, queue, request, lambda: True)))
 
 
-async def test_a_change_that_frees_nothing_keeps_no_wake_up_from_a_receive(three: list[Node]) -> None:
+async def test_a_change_that_frees_nothing_keeps_no_wake_up_from_a_receive(three: list[Bench]) -> None:
     a, b, _ = three
-    queue = await a.create("orders", *three)
+    queue = await a.create("orders", known_to=three)
     poll = await a.poll(queue)
 
     await asyncio.gather(a.cache.hide(shard_of(queue), Ticket(1, 1), 0), b.send(queue, "one"))
@@ -86,9 +87,9 @@ async def test_a_change_that_frees_nothing_keeps_no_wake_up_from_a_receive(three
     assert await ended(poll) == ["one"]
 
 
-async def test_a_receive_that_hides_nothing_leaves_the_message_to_others_that_wait(three: list[Node]) -> None:
+async def test_a_receive_that_hides_nothing_leaves_the_message_to_others_that_wait(three: list[Bench]) -> None:
     a, b, _ = three
-    queue = await a.create("orders", *three)
+    queue = await a.create("orders", known_to=three)
     looked = a.cache.looked = asyncio.Event()
     request = ReceiveRequest(1, visibility_ms=0, wait_ms=WAIT_MS)
     glance = asyncio.create_task(receive(a.engine, queue, request, lambda: True))
@@ -102,9 +103,9 @@ async def test_a_receive_that_hides_nothing_leaves_the_message_to_others_that_wa
     assert sorted(await ended(*polls)) == ["one", "two"]
 
 
-async def test_a_purged_queues_receives_hear_of_what_other_nodes_are_sent(three: list[Node]) -> None:
+async def test_a_purged_queues_receives_hear_of_what_other_nodes_are_sent(three: list[Bench]) -> None:
     a, b, _ = three
-    queue = await a.create("orders", *three)
+    queue = await a.create("orders", known_to=three)
     poll = await a.poll(queue)
     a.cache.looked = looked = asyncio.Event()
 
@@ -118,9 +119,9 @@ async def test_a_purged_queues_receives_hear_of_what_other_nodes_are_sent(three:
     assert await ended(poll) == ["one"]
 
 
-async def test_what_a_node_makes_true_for_another_wakes_its_own_receives(three: list[Node]) -> None:
+async def test_what_a_node_makes_true_for_another_wakes_its_own_receives(three: list[Bench]) -> None:
     a, b, _ = three
-    queue = await a.create("orders", *three)
+    queue = await a.create("orders", known_to=three)
     poll = await b.poll(queue)
     message = await stored(a, queue, "one")
 
@@ -130,11 +131,11 @@ async def test_what_a_node_makes_true_for_another_wakes_its_own_receives(three: 
 
 
 async def test_as_many_are_woken_as_become_ready_in_several_pages(
-    three: list[Node], monkeypatch: pytest.MonkeyPatch
+    three: list[Bench], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a, b, _ = three
     monkeypatch.setattr(cache_module, "FIFO_MAX", 2)
-    queue = await a.create("orders.fifo", *three, delay_ms=1_000)
+    queue = await a.create("orders.fifo", known_to=three, delay_ms=1_000)
     bodies = ["five", "four", "one", "six", "three", "two"]
     drafts = [MessageInput(body, group=body, dedup_id=body) for body in bodies]
     await send_batch(a.engine, queue, drafts, "sender")

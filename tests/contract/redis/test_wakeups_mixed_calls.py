@@ -16,8 +16,9 @@ from cqs.service import delete, revisibility, visibility
 from cqs.service.receive import Delivery, ReceiveRequest, receive, release
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
+from tests.cluster import Town
+from tests.engine import PATIENCE_S, WAIT_MS, Bench
 from tests.needs import needs
-from tests.nodes import PATIENCE_S, WAIT_MS, Node, nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -28,7 +29,7 @@ STEPS, AT_ONCE_MAX, POLLS_MAX = 60, 9, 12
 class Day:
     """A random history of one queue."""
 
-    def __init__(self, nodes: list[Node], queue: Queue, rng: random.Random) -> None:
+    def __init__(self, nodes: list[Bench], queue: Queue, rng: random.Random) -> None:
         self.nodes = nodes
         self.queue = queue
         self.rng = rng
@@ -43,7 +44,7 @@ class Day:
                 await revisibility.step(self.rng.choice(self.nodes).engine)
                 await asyncio.sleep(0)
 
-    def act(self, node: Node) -> Coroutine[object, object, None]:
+    def act(self, node: Bench) -> Coroutine[object, object, None]:
         chance = self.rng.random()
         if chance < 0.25:
             return self.send(node, self.rng.randint(1, 2))
@@ -51,12 +52,12 @@ class Day:
             return self.poll(node)
         return self.end(node, self.held.pop(self.rng.randrange(len(self.held))))
 
-    async def send(self, node: Node, count: int) -> None:
+    async def send(self, node: Bench, count: int) -> None:
         ids = [f"{self.rng.getrandbits(64)}" for _ in range(count)] if self.queue.settings.is_fifo else [None] * count
         drafts = [MessageInput("body", group=one and f"g{self.rng.randint(0, 2)}", dedup_id=one) for one in ids]
         await send_batch(node.engine, self.queue, drafts, "sender")
 
-    async def poll(self, node: Node) -> None:
+    async def poll(self, node: Bench) -> None:
         async def wait() -> None:
             request = ReceiveRequest(self.rng.randint(1, 2), wait_ms=WAIT_MS)
             self.held += await receive(node.engine, self.queue, request, lambda: True)
@@ -66,7 +67,7 @@ class Day:
             self.polls.add(task)
             task.add_done_callback(self.polls.discard)
 
-    async def end(self, node: Node, held: Delivery) -> None:
+    async def end(self, node: Bench, held: Delivery) -> None:
         how = self.rng.randrange(4)
         try:
             if how == 0:
@@ -92,8 +93,8 @@ class Day:
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
 async def test_no_message_lies_beside_a_receive_that_sleeps(own: RedisProcess, name: str, seed: int) -> None:
-    async with nodes_on(own, count=3) as nodes:
-        day = Day(nodes, await nodes[0].create(name, *nodes, visibility_ms=5_000), random.Random(seed))
+    async with Town(own).running(3) as nodes:
+        day = Day(nodes, await nodes[0].create(name, known_to=nodes, visibility_ms=5_000), random.Random(seed))
         for _ in range(STEPS):
             await day.step()
         for poll in list(day.polls):

@@ -10,8 +10,8 @@ import redis
 
 from cqs.service import counts, revisibility
 from cqs.service.delete import delete_batch
+from tests.cluster import Town
 from tests.needs import needs
-from tests.nodes import nodes_on
 from tests.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
@@ -30,7 +30,7 @@ async def test_a_backlog_survives_a_flush_drains_in_order_and_starves_no_neighbo
     """The larger backlog needs ten times the server's memory even without its bodies."""
     bodies = [f"{number:0100}" for number in range(messages)]
     with RedisProcess("--maxmemory", "4mb") as process, redis.Redis(unix_socket_path=process.path) as admin:
-        async with nodes_on(process, count=1, look_s=0.1) as (node,):
+        async with Town(process).running(1, look_s=0.1) as (node,):
             node.clock.sleep = asyncio.sleep
             queue, neighbour = await node.create(name, tags=tags), await node.create("neighbour.fifo")
 
@@ -41,7 +41,7 @@ async def test_a_backlog_survives_a_flush_drains_in_order_and_starves_no_neighbo
             await counts.fill(node.engine, [queue, neighbour])
             for start in range(0, messages, 10):
                 node.clock.advance_ms(1)
-                await node.send(queue, *bodies[start : start + 10])
+                await node.send_batch(queue, *bodies[start : start + 10])
             await use_neighbour()
             assert await node.engine.coherence.windows.read(queue)
             assert (await counts.count(node.engine, queue)).ready == messages
@@ -68,12 +68,12 @@ async def test_a_backlog_drains_while_other_data_keeps_the_server_above_its_limi
     bodies = [str(number) for number in range(500)]
     with RedisProcess("--maxmemory", "64mb") as process, redis.Redis(unix_socket_path=process.path) as admin:
         admin.setrange("other", 55 << 20, "x")
-        async with nodes_on(process, count=1, look_s=0.1) as (node,):
+        async with Town(process).running(1, look_s=0.1) as (node,):
             node.clock.sleep = asyncio.sleep
             queue = await node.create(name, tags=tags)
             await counts.fill(node.engine, [queue])
             for start in range(0, len(bodies), 10):
-                await node.send(queue, *bodies[start : start + 10])
+                await node.send_batch(queue, *bodies[start : start + 10])
             assert await node.engine.coherence.windows.read(queue)
             node.clock.advance_ms(1)
             admin.config_set("maxmemory", "32mb")
@@ -87,10 +87,10 @@ async def test_a_backlog_drains_while_other_data_keeps_the_server_above_its_limi
 
 async def test_a_load_stops_when_memory_gets_tight_in_the_middle_of_a_page(monkeypatch):
     with RedisProcess() as process, redis.Redis(unix_socket_path=process.path) as admin:
-        async with nodes_on(process, count=1, look_s=0.1) as (node,):
+        async with Town(process).running(1, look_s=0.1) as (node,):
             queue = await node.create("pool", tags={"cqs:pool": "true"})
             for _ in range(400):
-                await node.send(queue, *"0123456789")
+                await node.send_batch(queue, *"0123456789")
             page = [one async for page in node.engine.store.scan(queue) for one in page]
 
             async def scan(*_, **__):

@@ -16,14 +16,14 @@ from cqs.service import delete, revisibility
 from cqs.sharding.server_list import ListedServer, ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCoordination, Node
+from tests.cluster import Town
 from tests.engine import make_bench
-from tests.routed_town import RoutedTown, router_of
 from tests.unit.service.shards.test_shards import key_on
 
 
 @pytest.fixture
 async def town():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     for name in "abc":
         await town.node(name)
     await town.beat()
@@ -37,7 +37,7 @@ def list_in(town):
 async def wait_until_in(town, names):
     """Returns after how many seconds."""
     for seconds in range(1, 500):
-        await town.pass_s(1)
+        await town.pass_ms(1_000)
         if list_in(town) == names:
             return seconds
     raise AssertionError(f"{list_in(town)} stay in")
@@ -47,7 +47,7 @@ async def receive_within(town, bench, queue, seconds):
     for _ in range(seconds):
         if found := await town.wait_for(bench.receive(queue, visibility_ms=600_000)):
             return found
-        await town.pass_s(1)
+        await town.pass_ms(1_000)
     return []
 
 
@@ -60,7 +60,7 @@ async def test_a_fifo_queue_goes_on_in_order_and_its_server_is_not_trusted_when_
     await a.send(queue, "one")
 
     town.cut("x")
-    await town.pass_s(2)
+    await town.pass_ms(2_000)
     await town.wait_for(b.send(queue, "two"))
     found = await receive_within(town, a, queue, 12)
     assert [one.message.body for one in found] == ["one", "two"]
@@ -83,7 +83,7 @@ async def test_queues_on_other_servers_notice_nothing(town):
     for number in range(10):
         await a.send(queue, f"{number}", group=f"{number}")
         assert await b.bodies(queue) == [f"{number}"]
-        await town.pass_s(1)
+        await town.pass_ms(1_000)
 
     assert list_in(town) == ["y"]
 
@@ -94,12 +94,12 @@ async def test_what_an_earlier_term_left_is_dropped_when_it_is_due(town):
     await town.servers["x"].drop(shard_of(queue))
     for state in (ServerState.OUT, ServerState.IN):
         await town.set_state("x", state)
-        await town.pass_s(3)
+        await town.pass_ms(3_000)
     stale = await make_bench(store=town.store, clock=town.clock, cache=town.servers["x"])
     await stale.send(queue, "one")
     assert await stale.bodies(queue) == ["one"]
 
-    await town.pass_s(31)
+    await town.pass_ms(31_000)
     await revisibility.step(a.engine)
 
     assert (await town.servers["x"].state(shard_of(queue))).residency is Residency.ABSENT
@@ -108,7 +108,7 @@ async def test_what_an_earlier_term_left_is_dropped_when_it_is_due(town):
 @pytest.mark.parametrize(("cut_off", "expected"), [("a", ["x", "y"]), ("ab", ["y"]), ("bc", ["y"])])
 async def test_a_server_is_taken_out_by_a_majority(town, cut_off, expected):
     town.cut("x", *cut_off)
-    await town.pass_s(10)
+    await town.pass_ms(10_000)
 
     assert list_in(town) == expected
 
@@ -116,9 +116,9 @@ async def test_a_server_is_taken_out_by_a_majority(town, cut_off, expected):
 async def test_short_outages_do_not_add_up(town):
     for _ in range(5):
         town.cut("x")
-        await town.pass_s(DOWN_S - 1)
+        await town.pass_ms(int(DOWN_S - 1) * 1_000)
         town.mend()
-        await town.pass_s(2)
+        await town.pass_ms(2_000)
 
     assert town.stored.revision == 1
 
@@ -140,7 +140,7 @@ async def test_a_server_stays_out_while_one_node_does_not_reach_it(town):
     await wait_until_in(town, ["y"])
     town.mend()
     town.cut("x", "c")
-    await town.pass_s(2 * QUIET_S)
+    await town.pass_ms(int(2 * QUIET_S) * 1_000)
 
     assert list_in(town) == ["y"]
     assert [(one.name, one.unreached_by) for one in await list_servers(town.nodes["a"].engine.cluster)] == [
@@ -153,7 +153,7 @@ async def test_when_all_are_dead_the_first_to_return_takes_over_at_once(town):
     town.cut("x")
     await wait_until_in(town, ["y"])
     town.cut("y")
-    await town.pass_s(20)
+    await town.pass_ms(20_000)
     assert list_in(town) == ["y"]
 
     town.mend()
@@ -173,7 +173,7 @@ async def test_beside_an_older_version_the_list_stays_as_configured(town):
     old = Node(name="old", started_ms=0, beat_ms=0, is_open=True, servers=town.configured.text, lost=("x",))
     await MemoryCoordination(town.shared).beat(old, 60_000)
     town.cut("x")
-    await town.pass_s(10)
+    await town.pass_ms(10_000)
 
     with pytest.raises(UnsupportedOperation, match="until these nodes are upgraded: old"):
         await remove_server(town.nodes["a"].engine.cluster, "x")
@@ -191,9 +191,9 @@ async def test_servers_are_added_and_removed_under_a_queue(town):
     await town.wait_for(add_server(a.engine.cluster, "z"))
     for name in "xy":
         await remove_server(a.engine.cluster, name)
-    await town.pass_s(3)
+    await town.pass_ms(3_000)
 
-    assert [list(router_of(node).servers) for node in town.nodes.values()] == [["z"]] * 3
+    assert [list(node.router.servers) for node in town.nodes.values()] == [["z"]] * 3
     assert [one.message.body for one in await receive_within(town, town.nodes["b"], queue, 3)] == ["ready"]
 
 
@@ -236,12 +236,12 @@ async def test_servers_are_listed_while_the_store_fails_or_hangs(town, monkeypat
 
 
 async def test_only_a_server_that_has_failed_is_reported_as_out(town):
-    router = router_of(town.nodes["a"])
+    router = town.nodes["a"].router
     town.servers["z"] = town.make_cache()
     added = ListedServer(name="z", state=ServerState.OUT, is_added=True)
     assert await MemoryCoordination(town.shared).replace_server_list(town.stored.revise([added]))
     town.cut("x")
-    await town.pass_s(10)
+    await town.pass_ms(10_000)
 
     reports = await router.read_reports()
 
@@ -286,7 +286,7 @@ async def test_shards_above_0_fail_over_and_their_server_is_not_trusted_when_it_
     await town.beat()
     for shard in range(4):
         await town.wait_for(a.send(queue, f"m{shard}", producer=key_on(shard, 4)))
-    before = {shard: router_of(b).locate(shard) for shard in map(shard_of, queue.list_readable())}
+    before = {shard: b.router.locate(shard) for shard in map(shard_of, queue.list_readable())}
 
     town.cut("x")
     await wait_until_in(town, ["y"])
@@ -297,4 +297,4 @@ async def test_shards_above_0_fail_over_and_their_server_is_not_trusted_when_it_
     await wait_until_in(town, ["x", "y"])
 
     assert await receive_within(town, a, queue, 5) == []
-    assert [place.name for shard, place in before.items() if router_of(b).locate(shard) != place] == ["x", "x"]
+    assert [place.name for shard, place in before.items() if b.router.locate(shard) != place] == ["x", "x"]

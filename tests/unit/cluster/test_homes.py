@@ -21,13 +21,12 @@ from cqs.service.peek import find, oldest, peek
 from cqs.service.visibility import change
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement, Home
-from tests.cluster import Town
-from tests.datacenters import LONG_MS, SECOND_MS, drain, move_to, pass_ms, two, unserved
-from tests.engine import Bench, sleeping
+from tests.cluster import LONG_MS, SECOND_MS, Town, two_datacenters, unserved
+from tests.engine import Bench
 
 
 async def test_traffic_that_moves_to_the_other_data_centre_and_back_finds_every_message_once() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     expected: set[str] = set()
     got: list[str] = []
     for turn, bench in enumerate((a, b, a)):
@@ -38,22 +37,22 @@ async def test_traffic_that_moves_to_the_other_data_centre_and_back_finds_every_
         got += [delivery.message.body for delivery in taken]
         for delivery in taken:
             await delete(bench.engine, queue, delivery.handle)
-        got += await move_to(town, bench, queue)
+        got += await town.move_to(bench, queue)
         await bench.send(queue, *names[15:])
         got += [delivery.message.body for delivery in await bench.receive(queue, 3, visibility_ms=LONG_MS)]
 
-    got += await move_to(town, b, queue)
+    got += await town.move_to(b, queue)
     assert sorted(got) == sorted(set(got))
     assert set(got) == expected
     assert len(await b.stored(queue)) == 9
 
 
 async def test_a_data_centre_that_lost_a_home_drops_the_shard_and_says_nothing_of_it() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one", "two")
     assert (await a.cache.state(shard_of(queue))).residency is Residency.READY
 
-    got = await move_to(town, b, queue)
+    got = await town.move_to(b, queue)
 
     assert sorted(got) == ["one", "two"]
     assert (await a.cache.state(shard_of(queue))).residency is Residency.ABSENT
@@ -61,56 +60,56 @@ async def test_a_data_centre_that_lost_a_home_drops_the_shard_and_says_nothing_o
 
 
 async def test_what_is_received_here_is_not_handed_out_there_while_both_get_traffic() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, *(f"{number}" for number in range(20)))
     got: list[str] = []
     for _ in range(2 * HOLD_MS // SECOND_MS):
         for bench in (a, b):
             got += [delivery.message.body for delivery in await bench.receive(queue, 1)]
-        await pass_ms(town, SECOND_MS)
+        await town.pass_ms(SECOND_MS)
 
     assert sorted(got, key=int) == [f"{number}" for number in range(20)]
 
 
 async def test_what_was_deleted_past_its_home_does_not_return() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one")
     (one,) = await a.receive(queue, visibility_ms=5 * SECOND_MS)
 
     await delete(b.engine, queue, one.handle)
-    await pass_ms(town, 10 * SECOND_MS)
+    await town.pass_ms(10 * SECOND_MS)
 
     assert await a.bodies(queue) == []
     assert await b.bodies(queue) == []
 
 
 async def test_what_the_returning_home_kept_of_deleted_messages_is_dropped() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one", "two")
     stale = town.nodes.pop("a")
-    await pass_ms(town, 10 * SECOND_MS)
-    assert sorted(await move_to(town, b, queue)) == ["one", "two"]
+    await town.pass_ms(10 * SECOND_MS)
+    assert sorted(await town.move_to(b, queue)) == ["one", "two"]
     assert (await stale.cache.state(shard_of(queue))).residency is Residency.READY
 
     again = await town.node("a", "dc1")
     await town.beat()
     assert await again.bodies(queue) == []
-    assert await move_to(town, again, queue) == []
+    assert await town.move_to(again, queue) == []
 
 
 async def test_what_is_sent_past_its_home_is_handed_out_there_after_the_next_beats() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await b.send(queue, "one")
     await town.beat("b")
     await town.beat("a")
 
     assert await a.bodies(queue) == ["one"]
-    await pass_ms(town, 2 * GRACE_MS)
+    await town.pass_ms(2 * GRACE_MS)
     assert await b.bodies(queue) == []
 
 
 async def test_what_is_told_before_it_is_replicated_is_waited_for() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await b.send(queue, "one")
     await town.beat("b")
     read = town.store.describe
@@ -128,7 +127,7 @@ async def test_what_is_told_before_it_is_replicated_is_waited_for() -> None:
 
 
 async def test_what_can_t_be_read_when_it_is_told_stops_no_beat_and_is_put_later() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await b.send(queue, "one")
     await town.beat("b")
     town.store.fail("describe", StoreUnavailable("its partition has no quorum"))
@@ -140,19 +139,19 @@ async def test_what_can_t_be_read_when_it_is_told_stops_no_beat_and_is_put_later
 
 
 async def test_a_changed_timeout_holds_in_both_data_centres() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one")
     (one,) = await a.receive(queue, visibility_ms=5 * SECOND_MS)
 
     await change(b.engine, queue, one.handle, 60 * SECOND_MS)
-    await pass_ms(town, 10 * SECOND_MS)
+    await town.pass_ms(10 * SECOND_MS)
 
     assert await a.bodies(queue) == []
     assert await b.bodies(queue) == []
 
 
 async def test_a_home_stays_for_a_while() -> None:
-    _, _, b, queue = await two()
+    _, _, b, queue = await two_datacenters()
     homes = b.engine.cluster.homes
     assert homes is not None
     await b.receive(queue)
@@ -164,7 +163,7 @@ async def test_a_home_stays_for_a_while() -> None:
 
 
 async def test_a_shard_that_was_idle_is_checked_before_it_is_used() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one")
     town.clock.advance_ms(HOLD_MS + BELIEVED_MS)
     await town.beat("b")
@@ -181,22 +180,19 @@ def homes_of(bench: Bench) -> Homes:
 
 
 async def test_what_is_sent_after_a_purge_through_another_data_centre_is_kept() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "before")
 
-    async def pause(ms: int) -> None:
-        await pass_ms(town, ms)
-
-    await sleeping(b.engine, pause, queues.purge(b.engine, queue))
+    await town.wait_for(queues.purge(b.engine, queue))
     await a.send(a.engine.registry.find(queue.key), "after")
 
     assert await a.bodies(a.engine.registry.find(queue.key)) == ["after"]
 
 
 async def test_a_home_that_was_stopped_acknowledges_nothing_sent_after_a_purge_that_it_has_not_heard_of() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
 
-    await sleeping(b.engine, town.pause_of("b"), queues.purge(b.engine, queue))
+    await town.wait_for(queues.purge(b.engine, queue), "b", is_working=False)
     with pytest.raises(ServiceUnavailable, match="purged"):
         await a.send(queue, "lost")
     await a.send(a.engine.registry.find(queue.key), "again")
@@ -207,7 +203,7 @@ async def test_a_home_that_was_stopped_acknowledges_nothing_sent_after_a_purge_t
 async def test_a_home_that_was_stopped_looks_at_the_queue_once_and_not_for_each_send(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    town, a, _, queue = await two()
+    town, a, _, queue = await two_datacenters()
     looks: list[QueueName] = []
     find = a.store.find
 
@@ -224,12 +220,9 @@ async def test_a_home_that_was_stopped_looks_at_the_queue_once_and_not_for_each_
 
 
 async def test_what_is_sent_to_a_queue_created_anew_after_a_deletion_through_another_data_centre_is_kept() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
 
-    async def pause(ms: int) -> None:
-        await pass_ms(town, ms)
-
-    await sleeping(b.engine, pause, queues.delete(b.engine, queue))
+    await town.wait_for(queues.delete(b.engine, queue))
     new = await b.create(queue.name)
     with pytest.raises(QueueDoesNotExist):
         a.engine.registry.find(queue.key)
@@ -264,7 +257,7 @@ async def test_a_home_that_was_not_replicated_yet_is_looked_for_again_when_news_
 
 
 async def test_of_two_changes_that_made_the_same_version_all_nodes_know_the_one_that_stayed() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     mine = await queues.change_settings(a.engine, queue, {"visibility_ms": 5_000})
     theirs = msgspec.structs.replace(mine, settings=msgspec.structs.replace(mine.settings, visibility_ms=7_000))
     b.engine.registry.put(theirs)
@@ -295,18 +288,18 @@ async def test_homes_in_use_are_checked_side_by_side() -> None:
 
 
 async def test_nothing_is_remembered_of_homes_of_queues_that_are_gone() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one")
     await b.receive(queue)
     await queues.delete(b.engine, queue)
-    await pass_ms(town, CHECK_MS + BELIEVED_MS + 2 * SECOND_MS)
+    await town.pass_ms(CHECK_MS + BELIEVED_MS + 2 * SECOND_MS)
 
     assert not homes_of(a).count
     assert not homes_of(b).count
 
 
 async def test_what_a_home_took_before_it_heard_that_it_is_none_any_more_keeps_its_place() -> None:
-    town, a, b, queue = await two("orders.fifo")
+    town, a, b, queue = await two_datacenters("orders.fifo")
     await a.send(queue, "one", "two")
     with pytest.MonkeyPatch.context() as patched:
         await cut_off(a, queue, patched)
@@ -316,11 +309,11 @@ async def test_what_a_home_took_before_it_heard_that_it_is_none_any_more_keeps_i
         await a.send(queue, "three")
         town.clock.advance_ms(1)
         await b.send(queue, "four")
-    await pass_ms(town, 2 * SECOND_MS)
+    await town.pass_ms(2 * SECOND_MS)
     b.engine.coherence.filler.start(queue)
-    await pass_ms(town, SECOND_MS)
+    await town.pass_ms(SECOND_MS)
 
-    assert await drain(b, queue) == ["two", "three", "four"]
+    assert await b.drain(queue) == ["two", "three", "four"]
 
 
 async def cut_off(bench: Bench, queue: Queue, patched: pytest.MonkeyPatch) -> None:
@@ -340,10 +333,10 @@ async def cut_off(bench: Bench, queue: Queue, patched: pytest.MonkeyPatch) -> No
 async def draw_home(town: Town, bench: Bench, queue: Queue) -> None:
     """Asks for the queue, like receives that get nothing, until the node's data centre is its home and its cache is
     filled."""
-    await pass_ms(town, HOLD_MS)
+    await town.pass_ms(HOLD_MS)
     for _ in range(3 * GRACE_MS // SECOND_MS):
         bench.engine.coherence.filler.start(queue)
-        await pass_ms(town, SECOND_MS)
+        await town.pass_ms(SECOND_MS)
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.READY
 
 
@@ -358,15 +351,15 @@ async def home_of(bench: Bench, name: str) -> str:
 
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])
 async def test_looking_from_elsewhere_leaves_a_queue_with_its_senders(name: str) -> None:
-    town, a, b, queue = await two(name)
-    await pass_ms(town, HOLD_MS)
+    town, a, b, queue = await two_datacenters(name)
+    await town.pass_ms(HOLD_MS)
 
     for _ in range(HOLD_MS // SECOND_MS):
         await a.send(queue, "x")
         assert (await peek(b.engine, queue, State.READY)).found
         assert (await oldest(b.engine, queue, State.READY, 10))[0]
         assert (await b.counts(queue)).ready == len(await a.stored(queue))
-        await pass_ms(town, SECOND_MS)
+        await town.pass_ms(SECOND_MS)
 
     assert await home_of(a, name) == await home_of(b, name) == "dc1"
     assert (await a.cache.state(shard_of(queue))).residency is Residency.READY
@@ -374,10 +367,10 @@ async def test_looking_from_elsewhere_leaves_a_queue_with_its_senders(name: str)
 
 async def lost() -> tuple[Town, Bench, str]:
     """Returns a node of the second data centre, after the loss of the first with a message in its queue, and its id."""
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one")
     (message,) = (await peek(a.engine, queue, State.READY)).found
-    await pass_ms(town, HOLD_MS)
+    await town.pass_ms(HOLD_MS)
     await town.kill("a")
     return town, b, message.message.message_id
 
@@ -387,14 +380,14 @@ async def test_of_a_lost_data_centre_a_queue_is_taken_by_looking_at_it() -> None
     queue = next(iter(b.engine.registry))
 
     await peek(b.engine, queue, State.READY)
-    await pass_ms(town, 5 * SECOND_MS)
+    await town.pass_ms(5 * SECOND_MS)
 
     assert await home_of(b, "orders") == "dc2"
     assert (await find(b.engine, queue, message_id)).message.body == "one"
 
 
 async def test_only_the_home_of_a_fifo_queue_hands_out_and_takes_messages() -> None:
-    town, a, b, queue = await two("orders.fifo")
+    town, a, b, queue = await two_datacenters("orders.fifo")
     await a.send(queue, "one", "two")
 
     assert await b.bodies(queue) == []
@@ -405,7 +398,7 @@ async def test_only_the_home_of_a_fifo_queue_hands_out_and_takes_messages() -> N
         await delete(b.engine, queue, one.handle)
     await delete(a.engine, queue, one.handle)
 
-    assert await move_to(town, b, queue) == ["two"]
+    assert await town.move_to(b, queue) == ["two"]
     await b.send(queue, "three", "four")
     assert await b.bodies(queue) == ["three", "four"]
     with pytest.raises(ServiceUnavailable):
@@ -414,7 +407,7 @@ async def test_only_the_home_of_a_fifo_queue_hands_out_and_takes_messages() -> N
 
 
 async def test_a_node_that_was_frozen_is_home_to_no_fifo_queue_until_it_has_heard_what_it_missed() -> None:
-    town, a, _, queue = await two("orders.fifo")
+    town, a, _, queue = await two_datacenters("orders.fifo")
     standard = await a.create("orders")
     await a.send(queue, "one")
 
@@ -424,23 +417,23 @@ async def test_a_node_that_was_frozen_is_home_to_no_fifo_queue_until_it_has_hear
     assert await a.bodies(queue) == []
     await a.send(standard, "two")
     assert await a.bodies(standard) == ["two"]
-    await pass_ms(town, RETURN_MS - SECOND_MS)
+    await town.pass_ms(RETURN_MS - SECOND_MS)
     with pytest.raises(ServiceUnavailable):
         await a.send(queue, "heard, not settled")
 
-    await pass_ms(town, 2 * SECOND_MS)
+    await town.pass_ms(2 * SECOND_MS)
     await a.send(queue, "three")
     assert await a.bodies(queue) == ["one", "three"]
 
 
 async def test_a_mark_that_is_over_lets_the_home_fill_anew() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one")
     (one,) = await a.receive(queue)
     await delete(b.engine, queue, one.handle)
     assert len(await a.engine.cluster.coordination.dirty_marks()) == 1
     town.clock.advance_ms(COVER_MS)
-    await pass_ms(town, 2 * SECOND_MS)
+    await town.pass_ms(2 * SECOND_MS)
 
     assert await a.engine.cluster.coordination.dirty_marks() == []
     assert await a.bodies(queue) == []
@@ -450,7 +443,7 @@ async def test_a_mark_that_is_over_lets_the_home_fill_anew() -> None:
 
 
 async def test_a_node_that_restarts_draws_no_home() -> None:
-    town, a, _, queue = await two()
+    town, a, _, queue = await two_datacenters()
     await a.send(queue, "one")
     town.clock.advance_ms(HOLD_MS)
     again = await town.node("b", "dc2")
@@ -464,7 +457,7 @@ async def test_a_node_that_restarts_draws_no_home() -> None:
 
 
 async def test_a_home_that_can_t_be_read_costs_no_message() -> None:
-    town, a, _, queue = await two()
+    town, a, _, queue = await two_datacenters()
     town.clock.advance_ms(BELIEVED_MS)
     coordination = a.engine.cluster.coordination
 
@@ -474,7 +467,7 @@ async def test_a_home_that_can_t_be_read_costs_no_message() -> None:
     home, coordination.home = coordination.home, away  # type: ignore[method-assign, assignment]
     await a.send(queue, "one")
     coordination.home = home  # type: ignore[method-assign]
-    await pass_ms(town, 2 * SECOND_MS)
+    await town.pass_ms(2 * SECOND_MS)
 
     assert await a.bodies(queue) == ["one"]
 
@@ -493,12 +486,12 @@ async def test_a_cluster_of_one_data_centre_asks_for_no_home() -> None:
 
 
 async def test_a_delay_that_the_home_has_changed_has_its_fifo_queue_filled_anew_by_nobody() -> None:
-    town, a, b, queue = await two("orders.fifo")
+    town, a, b, queue = await two_datacenters("orders.fifo")
     await b.receive(queue)
     before = (await a.cache.state(shard_of(queue))).epoch
 
     await queues.change_settings(a.engine, queue, {"delay_ms": SECOND_MS})
-    await pass_ms(town, 10 * SECOND_MS)
+    await town.pass_ms(10 * SECOND_MS)
 
     assert b.engine.registry.find(queue.key).settings.delay_ms == SECOND_MS
     assert (await a.cache.state(shard_of(queue))).epoch == before
@@ -509,12 +502,12 @@ TICK_MS = 250
 
 async def held() -> tuple[Town, Bench, Bench, Bench, Queue]:
     """Node a in dc1, b and c in dc2; dc1 has been home to a FIFO queue for so long that dc2 may take it."""
-    town, a, b, queue = await two("orders.fifo")
+    town, a, b, queue = await two_datacenters("orders.fifo")
     c = await town.node("c", "dc2")
     await a.send(queue, "one")
     for _ in range(HOLD_MS // SECOND_MS + 1):
         await a.bodies(queue)
-        await pass_ms(town, SECOND_MS)
+        await town.pass_ms(SECOND_MS)
     return town, a, b, c, queue
 
 
@@ -573,10 +566,7 @@ async def test_a_home_taken_by_a_node_that_died_before_it_could_tell_begins_when
 async def test_what_is_lost_with_a_home_is_the_shard_of_the_queue_as_it_was_last_purged() -> None:
     town, a, b, _, queue = await held()
 
-    async def pause(ms: int) -> None:
-        await pass_ms(town, ms)
-
-    await sleeping(a.engine, pause, queues.purge(a.engine, queue))
+    await town.wait_for(queues.purge(a.engine, queue))
     purged = a.engine.registry.find(queue.key)
     await a.bodies(purged)
     await take(b, shard_of(purged))
@@ -615,7 +605,7 @@ class Unread:
 async def two_queues(monkeypatch: pytest.MonkeyPatch) -> tuple[Town, Bench, Queue, Queue]:
     """A node that uses the homes of two queues, which are due to be read again, one after the other."""
     monkeypatch.setattr(homes_module, "READS", 1)
-    town, a, _, one = await two()
+    town, a, _, one = await two_datacenters()
     two_ = await a.create("other")
     for queue in (one, two_):
         await homes_of(a).read(shard_of(queue))
@@ -648,7 +638,7 @@ async def test_homes_that_are_slow_to_fail_stop_a_beat_for_a_while_and_come_last
 
 
 async def test_a_home_that_moved_away_and_can_t_be_read_is_owned_up_to_at_a_later_beat() -> None:
-    town, a, _, queue = await two("orders.fifo")
+    town, a, _, queue = await two_datacenters("orders.fifo")
     homes, shard = homes_of(a), shard_of(queue)
     homes.left.add(shard)
     unread = Unread(town, a, queue)
@@ -665,7 +655,7 @@ async def test_a_home_that_moved_away_and_can_t_be_read_is_owned_up_to_at_a_late
 async def test_a_fifo_send_whose_node_is_suspended_before_it_claims_stores_nothing(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    town, a, _, queue = await two("orders.fifo")
+    town, a, _, queue = await two_datacenters("orders.fifo")
     claim = town.store.claim
 
     async def claim_late(*arguments: object) -> object:
@@ -680,26 +670,26 @@ async def test_a_fifo_send_whose_node_is_suspended_before_it_claims_stores_nothi
 
 
 async def test_a_repair_while_the_home_is_in_doubt_leaves_no_cache_that_lacks_the_message() -> None:
-    town, a, _, queue = await two()
+    town, a, _, queue = await two_datacenters()
     a.cache.fail("put", CacheUnavailable("lost"))
     await a.send(queue, "one")
 
     with mock.patch.object(a.engine.cluster.homes, "is_here", mock.AsyncMock(return_value=False)):
         await a.engine.coherence.repair.step()
-    await pass_ms(town, 5 * SECOND_MS)
+    await town.pass_ms(5 * SECOND_MS)
 
     assert await a.bodies(queue) == ["one"]
 
 
 async def test_a_node_that_hears_late_of_its_new_home_keeps_the_cache_up_to_date() -> None:
-    town, _, b, queue = await two()
+    town, _, b, queue = await two_datacenters()
     late = await town.node("late", "dc2")
-    await pass_ms(town, HOLD_MS)
+    await town.pass_ms(HOLD_MS)
     await late.engine.cluster.homes.read(shard_of(queue))
     assert await b.engine.cluster.homes.take(shard_of(queue))
-    await pass_ms(town, GRACE_MS)
+    await town.pass_ms(GRACE_MS)
     await b.send(queue, "first")
-    await drain(b, queue)
+    await b.drain(queue)
     await b.engine.background.drain()
     await b.send(queue, "deleted")
     (one,) = await b.receive(queue, visibility_ms=0)

@@ -13,14 +13,13 @@ from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCoordination, Node
 from tests.cluster import PLACE, Town, configure
-from tests.routed_town import RoutedTown, router_of
 
 SHARDS = [Shard(number) for number in range(1, 40)]
 
 
 def is_served(bench, shard):
     try:
-        router_of(bench).route(shard)
+        bench.router.route(shard)
     except CacheUnavailable:
         return False
     return True
@@ -32,18 +31,18 @@ async def beat_as_older_version(town, text, *, started_ms=0, is_open=True):
 
 
 async def test_the_first_node_stores_its_configuration_under_the_keys_of_older_versions():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a = await town.node("a")
 
     assert town.stored == msgspec.structs.replace(town.configured, revision=1)
-    assert [router_of(a).route(shard).shard for shard in SHARDS] == SHARDS
+    assert [a.router.route(shard).shard for shard in SHARDS] == SHARDS
     assert a.engine.cluster.membership.me.servers == town.configured.configuration
 
 
 async def test_only_the_shards_that_move_wait_and_only_until_every_node_has_given_them_up():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a, b = await town.node("a"), await town.node("b")
-    staying = [shard for shard in SHARDS if router_of(a).locate(shard).name == "y"]
+    staying = [shard for shard in SHARDS if a.router.locate(shard).name == "y"]
     await town.set_state("x", ServerState.OUT)
 
     await town.beat("a", "a")
@@ -52,27 +51,27 @@ async def test_only_the_shards_that_move_wait_and_only_until_every_node_has_give
     assert [shard for shard in SHARDS if is_served(a, shard)] == staying
     await town.beat("b", "a")
 
-    assert {router_of(node).route(shard).name for node in (a, b) for shard in SHARDS} == {"y"}
+    assert {node.router.route(shard).name for node in (a, b) for shard in SHARDS} == {"y"}
 
 
 async def test_a_node_stops_before_the_others_go_on_without_it():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a, b = await town.node("a"), await town.node("b")
     await town.beat()
     await town.set_state("x", ServerState.OUT)
 
-    await town.pass_s(LEASE_S, "a")
+    await town.pass_ms(int(LEASE_S) * 1_000, "a")
     assert not any(is_served(b, shard) for shard in SHARDS)
     assert not all(is_served(a, shard) for shard in SHARDS)
-    await town.pass_s(1, "a")
+    await town.pass_ms(1_000, "a")
     assert all(is_served(a, shard) for shard in SHARDS)
 
     await town.beat("b")
-    assert {router_of(b).route(shard).name for shard in SHARDS} == {"y"}
+    assert {b.router.route(shard).name for shard in SHARDS} == {"y"}
 
 
 async def test_a_node_whose_heartbeats_fail_serves_standard_queues_only(monkeypatch):
-    town = RoutedTown("x")
+    town = Town("x")
     a = await town.node("a")
 
     async def fail(*_):
@@ -87,33 +86,33 @@ async def test_a_node_whose_heartbeats_fail_serves_standard_queues_only(monkeypa
 
 
 async def test_a_higher_version_replaces_the_list_on_all_nodes():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a = await town.node("a")
-    removed = router_of(a).servers["x"]
+    removed = a.router.servers["x"]
     town.servers["z"] = town.make_cache()
 
     await town.node("b", configured=configure(2, "y", "z"))
-    await town.pass_s(2)
+    await town.pass_ms(2_000)
 
-    assert sorted(router_of(a).servers) == ["y", "z"]
+    assert sorted(a.router.servers) == ["y", "z"]
     assert all(is_served(a, shard) for shard in SHARDS)
     assert removed.is_closed
 
 
 @pytest.mark.parametrize("version", [1, 2])
 async def test_a_node_with_another_configuration_follows_the_stored_list(version):
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     await town.node("a", configured=configure(2, "x"))
 
     b = await town.node("b", configured=configure(version, "y"))
-    await town.pass_s(3)
+    await town.pass_ms(3_000)
 
-    assert {router_of(b).route(shard).name for shard in SHARDS} == {"x"}
+    assert {b.router.route(shard).name for shard in SHARDS} == {"x"}
 
 
 @pytest.mark.parametrize(("version", "expected"), [(1, ["x"]), (2, ["y"])])
 async def test_a_configuration_that_no_node_has_any_more_gives_way_but_not_to_a_lower_version(version, expected):
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     await town.node("a", configured=configure(2, "x"))
     await town.node("b", configured=configure(version, "y"))
 
@@ -123,54 +122,54 @@ async def test_a_configuration_that_no_node_has_any_more_gives_way_but_not_to_a_
 
 
 async def test_a_cluster_that_starts_from_scratch_may_use_any_list():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     await town.node("a", configured=configure(5, "x"))
     await town.kill("a")
 
     b = await town.node("b", configured=configure(1, "y"))
 
-    assert {router_of(b).route(shard).name for shard in SHARDS} == {"y"}
+    assert {b.router.route(shard).name for shard in SHARDS} == {"y"}
 
 
 @pytest.mark.parametrize(("version", "expected"), [(1, ["y", "z"]), (2, ["y"])])
 async def test_an_added_server_outlasts_a_changed_configuration_of_the_same_version(version, expected):
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a = await town.node("a")
     town.servers["z"] = town.make_cache()
     await town.wait_for(add_server(a.engine.cluster, "z"))
     await town.kill("a")
 
-    assert sorted(router_of(await town.node("a", configured=configure(version, "y"))).servers) == expected
+    assert sorted((await town.node("a", configured=configure(version, "y"))).router.servers) == expected
 
 
 async def test_changes_outlast_a_restart_with_the_same_configuration():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     await town.node("a")
     await town.set_state("x", ServerState.REMOVED)
     await town.kill("a")
 
-    assert list(router_of(await town.node("a")).servers) == ["y"]
+    assert list((await town.node("a")).router.servers) == ["y"]
 
 
 @pytest.mark.parametrize("text", ["1 other", "2 other"])
 async def test_a_node_gives_way_to_the_list_of_an_older_version_while_that_is_alive(text):
-    town = RoutedTown("x")
+    town = Town("x")
     await beat_as_older_version(town, text)
 
     a = await town.node("a")
     with pytest.raises(CacheUnavailable, match="node old, of an older version, uses another list"):
-        router_of(a).route(SHARDS[0])
+        a.router.route(SHARDS[0])
     assert (a.engine.cluster.membership.me.servers, town.stored) == ("", None)
 
-    await town.pass_s(NODE_TTL_MS // 1_000 + 1)
+    await town.pass_ms(NODE_TTL_MS + 1_000)
     assert is_served(a, SHARDS[0])
 
 
 async def test_a_changed_list_outranks_an_older_version_and_waits_only_if_that_serves():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a = await town.node("a")
     await town.set_state("x", ServerState.OUT)
-    await town.pass_s(2)
+    await town.pass_ms(2_000)
     assert int(a.engine.cluster.membership.me.servers.split()[0]) > town.configured.version
 
     found = []
@@ -184,9 +183,9 @@ async def test_a_changed_list_outranks_an_older_version_and_waits_only_if_that_s
 
 async def test_of_two_nodes_that_reach_two_servers_by_one_name_the_younger_keeps_from_its_own():
     town = Town()
-    first = router_of(await town.node("b")).servers[PLACE]
+    first = (await town.node("b")).router.servers[PLACE]
     town.clock.advance_ms(1)
-    late = router_of(await town.node("a")).servers[PLACE]
+    late = (await town.node("a")).router.servers[PLACE]
     late.run_id = "other"
 
     for _ in range(SPLIT_HEARTBEATS + 2):
@@ -201,9 +200,9 @@ async def test_of_two_nodes_that_reach_two_servers_by_one_name_the_younger_keeps
 
 async def test_nodes_that_see_a_server_restart_one_after_the_other_reach_one_server():
     town = Town()
-    first = router_of(await town.node("a")).servers[PLACE]
+    first = (await town.node("a")).router.servers[PLACE]
     town.clock.advance_ms(1)
-    late = router_of(await town.node("b")).servers[PLACE]
+    late = (await town.node("b")).router.servers[PLACE]
     town.lost["a"].append(PLACE)
     late.run_id = "restarted"
     for _ in range(SPLIT_HEARTBEATS + 1):
@@ -217,7 +216,7 @@ async def test_nodes_that_see_a_server_restart_one_after_the_other_reach_one_ser
 
 
 async def test_a_node_that_leaves_is_not_waited_for():
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a, b = await town.node("a"), await town.node("b")
     await town.set_state("x", ServerState.OUT)
 

@@ -13,8 +13,7 @@ from cqs.queue import Redrive
 from cqs.service import queues
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import PERIOD_MS, Node
-from tests.cluster import two_nodes
-from tests.datacenters import drain, two
+from tests.cluster import two_datacenters, two_nodes
 
 
 @pytest.fixture
@@ -105,7 +104,7 @@ async def test_a_backlog_stays_counted_and_cached_without_a_mark_until_it_is_emp
 
     await town.cache.drop(shard_of(queue))
     assert await sample(b, sampler) == (await town.cache.counts(shard_of(queue))).ready == 2
-    await drain(a, queue)
+    await a.drain(queue)
     assert await sample(b, sampler) == 0
     await town.cache.drop(shard_of(queue))
     town.cache.fail("survey", AssertionError("an idle queue was counted"))
@@ -148,7 +147,7 @@ async def test_an_unknown_backlog_is_found_in_its_turn_and_at_once_beside_an_old
 
 @pytest.mark.parametrize("datacenter", ["", "dc1"])
 async def test_a_cold_start_fills_nothing_and_the_counts_then_fill_what_held_messages(datacenter):
-    town, a, _, empty = await (two() if datacenter else two_nodes())
+    town, a, _, empty = await (two_datacenters() if datacenter else two_nodes())
     backlog = await a.create("backlog")
     await a.send(backlog, "one")
     town.nodes.clear()

@@ -26,7 +26,7 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Unreadable
-from tests.cluster import Cut, Town, two_nodes, waits_for_marks
+from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
 from tests.engine import ACCOUNT, make_bench, sleeping, until
 
 ORDERS = QueueName(ACCOUNT, "orders")
@@ -310,7 +310,7 @@ async def test_a_batch_that_is_stored_in_part_is_never_told_as_not_written(monke
 async def test_send_past_the_cache_to_a_queue_that_another_node_has_just_purged_is_not_acknowledged() -> None:
     town, a, b, queue = await two_nodes()
     await queues.purge(a.engine, queue)
-    Cut(town, "b").cut(is_known=False)
+    town.cut(PLACE, "b", is_known=False)
 
     with pytest.raises(ServiceUnavailable, match="purged"):
         await b.send(queue, "new")
@@ -339,7 +339,7 @@ async def test_a_node_that_was_stopped_acknowledges_nothing_behind_a_purge_that_
     town, a, b, queue = await two_nodes()
     town.cache.fail("drop", CacheUnavailable("lost"), times=2)
 
-    await sleeping(a.engine, town.pause_of("a"), queues.purge(a.engine, queue))
+    await town.wait_for(queues.purge(a.engine, queue), "a", is_working=False)
     with pytest.raises(ServiceUnavailable, match="purged"):
         await b.send(queue, "lost")
     await b.send(b.engine.registry.find(queue.key), "again")

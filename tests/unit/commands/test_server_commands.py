@@ -16,7 +16,7 @@ from cqs.client import CallFailed
 from cqs.commands.messages import receive, redrive
 from cqs.commands.server_command import table
 from cqs.store.interface import StoreHost, StoreReport
-from tests.datacenters import unserved
+from tests.cluster import unserved
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import STANDARD, make_world
 from tests.unit.service.moves.dead_letters import one_pair, running

@@ -8,7 +8,6 @@ from cqs.node import statistics
 from cqs.node.statistics import Sampler
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
-from tests.datacenters import move_to
 from tests.engine import make_bench
 from tests.unit.node.test_statistics import ready
 from tests.unit.service.shards.test_shards import create, key_on, send_to_each
@@ -50,7 +49,7 @@ async def test_each_data_centre_counts_the_shards_that_it_is_home_to():
     queue = await create(a, 2)
     await town.beat()
     await a.send(queue, "here", producer=key_on(0, 2))
-    await move_to(town, b, msgspec.structs.replace(queue, layout=None, shard=1))
+    await town.move_to(b, msgspec.structs.replace(queue, layout=None, shard=1))
     await b.send(queue, "there", "too", producer=key_on(1, 2))
 
     assert [await ready(bench, queue) for bench in (a, b)] == [1, 2]

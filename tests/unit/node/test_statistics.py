@@ -17,8 +17,7 @@ from cqs.node import statistics
 from cqs.node.statistics import PASS_S_MAX, Sampler
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
-from tests.cluster import Town
-from tests.datacenters import move_to, two
+from tests.cluster import Town, two_datacenters
 from tests.engine import Bench, until
 from tests.protocol.measured import measured_bench
 
@@ -196,19 +195,19 @@ async def ready(bench: Bench, queue: Queue) -> int | None:
 
 
 async def test_a_queue_is_counted_by_its_home_wherever_the_leader_is() -> None:
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one", "two")
     assert (a.engine.cluster.leadership.is_held, b.engine.cluster.leadership.is_held) == (True, False)
     assert [await ready(bench, queue) for bench in (a, b)] == [2, 0]
 
-    await move_to(town, b, queue)
+    await town.move_to(b, queue)
     await b.send(queue, "three", "four", "five")
 
     assert [await ready(bench, queue) for bench in (a, b)] == [0, 3]
 
 
 async def test_one_node_of_a_data_centre_tells() -> None:
-    town, a, _, queue = await two()
+    town, a, _, queue = await two_datacenters()
     second = await town.node("a2", "dc1")
     await town.beat()
     await a.send(queue, "one")
@@ -219,10 +218,10 @@ async def test_one_node_of_a_data_centre_tells() -> None:
 async def left_behind() -> tuple[Town, Bench, Queue]:
     """The home moved while the first data centre was down, so its cache still has messages. Returns a node started
     there since."""
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     await a.send(queue, "one", "two")
     await town.kill("a")
-    await move_to(town, b, queue)
+    await town.move_to(b, queue)
     town.cache_of("dc1").fail("drop", CacheUnavailable("away at the start"))
     returned = await town.node("a", "dc1")
     await town.beat()

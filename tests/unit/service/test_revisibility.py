@@ -16,7 +16,6 @@ from cqs.service.revisibility import PAUSE_MAX_MS, run, step
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town
 from tests.engine import make_bench, sleeping, until
-from tests.routed_town import RoutedTown
 
 STEPS_AWAY = 100
 
@@ -75,10 +74,10 @@ async def test_a_shard_that_fails_holds_up_no_other() -> None:
 
 
 async def start_nodes(names):
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     for name in names:
         await town.node(name)
-    await town.pass_s(2)
+    await town.pass_ms(2_000)
     return town
 
 
@@ -148,7 +147,7 @@ async def test_a_node_that_has_died_unnoticed_costs_one_turn() -> None:
 async def test_a_server_that_one_node_reaches_is_polled_by_that_node(heartbeats, turns) -> None:
     town = await start_nodes("abcd")
     town.cut("x", "a", "b", "c")
-    await town.pass_s(heartbeats)
+    await town.pass_ms(heartbeats * 1_000)
 
     polls = await run_workers(town, "abcd", 1_000)
 

@@ -7,8 +7,7 @@ from cqs.cluster.homes import AWAY_MS
 from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.service.delete import delete
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town, waits_for_marks
-from tests.datacenters import SECOND_MS, pass_ms, two
+from tests.cluster import SECOND_MS, Town, two_datacenters, waits_for_marks
 
 
 async def test_shards_whose_home_is_elsewhere_are_named_whatever_this_cache_has():
@@ -42,13 +41,13 @@ def freeze_after(monkeypatch, town, call, *awake):
 async def receive_for_a_while(town, bench, queue):
     bodies = []
     for _ in range(5):
-        await pass_ms(town, SECOND_MS)
+        await town.pass_ms(SECOND_MS)
         bodies += await bench.bodies(queue)
     return bodies
 
 
 async def test_a_fifo_message_is_not_overtaken_if_its_node_was_frozen_before_the_put(monkeypatch):
-    town, frozen, _, queue = await two("orders.fifo")
+    town, frozen, _, queue = await two_datacenters("orders.fifo")
     neighbour = await town.node("c", "dc1")
     await frozen.send(queue, "one")
     freeze_after(monkeypatch, town, "append", "b", "c")
@@ -60,7 +59,7 @@ async def test_a_fifo_message_is_not_overtaken_if_its_node_was_frozen_before_the
 
 
 async def test_a_fifo_message_frees_its_group_if_its_node_was_frozen_before_the_remove(monkeypatch):
-    town, frozen, _, queue = await two("orders.fifo")
+    town, frozen, _, queue = await two_datacenters("orders.fifo")
     neighbour = await town.node("c", "dc1")
     await frozen.send(queue, "one", "two")
     (one,) = await frozen.receive(queue, 1)

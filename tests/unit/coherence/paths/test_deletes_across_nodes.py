@@ -16,7 +16,7 @@ from cqs.service.receive import Delivery
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
-from tests.cluster import Cut, Town, two_nodes, waits_for_marks
+from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
 from tests.engine import Bench, sleeping
 
 SECOND_MS = 1_000
@@ -36,7 +36,7 @@ async def test_a_delete_is_acknowledged_when_no_other_node_hands_the_message_out
     town, a, b, queue = await two_nodes()
     await a.send(queue, "one", "two")
     (one,) = await a.receive(queue, 1, visibility_ms=SECOND_MS // 2)
-    Cut(town, "a").cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
 
     await delete(a.engine, queue, one.handle)
     town.clock.advance_ms(sum(waited) + 1)
@@ -50,7 +50,7 @@ async def test_only_the_first_delete_of_an_outage_waits(waited: list[int]) -> No
     town, a, _, queue = await two_nodes()
     await a.send(queue, "one", "two")
     one, two_ = await a.receive(queue)
-    Cut(town, "a").cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
     await delete(a.engine, queue, one.handle)
     town.clock.advance_ms(SECOND_MS)
 
@@ -63,7 +63,7 @@ async def test_a_delete_that_the_others_can_not_be_told_of_is_not_acknowledged()
     town, a, b, queue = await two_nodes()
     await a.send(queue, "one")
     (one,) = await a.receive(queue, visibility_ms=SECOND_MS)
-    Cut(town, "a").cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
     coordination = a.engine.cluster.coordination
     mark_dirty = coordination.mark_dirty
 
@@ -84,7 +84,7 @@ async def test_a_delete_that_the_others_can_not_be_told_of_is_not_acknowledged()
 async def test_a_node_out_of_reach_of_the_cache_serves_from_the_store_when_the_others_know() -> None:
     town, a, b, queue = await two_nodes()
     await a.send(queue, "one", "two")
-    Cut(town, "a").cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
 
     first = await a.bodies(queue)
     taken = [one.message.body for one in await b.receive(queue, 1)]

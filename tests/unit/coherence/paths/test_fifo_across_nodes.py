@@ -18,7 +18,7 @@ from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Stored
 from cqs.store.memory import MemoryStore
-from tests.cluster import PLACE, Cut, two_nodes, waits_for_marks
+from tests.cluster import PLACE, two_nodes, waits_for_marks
 from tests.engine import Bench, until
 
 
@@ -78,7 +78,7 @@ async def test_a_node_that_has_not_looked_at_the_marks_lately_hands_nothing_out(
 
 async def test_a_node_that_alone_lost_the_cache_refuses_fifo_sends() -> None:
     town, a, _, queue = await two_nodes("orders.fifo")
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
 
     with pytest.raises(ServiceUnavailable):
         await say(a, queue, "7")
@@ -181,8 +181,7 @@ async def test_what_was_deleted_meanwhile_is_not_stored_again_by_a_repeat(monkey
 
 async def test_a_cut_off_nodes_mark_ends_when_another_node_has_put_what_it_sent() -> None:
     town, a, b, queue = await two_nodes("orders.fifo")
-    cut = Cut(town, "a")
-    cut.cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
     sending = asyncio.create_task(say(a, queue, "7"))
     await until(lambda: bool(town.shared.marks))
     town.lost["a"].append(PLACE)

@@ -15,10 +15,8 @@ from cqs.service import delete, receive, tags
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
-from tests import datacenters
-from tests.cluster import Town, two_nodes
+from tests.cluster import Town, two_datacenters, two_nodes
 from tests.engine import make_bench, no_pause, sleeping, until
-from tests.routed_town import RoutedTown, router_of
 
 SINGLE = {"cqs:delivery": "single"}
 POP = receive.ReceiveRequest(10, wait_ms=0, is_pop=True)
@@ -56,12 +54,6 @@ async def refill(town, bench, queue):
     await bench.engine.coherence.filler.fill_for_peek(queue)
 
 
-async def pass_ms(town, span_ms, *names):
-    for _ in range(span_ms // 1_000):
-        town.clock.advance_ms(1_000)
-        await town.beat(*names)
-
-
 @both_kinds
 @pytest.mark.parametrize("first", [0, 1])
 async def test_of_two_pops_around_a_flush_exactly_one_delivers(name, first):
@@ -94,7 +86,7 @@ async def test_pop_that_is_paused_past_its_lease_delivers_nothing(name, step):
     await a.send(queue, "m")
     (message,) = await a.stored(queue)
     finish = await start_pop(a, queue, town.store, step)
-    await pass_ms(town, LEASE_MS)
+    await town.pass_ms(LEASE_MS, is_working=False)
     await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)
     assert await pop(b, queue) == ["m"]
     await put_back(town, queue, message)
@@ -139,14 +131,14 @@ async def test_message_whose_remove_is_not_confirmed_is_lost_and_reported(is_don
     assert await pop(a, queue) == []
 
     assert a.listener.names() == ["sent", "given_back", "deleted", "received_nothing"]
-    await pass_ms(town, LEASE_MS)
+    await town.pass_ms(LEASE_MS, is_working=False)
     await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)
     assert await pop(b, queue) == []
 
 
 @pytest.mark.parametrize(("is_stalled", "bodies"), [(False, ["m"]), (True, [])])
 async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stalls(is_stalled, bodies):
-    town = RoutedTown("x", "y")
+    town = Town("x", "y")
     a = await town.node("a")
     queue = await town.create_on("x", a)
     await a.send(queue, "m")
@@ -154,11 +146,11 @@ async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stal
     await town.set_state("x", ServerState.REMOVED)
     beat = asyncio.create_task(town.beat())
 
-    await (beat if is_stalled else until(lambda: router_of(a)._changes > 0))
+    await (beat if is_stalled else until(lambda: a.router._changes > 0))
 
     assert await finish() == bodies
     await beat
-    assert router_of(a).locate(shard_of(queue)).name == "y"
+    assert a.router.locate(shard_of(queue)).name == "y"
 
 
 async def test_node_without_its_lease_does_not_trust_a_place_that_still_answers():
@@ -276,10 +268,7 @@ async def test_all_nodes_know_the_tag_when_it_is_set_and_older_handles_still_del
     await a.send(queue, "m", "n")
     (held,) = await a.receive(queue, 1)
 
-    async def pause(ms):
-        await pass_ms(town, ms)
-
-    await sleeping(a.engine, pause, tags.tag(a.engine, queue, SINGLE))
+    await town.wait_for(tags.tag(a.engine, queue, SINGLE), is_working=False)
 
     queue = b.engine.registry.get(queue.key)
     assert await b.bodies(queue) == ["n"]
@@ -299,7 +288,7 @@ async def test_tag_is_refused_while_an_older_node_lives():
 
 
 async def test_two_data_centres_are_refused_unless_deletes_reach_both():
-    _, one, _, queue = await datacenters.two()
+    _, one, _, queue = await two_datacenters()
 
     for refused in (pop(one, queue), tags.tag(one.engine, queue, SINGLE), one.create("new", SINGLE)):
         with pytest.raises(UnsupportedOperation, match='cassandra_writes = "each"'):
@@ -308,7 +297,7 @@ async def test_two_data_centres_are_refused_unless_deletes_reach_both():
 
 async def test_former_home_that_has_not_heard_of_the_move_delivers_nothing(monkeypatch):
     monkeypatch.setattr(MemoryStore, "reads_confirm", False)
-    town, one, two, queue = await datacenters.two()
+    town, one, two, queue = await two_datacenters()
     await one.send(queue, "m", "n")
     assert await pop(two, queue) == []
     assert await pop(one, queue, 1) == ["m"]

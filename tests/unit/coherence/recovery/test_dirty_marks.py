@@ -16,7 +16,7 @@ from cqs.service.delete import delete
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
-from tests.cluster import PLACE, Cut, Town, two_nodes, waits_for_marks
+from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
 from tests.engine import Bench
 
 SECOND_MS = 1_000
@@ -27,8 +27,7 @@ async def test_what_a_cut_off_node_deleted_is_not_handed_out_by_another(monkeypa
     town, a, b, queue = await two_nodes()
     await a.send(queue, "one", "two")
     (one,) = await a.receive(queue, 1, visibility_ms=SECOND_MS)
-    cut = Cut(town, "a")
-    cut.cut()
+    town.cut(PLACE, "a")
 
     await delete(a.engine, queue, one.handle)
     await town.beat()
@@ -43,7 +42,7 @@ async def test_a_cut_off_node_acknowledges_a_longer_timeout_only_when_the_others
     town, a, _, queue = await two_nodes()
     await a.send(queue, "one")
     (one,) = await a.receive(queue, 1, visibility_ms=SECOND_MS)
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
 
     await change(a.engine, queue, one.handle, 60 * SECOND_MS)
 
@@ -52,8 +51,7 @@ async def test_a_cut_off_node_acknowledges_a_longer_timeout_only_when_the_others
 
 async def test_what_a_cut_off_node_was_sent_another_hands_out_at_the_next_beat() -> None:
     town, a, b, queue = await two_nodes()
-    cut = Cut(town, "a")
-    cut.cut()
+    town.cut(PLACE, "a")
     await town.beat("a", "b")
     await a.send(queue, "one")
 
@@ -66,7 +64,7 @@ async def test_what_a_cut_off_node_was_sent_another_hands_out_at_the_next_beat()
 async def test_receives_at_a_cut_off_node_do_not_stop_a_fifo_queue_on_the_others() -> None:
     town, a, b, queue = await two_nodes("orders.fifo")
     await b.send(queue, "one")
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
 
     assert await a.bodies(queue) == []
     await town.beat()
@@ -79,7 +77,7 @@ async def test_a_node_that_alone_has_lost_the_cache_hands_nothing_out() -> None:
     await b.send(queue, "one")
     assert await b.bodies(queue) == ["one"]
     await b.send(queue, "two")
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
     await town.beat()
     assert await a.bodies(queue) == []
     town.clock.advance_ms(round(FRESH_S * 1_000))
@@ -103,7 +101,7 @@ async def test_an_outage_costs_a_mark_or_two_and_not_one_a_message() -> None:
         await mark_dirty(mark)  # type: ignore[arg-type]
 
     coordination.mark_dirty = counted  # type: ignore[method-assign, assignment]
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
     for number in range(100):
         await a.send(queue, str(number))
         town.clock.advance_ms(10)
@@ -117,13 +115,12 @@ async def test_an_outage_costs_a_mark_or_two_and_not_one_a_message() -> None:
 
 async def test_a_mark_goes_when_all_is_repaired() -> None:
     town, a, b, queue = await two_nodes()
-    cut = Cut(town, "a")
-    cut.cut()
+    town.cut(PLACE, "a")
     await a.send(queue, "one")
     await town.beat()
     assert shard_of(queue) in b.engine.coherence.marks
 
-    cut.mend()
+    town.mend()
     await a.engine.coherence.repair.step()
     await town.beat("a", "b")
 
@@ -157,8 +154,7 @@ async def test_the_leader_drops_the_shard_of_a_dead_nodes_mark_and_it_is_filled_
     town, a, b, queue = await two_nodes()
     await b.send(queue, "one", "two")
     (one, two_) = await b.receive(queue, visibility_ms=60_000)
-    cut = Cut(town, "a")
-    cut.cut()
+    town.cut(PLACE, "a")
     await delete(a.engine, queue, one.handle)
     await a.send(queue, "three")
     await town.beat()
@@ -236,7 +232,7 @@ async def test_a_node_that_was_taken_for_dead_makes_its_mark_anew(monkeypatch: p
     town, a, b, queue = await two_nodes()
     await a.send(queue, "one")
     (one,) = await a.receive(queue)
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
     await delete(a.engine, queue, one.handle)
     town.clock.advance_ms(2 * NODE_TTL_MS)
     await town.beat("b")
@@ -261,7 +257,7 @@ async def test_a_node_that_was_taken_for_dead_makes_its_mark_anew(monkeypatch: p
 async def test_a_mark_of_a_former_life_is_taken_over_though_the_clock_was_set_back() -> None:
     town, a, b, queue = await two_nodes()
     town.clock.advance_ms(3_600_000)
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
     await a.send(queue, "one")
     await town.kill("a")
     town.clock.advance_ms(-3_600_000)
@@ -279,10 +275,9 @@ async def test_a_mark_of_a_former_life_is_taken_over_though_the_clock_was_set_ba
 
 async def send_in_an_outage(town: Town, a: Bench, queue: Queue) -> None:
     """Makes one send while the node can't reach the cache."""
-    cut = Cut(town, "a")
-    cut.cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
     await a.send(queue, "one")
-    cut.mend()
+    town.mend()
 
 
 async def settle(town: Town, a: Bench) -> None:

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.sharding.shard import shard_of
-from tests.cluster import Cut, two_nodes
+from tests.cluster import PLACE, two_nodes
 
 BODIES = ["one", "three", "two"]
 
@@ -21,7 +21,7 @@ async def both_lose_the_cache(town, queue):
 async def one_is_back_at_the_cache(town, queue):
     """The other has not heard of that yet."""
     await town.make_known(queue, "a")
-    Cut(town, "a").cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
 
 
 async def the_fill_has_not_begun(town, queue):

@@ -13,7 +13,7 @@ from cqs.queue import Queue
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Announcement
-from tests.cluster import PLACE, Cut, Town, two_nodes, waits_for_marks
+from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
 from tests.engine import Bench
 
 
@@ -35,7 +35,7 @@ async def cut_off_with_a_message(name: str = "orders.fifo") -> tuple[Town, Bench
     a, b, c = [await town.node(name) for name in "abc"]
     queue = await a.create(name)
     await town.beat()
-    Cut(town, "a").cut(is_known=False)
+    town.cut(PLACE, "a", is_known=False)
     await send_each(a, queue, "7")
     town.lost["a"].append(PLACE)
     await town.beat("b", "c")
@@ -168,7 +168,7 @@ async def test_news_that_was_heard_is_not_told_again() -> None:
 async def test_a_leader_that_alone_can_not_reach_the_cache_leaves_its_work_to_another_node() -> None:
     town, a, b, _ = await two_nodes()
     assert a.engine.cluster.maintenance.is_held
-    Cut(town, "a").cut()
+    town.cut(PLACE, "a")
 
     for _ in range(2 * LEASE_MS // 1_000):
         town.clock.advance_ms(1_000)

@@ -91,11 +91,7 @@ async def test_the_next_leader_finishes_what_a_dead_one_had_taken_from_any_shard
     town.clock.advance_ms(leadership.LEASE_MS)
     await town.beat()
 
-    async def pause(duration_ms):
-        await town.pause_of("b")(duration_ms)
-        await asyncio.sleep(0)
-
-    await sleeping(b.engine, pause, carry_out(b))
+    await town.wait_for(carry_out(b), "b", is_working=False)
 
     b.clock.advance_ms(LEASE_MS)
     await revisibility.step(b.engine)

@@ -21,7 +21,7 @@ from cqs.service.send import MessageInput, Sent, send_batch
 from cqs.service.shards import drain as shard_drain
 from cqs.sharding.routing import hash_to_shard
 from cqs.sharding.shard import shard_of
-from tests.datacenters import move_to, two
+from tests.cluster import two_datacenters
 from tests.engine import make_bench, until
 
 HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
@@ -205,13 +205,13 @@ async def test_a_send_by_a_stale_layout_has_its_retired_shard_read_again():
 
 
 async def test_leftovers_in_the_cache_of_a_former_home_have_no_shard_read_again():
-    town, a, b, queue = await two()
+    town, a, b, queue = await two_datacenters()
     queue = await resize(a, queue, 2)
     await a.send(queue, "old", producer=key_on(1, 2))
     shard = shard_of(queue.with_shard(1))
     leftovers = (await a.cache.peek(shard, State.READY, None, 1)).entries
     await town.beat()
-    assert await move_to(town, b, queue) == ["old"]
+    assert await town.move_to(b, queue) == ["old"]
     cache = town.cache_of("dc1")
     await cache.fill(shard, await cache.begin_fill(shard, queue.settings.retention_ms), leftovers, is_last=True)
     assert (await drain(b, await resize(b, queue, 1))).layout.readable == 1
