@@ -83,7 +83,7 @@ class Actions(BatchCaller):
         message_group_id: str | None = None,
         message_deduplication_id: str | None = None,
     ) -> pools.SentEntry:
-        """Gathered. Messages reach a FIFO queue in the order of the calls."""
+        """Concurrent calls are sent as one batch. Messages reach a FIFO queue in the order of the calls."""
         members = {
             "MessageBody": message_body or "",
             "DelaySeconds": delay_seconds,
@@ -138,11 +138,11 @@ class Actions(BatchCaller):
         return (await self._call("PopMessages", ReceiveMessageResult, members, wait_time_seconds or 0)).messages
 
     async def delete_message(self, queue_url: str, receipt_handle: str) -> None:
-        """Gathered."""
+        """Concurrent calls are sent as one batch."""
         await self._gather(_DELETE, queue_url, encode_members({"ReceiptHandle": receipt_handle or ""}), may_repeat=True)
 
     async def change_message_visibility(self, queue_url: str, receipt_handle: str, visibility_timeout: int) -> None:
-        """Gathered, in the order of the calls."""
+        """Concurrent calls are sent as one batch, in the order of the calls."""
         members = {"ReceiptHandle": receipt_handle or "", "VisibilityTimeout": visibility_timeout}
         await self._gather(_CHANGE_VISIBILITY, queue_url, encode_members(members), may_repeat=True)
 

@@ -24,19 +24,20 @@ class Options(TypedDict, total=False):
     """The keywords of a client. What is absent or None comes from `environ`, by default the process's."""
 
     region: str | None
-    """AWS_REGION, AWS_DEFAULT_REGION, else us-east-1."""
+    """The region to sign for. The default is AWS_REGION, then AWS_DEFAULT_REGION, then us-east-1."""
     keys: Keys | None
-    """AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; without them, requests are not signed."""
+    """The keys to sign with. They default to AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. Without
+    keys, requests are not signed."""
     ca_file: str | None
-    """AWS_CA_BUNDLE, else the system's authorities."""
+    """The certificate authorities to trust. The default is AWS_CA_BUNDLE, then those of the system."""
     attempts: int | None
-    """Of one call; 1 = no retries. AWS_MAX_ATTEMPTS, else 5."""
+    """How often a call is tried; 1 means no retries. The default is AWS_MAX_ATTEMPTS, then 5."""
     auto_create: bool
     """False keeps a server that creates queues on first use from doing so."""
     zero_hop: bool | None
-    """False keeps all calls at the endpoint, instead of the cluster's nodes. CQS_ZERO_HOP, else true."""
+    """False keeps all calls at the endpoint, instead of the cluster's nodes. The default is CQS_ZERO_HOP, then true."""
     producer: str | None
-    """Who sends; chooses the shard and the node. Without it, the process chooses the node."""
+    """The sender's name, which chooses the shard and the node. Without it, each process chooses a node."""
     environ: Mapping[str, str]
 
 
