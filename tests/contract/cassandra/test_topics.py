@@ -30,8 +30,8 @@ class TestTopics(OnCassandra):
         changed = change(topic, subscriptions=(*topic.subscriptions[1:], make_subscription(2_000)))
         await store.replace_topic(None, topic)
 
-        async def read_while_changing(statement, values=()):
-            async for page in read_pages(statement, values):
+        async def read_while_changing(statement, *arguments):
+            async for page in read_pages(statement, *arguments):
                 yield page
                 if statement is cql.READ_TOPIC:
                     await other.replace_topic(topic, changed)
