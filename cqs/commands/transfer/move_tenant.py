@@ -43,14 +43,13 @@ def command(session: Session, pool: str, tenant: str, to: str) -> None:
             move.check()
         except SamePool as error:
             raise click.UsageError(str(error)) from error
-        for risk in move.list_risks():
-            click.echo(f"cqs: {risk}", err=True)
+        session.warn(*move.list_risks())
         try:
             move.run()
         except CqsError as error:
             raise CqsError(f"{str(error).removesuffix('.')}. {_UNFINISHED}") from error
         except KeyboardInterrupt:
-            click.echo(f"cqs: interrupted. {_UNFINISHED}", err=True)
+            session.warn(f"interrupted. {_UNFINISHED}")
             raise
     text = f"moved {counted(move.moved, 'message')} of {tenant} to {target.url}"
     session.report({"Tenant": tenant, "Messages": move.moved, "QueueUrl": target.url}, text)
