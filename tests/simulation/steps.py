@@ -92,28 +92,31 @@ UNREACHED = ("cut_off_from_cache", "disturb_cache")
 EMPTIED = ("flush_cache", "kill_cache")
 HELD_UP = ("disturb_cache", "pause_node", "pause_cache")
 MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
-_MARKS, _READ, _WRITE = "coherence.dirty_marks.", "coherence.read_path.ReadPath.", "coherence.write_path.WritePath."
-_FALLBACK, _SYNC = "coherence.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
+_MARKS = "coherence.recovery.dirty_marks."
+_READ, _WRITE = "coherence.paths.read_path.ReadPath.", "coherence.paths.write_path.WritePath."
+_FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
 
 STEPS = {
-    "dirty set": Step("coherence.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
-    "repair": Step("coherence.repair.Repair.step", answers(), (FIFO, UNREACHED)),
+    "dirty set": Step("coherence.recovery.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
+    "repair": Step("coherence.recovery.repair.Repair.step", answers(), (FIFO, UNREACHED)),
     "dirty marks": Step(_MARKS + "DirtyMarks._cover", answers(), (UNREACHED,)),
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
     "check of a suspect cache": Step(_READ + "_read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)),
-    "handoff": Step("coherence.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
+    "handoff": Step("coherence.recovery.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
     "tombstones": Step(
         "cache.memory.tombstones.Tombstones.add", returns(), (PLAIN, BUSY, "put", "remove", "flush_cache")
     ),
-    "sweep": Step("coherence.sweep.Sweep.run", answers(), ("kill_node",)),
+    "sweep": Step("coherence.recovery.sweep.Sweep.run", answers(), ("kill_node",)),
     "stored leases": Step(
-        "coherence.loader.to_entry",
+        "coherence.loading.loader.to_entry",
         lambda real: lambda queue, one, now_ms: real(queue, replace(one, lease=None), now_ms),
         (EMPTIED,),
     ),
-    "top-ups": Step("coherence.top_up.TopUps.run", answers(), (WINDOW,)),
+    "top-ups": Step("coherence.loading.top_up.TopUps.run", answers(), (WINDOW,)),
     "no overtaking of an overflow": Step("cache.memory.overflow.Skips.is_behind", becomes(False), (WINDOW, FIFO)),
-    "sorting by sequence": Step("coherence.loader.sort_by_sequence", becomes(lambda same: same), (WINDOW, FIFO, SKEW)),
+    "sorting by sequence": Step(
+        "coherence.loading.loader.sort_by_sequence", becomes(lambda same: same), (WINDOW, FIFO, SKEW)
+    ),
     "stored extensions": Step(_WRITE + "store_leases", answers(), (EMPTIED,)),
     "check of a FIFO lease": Step(
         _READ + "_filter_still_held", answers(lambda _, __, taken, ___: taken), (FIFO, EMPTIED)
@@ -139,9 +142,9 @@ STEPS = {
     "grace of a new home": Step("cluster.homes.Homes._grace_ms", returns(0), (TWO_DATACENTERS,)),
     "marks for the home": Step("cluster.homes.Homes._mark", answers(lambda *_: True), (TWO_DATACENTERS, PLAIN)),
     "FIFO sends at home": Step(
-        "coherence.cross_dc.CrossDatacenter.check_fifo_sender", answers(), (TWO_DATACENTERS, FIFO)
+        "coherence.datacenters.cross_dc.CrossDatacenter.check_fifo_sender", answers(), (TWO_DATACENTERS, FIFO)
     ),
-    "reconciliation": Step("service.queue_merge.list_orphans", returns([]), ("part_datacenters", OPERATOR)),
+    "reconciliation": Step("service.datacenters.queue_merge.list_orphans", returns([]), ("part_datacenters", OPERATOR)),
     "dead letters for age": Step("coherence.expiry.Expiry.is_dead_lettering", returns(False), (EXPIRY_TAG,)),
     "failover": Step("cluster.failover.Failover.step", answers(), ("kill_cache for good",)),
     "terms": Step(
@@ -153,6 +156,6 @@ STEPS = {
         "cache.router.Router.settle", lambda real: lambda router, _: real(router, router.list.revision), (MOVED,)
     ),
     "shards by group": Step("sharding.routing.is_routed_by_group", returns(False), (SHARDS, FIFO)),
-    "retirement of shards": Step("service.shard_drain.step", answers(), (SHARDS, STANDARD)),
-    "one winner of a pop": Step("coherence.pop_path.PopPath._remove", _let_all_win, (SINGLE, "stall_and_flush")),
+    "retirement of shards": Step("service.shards.drain.step", answers(), (SHARDS, STANDARD)),
+    "one winner of a pop": Step("coherence.paths.pop_path.PopPath._remove", _let_all_win, (SINGLE, "stall_and_flush")),
 }

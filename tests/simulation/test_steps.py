@@ -1,9 +1,20 @@
 """The simulation bites: it notices the absence of each step of the protocols."""
 
+import pkgutil
+
 import pytest
 
 from tests.simulation.steps import STEPS
 from tests.simulation.world import simulate
+
+
+@pytest.mark.parametrize("name", STEPS)
+def test_step_names_code_that_exists_and_replaces_it(name):
+    target = f"cqs.{STEPS[name].target}"
+    real = pkgutil.resolve_name(target)
+
+    with STEPS[name].switched_off():
+        assert pkgutil.resolve_name(target) is not real
 
 
 @pytest.mark.extended
