@@ -14,6 +14,7 @@ here, once each, as SQS writes them.
     │   └── ServiceUnavailable       503: nothing was done, or it is not known; the client should retry
     ├── CacheUnavailable             the cache can't be reached: serve from the store
     ├── StoreUnavailable             nothing was written
+    │   ├── StoreBehind              the store has too much of this queue's work waiting
     │   └── DataInUse                another process has the data directory
     ├── OutcomeUnknown               a write may or may not have happened
     ├── CannotStart                  the machine prevents the start: a port in use, a folder that can't be written
@@ -50,8 +51,8 @@ class SqsError(CqsError):
 class UnreadableText(CqsError):
     """Text that a user brought is neither UTF-8 nor UTF-16. `line` is the first that can't be read, counted from 1."""
 
-    def __init__(self, name: str, line: int, reason: str) -> None:
-        super().__init__(f"{name}, line {line}: {reason}. Save it as UTF-8.")
+    def __init__(self, name: str, line: int, reason: str, advice: str = "Save it as UTF-8") -> None:
+        super().__init__(f"{name}, line {line}: {reason}. {advice}.")
         self.line = line
 
 
@@ -61,6 +62,10 @@ class CacheUnavailable(CqsError):
 
 class StoreUnavailable(CqsError):
     """The store refused or can't be reached; nothing was written."""
+
+
+class StoreBehind(StoreUnavailable):
+    """Too much of the queue's work is waiting for the store, so this request was not sent."""
 
 
 class DataInUse(StoreUnavailable):

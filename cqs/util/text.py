@@ -17,6 +17,7 @@ from cqs.errors import UnreadableText
 _CHUNK_BYTES = 1 << 16
 _HEAD_BYTES = 4
 _BOM = "\ufeff"
+_GZIP_MAGIC = b"\x1f\x8b"
 
 
 def read_text(path: Path) -> str:
@@ -75,6 +76,8 @@ def _decode(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
 
 def _detect_encoding(head: bytes, name: str) -> str:
     """Without a byte order mark, UTF-16 shows in the zero byte of a first character from Latin-1."""
+    if head.startswith(_GZIP_MAGIC):
+        raise UnreadableText(name, 1, "it is compressed", "Unpack it with gunzip")
     if head.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)) or b"\0\0\0" in head[:_HEAD_BYTES]:
         raise UnreadableText(name, 1, "it is UTF-32, or no text")
     if head.startswith(codecs.BOM_UTF16_LE) or head[1:2] == b"\0":

@@ -4,6 +4,7 @@ being delivered, and the server stays within its memory."""
 from __future__ import annotations
 
 import asyncio
+import secrets
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -33,11 +34,12 @@ class Client:
 
     def __init__(self, session: aiohttp.ClientSession, url: str) -> None:
         self._session, self._url = session, url
+        self.queue = f"large-{secrets.token_hex(4)}"
 
     async def call(self, action: str, pause_s: float = 0, **members: object) -> Any:
         """`pause_s`: before it reads the answer."""
         headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": f"AmazonSQS.{action}"}
-        body = msgspec.json.encode({"QueueUrl": "large"} | members)
+        body = msgspec.json.encode({"QueueUrl": self.queue} | members)
         for _ in range(ATTEMPTS_MAX):
             async with self._session.post(self._url, data=body, headers=headers) as response:
                 await asyncio.sleep(pause_s)
@@ -49,7 +51,7 @@ class Client:
         return msgspec.json.decode(answer or b"{}")
 
     async def fill(self, size: int) -> None:
-        await self.call("CreateQueue", QueueName="large", Attributes={"VisibilityTimeout": "3600"})
+        await self.call("CreateQueue", QueueName=self.queue, Attributes={"VisibilityTimeout": "3600"})
         await self.call("ReceiveMessage", WaitTimeSeconds=1)
         for start in range(0, MESSAGES, 10):
             bodies = (str(number).ljust(size) for number in range(start, start + 10))
@@ -113,7 +115,7 @@ async def test_answer_memory_holds_over_tls_with_slow_clients_that_stay_connecte
 
 async def test_request_memory_holds_when_a_crowd_sends_at_once(tmp_path: Path) -> None:
     async with serve_within(256, "--data-dir", str(tmp_path), "--body-memory", "0") as client:
-        await client.call("CreateQueue", QueueName="large")
+        await client.call("CreateQueue", QueueName=client.queue)
         body = "." * 1_000_000
         await asyncio.gather(*(client.call("SendMessage", MessageBody=body) for _ in range(250)))
 

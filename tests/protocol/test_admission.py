@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import json
+from unittest import mock
 
 import boto3
 import pytest
 from botocore.config import Config
 
 from cqs.api.admission import CALLS_BYTES, PEEK_BYTES, Admission
+from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.util.coalescer import BYTES_MAX
 from cqs.util.fair_semaphore import FairSemaphore, Permit
+from tests.engine import make_bench
 from tests.protocol.test_unread_answers import BOTH_LANES
 from tests.protocol.wire import wire
 from tests.protocol.world import FIFO, STANDARD, eventually, json_request, make_world, read_answer, until_waiting
@@ -75,6 +78,29 @@ async def test_flood_of_sends_is_bounded_in_bytes_and_stops_no_other_call(world)
     opened.set()
     assert [reply.status for reply in await flood] == [200] * 37 + [429] * 3
     assert [one.body == LARGE for one in await world.bench.stored(world.standard)] == [True] * 37
+
+
+@pytest.mark.parametrize(
+    ("error", "action", "members", "status"),
+    [
+        (StoreBehind, "ReceiveMessage", {"QueueUrl": STANDARD}, 429),
+        (StoreBehind, "PopMessages", {"QueueUrl": STANDARD}, 429),
+        (StoreBehind, "ReceiveMessage", {"QueueUrl": FIFO}, 429),
+        (StoreBehind, "ReceiveMessage", {"QueueUrl": FIFO, "ReceiveRequestAttemptId": "a"}, 503),
+        (StoreUnavailable, "ReceiveMessage", {"QueueUrl": STANDARD}, 503),
+    ],
+)
+async def test_receive_is_shed_without_effect_while_the_store_is_behind(error, action, members, status):
+    world, url = await make_world(bench=await make_bench(body_budget_bytes=0)), members["QueueUrl"]
+    ordered = {"MessageGroupId": "g", "MessageDeduplicationId": "d"} if url == FIFO else {}
+    await world.json("SendMessage", QueueUrl=url, MessageBody="tea", **ordered)
+
+    with mock.patch.object(world.bench.store, "read", side_effect=error):
+        refused = await world.json(action, **members)
+
+    assert (refused.status, world.dispatcher.admission.shed_count) == (status, status == 429)
+    (message,) = json.loads((await world.json(action, MessageSystemAttributeNames=["All"], **members)).body)["Messages"]
+    assert message["Attributes"]["ApproximateReceiveCount"] == "1"
 
 
 async def test_messages_are_settled_on_a_node_without_any_room(world):

@@ -16,6 +16,7 @@ from cqs.api.actions.message_attributes import (
     to_wire,
 )
 from cqs.api.context import Context
+from cqs.errors import Overloaded, StoreBehind
 from cqs.limits import REQUIRE_LEASE
 from cqs.message import Message as StoredMessage
 from cqs.message import format_sequence
@@ -75,7 +76,7 @@ async def receive_message(
 ) -> ReceiveMessageResult:
     """Raises what `cqs.service.receive.receive` raises. The messages go back to the queue if the answer can't be
     delivered, unless they were popped. A receive that waited returns only what its caller may still receive at that
-    time."""
+    time. Admission lets in as many receives as fit into memory; those that the store has no time for are shed too."""
     queue = await context.queue(request.queue_url)
 
     def is_still_wanted() -> bool:
@@ -95,7 +96,12 @@ async def receive_message(
         needs_lease=REQUIRE_LEASE in (request.message_attribute_names or ()),
         permit=context.permit,
     )
-    deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
+    try:
+        deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
+    except StoreBehind as error:
+        if wish.attempt_id:  # Its messages stay hidden for the retry, so it has had an effect.
+            raise
+        raise Overloaded from error
     if deliveries:
         context.deliveries = deliveries
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)

@@ -1,3 +1,4 @@
+import gzip
 import io
 
 import pytest
@@ -45,6 +46,11 @@ def test_lines_before_another_encoding_are_read_and_the_error_names_the_line(kin
 def test_utf_32_and_text_cut_inside_a_character_are_refused(data):
     with pytest.raises(UnreadableText, match="file, line 1"):
         decode_text(data, "file")
+
+
+def test_a_compressed_file_is_named_as_such():
+    with pytest.raises(UnreadableText, match=r"it is compressed\. Unpack it"):
+        decode_text(gzip.compress(b"a"), "file")
 
 
 def test_a_line_of_a_pipe_is_yielded_before_more_is_read():

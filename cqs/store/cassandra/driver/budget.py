@@ -17,7 +17,7 @@ from bisect import insort
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 
-from cqs.errors import StoreUnavailable
+from cqs.errors import StoreBehind
 
 BEHIND_S = 2.0
 WAITERS_MAX = 2_000
@@ -44,14 +44,14 @@ class ByteBudget:
         """In the order of the queues' turns."""
 
     def check(self, queue: Hashable) -> None:
-        """For a new call. Raises StoreUnavailable while the queue has too many waiting, or one older than BEHIND_S."""
+        """For a new call. Raises StoreBehind while the queue has too many waiting, or one older than BEHIND_S."""
         waiters = self._waiters.get(queue)
         if waiters and (len(waiters) >= WAITERS_MAX or self._now_s() - waiters[0].since_s >= BEHIND_S):
-            raise StoreUnavailable(_BEHIND)
+            raise StoreBehind(_BEHIND)
 
     async def acquire(self, queue: Hashable, measure: Callable[[], int], since_s: float, wait_s: float) -> int:
         """Returns the bytes that the caller now holds and must release: what `measure` said at its turn, above 0.
-        `since_s`: when its call began. Raises StoreUnavailable after `wait_s`."""
+        `since_s`: when its call began. Raises StoreBehind after `wait_s`."""
         if not self._waiters and self._fits_share(queue, size := measure()) and self._fits_total(size):
             self._add(queue, size)
             return size
@@ -62,8 +62,8 @@ class ByteBudget:
             if not waiter.granted.done():
                 await asyncio.wait([waiter.granted], timeout=wait_s)
             if not waiter.granted.done():
-                raise StoreUnavailable(_BEHIND)
-        except (StoreUnavailable, asyncio.CancelledError):
+                raise StoreBehind(_BEHIND)
+        except (StoreBehind, asyncio.CancelledError):
             self._withdraw(queue, waiter)
             raise
         return waiter.granted.result()

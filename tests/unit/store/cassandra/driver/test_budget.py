@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from cqs.errors import StoreUnavailable
+from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.store.cassandra import body_reader, write_batcher
 from cqs.store.cassandra.body_reader import BodyReader
 from cqs.store.cassandra.driver.budget import BEHIND_S, ByteBudget
@@ -46,7 +46,7 @@ async def test_a_caller_that_gives_up_holds_nothing(is_granted: bool) -> None:
     budget = ByteBudget(10)
     await budget.acquire("a", lambda: 10, 0, 0)
     gone = asyncio.create_task(budget.acquire("b", lambda: 5, 0, 60))
-    with pytest.raises(StoreUnavailable):
+    with pytest.raises(StoreBehind):
         await budget.acquire("c", lambda: 5, 0, 0)
 
     gone.cancel()
@@ -112,7 +112,7 @@ async def test_only_the_large_writes_of_a_queue_that_is_behind_are_refused() -> 
     await turns()
     now_s = BEHIND_S
 
-    with pytest.raises(StoreUnavailable, match="behind"):
+    with pytest.raises(StoreBehind, match="behind"):
         await write(batcher, 1, 0, MB)
     accepted += [write(batcher, 1, 0, 100), write(batcher, 2, 0, MB)]
     await turns()
