@@ -6,10 +6,11 @@ send's append as in every backend. The contents survive `close` and `open`, so t
 
 from __future__ import annotations
 
-import heapq
 import os
 from collections.abc import AsyncIterator, Sequence
 from itertools import islice
+
+from sortedcontainers import SortedDict
 
 from cqs import ids
 from cqs.clock import Clock
@@ -45,7 +46,7 @@ class MemoryStore:
         self._clock = clock
         self._is_open = False
         self._secret = os.urandom(32)
-        self._messages: dict[int, dict[int, Message]] = {}
+        self._messages: dict[int, SortedDict[int, Message]] = {}
         self._leases: dict[int, Lease] = {}
         self._tombstones = Tombstones()
         self._claims = Claims(clock, self._find_stored)
@@ -92,7 +93,8 @@ class MemoryStore:
             await self.delete(queue, addresses)
 
     def _insert(self, queue: Queue, messages: Sequence[Message]) -> None:
-        held = self._messages.setdefault(queue.storage_id, {})
+        if (held := self._messages.get(queue.storage_id)) is None:
+            held = self._messages[queue.storage_id] = SortedDict()
         for message in messages:
             if message.address not in held and message.address not in self._tombstones:
                 held[message.address] = message
@@ -114,7 +116,8 @@ class MemoryStore:
         self._claims.release(addresses)
 
     async def _find_stored(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        return self._messages.get(storage_id, {}).keys() & set(addresses)
+        held = self._messages.get(storage_id, {})
+        return {address for address in addresses if address in held}
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._check_open()
@@ -143,7 +146,7 @@ class MemoryStore:
 
     async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
         self._check_open()
-        return self._messages.get(queue.storage_id, {}).keys() & addresses
+        return await self._find_stored(queue.storage_id, addresses)
 
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         self._check_open()
@@ -152,9 +155,11 @@ class MemoryStore:
 
     async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
         self._check_open()
-        held = self._messages.get(queue.storage_id, {}) if row == 0 else {}
-        oldest = heapq.nsmallest(limit, (address for address in held if address >= start))
-        return [Stored.from_message(held[address]) for address in oldest]
+        return [Stored.from_message(one) for one in self._read_range(queue, start, ids.END, limit)] if row == 0 else []
+
+    def _read_range(self, queue: Queue, start: int, end: int, limit: int) -> list[Message]:
+        held = self._messages.get(queue.storage_id)
+        return [held[address] for address in islice(held.irange(start, end - 1), limit)] if held else []
 
     async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
         self._check_open()
@@ -164,10 +169,10 @@ class MemoryStore:
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:
         self._check_open()
-        addresses = iter(sorted([one for one in self._messages.get(queue.storage_id, {}) if start <= one < end]))
-        while page := list(islice(addresses, SCAN_PAGE)):
-            held = self._messages.get(queue.storage_id, {})
-            yield [Stored.from_message(held[one], self._leases.get(one)) for one in page if one in held]
+        end = min(end, self._highest + 1)  # Or steady sends would keep the scan from ending.
+        while page := self._read_range(queue, start, end, SCAN_PAGE):
+            yield [Stored.from_message(one, self._leases.get(one.address)) for one in page]
+            start = page[-1].address + 1
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()
