@@ -136,13 +136,12 @@ def test_actions(server: Server) -> None:
             headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": f"AmazonSQS.{action}"}
             response = server.request("POST", "/", '{"Draining": false}', headers)
         else:
-            response = server.request(
-                "GET", f"/?Action={action}" + ("&Version=2010-03-31" if protocol == "sns" else "")
-            )
+            version = {"sns": "&Version=2010-03-31", "sts": "&Version=2011-06-15"}.get(protocol, "")
+            response = server.request("GET", f"/?Action={action}{version}")
         is_unknown = re.search("InvalidAction|UnknownOperation", response.text) is not None
         return response.status == 200 or (response.status < 500 and not is_unknown)
 
-    assert not any(exists("Unknown", protocol) for protocol in ("json", "query", "sns"))
+    assert not any(exists("Unknown", protocol) for protocol in ("json", "query", "sns", "sts"))
     actions = [(action, protocol) for action, protocols in read_table("actions") for protocol in protocols]
     assert [each for each in actions if not exists(*each)] == []
 
