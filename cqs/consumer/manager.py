@@ -304,7 +304,7 @@ class Manager:
         try:
             body = decode_body(message["Body"])
         except (msgspec.DecodeError, RecursionError) as error:
-            refuse("", f"the message is no job: {error}")
+            refuse("", f"the message is no job: {error}; enqueue it through a task, or subscribe with raw delivery")
             return None
         job = body.build_job(message["MessageId"], zone, attempt)
         if (handler := self._handlers.get(body.task)) is None:

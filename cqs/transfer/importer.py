@@ -60,6 +60,10 @@ class Importer:
             self._flush()
             raise
         self._flush()
+        if self.skip > self._seen:
+            self.warn(
+                f"--skip is {self.skip}, but the file has {counted(self._seen, 'message')}; is it the right file?"
+            )
 
     def describe_state(self) -> str:
         doubt = f", and perhaps the next {self._in_doubt}" if self._in_doubt else ""

@@ -215,11 +215,12 @@ async def test_messages_that_cannot_run_are_dead_with_the_reason_and_stop_nothin
 
     assert await app.run_until_idle() == {"completed": 2, "dead": 4, "unknown": 1}
     assert sorted(seen) == ["after", "before"]
+    advice = "enqueue it through a task, or subscribe with raw delivery"
     assert read_reasons(client) == [
         "the arguments do not fit note: `text` is missing",
         "the arguments do not fit note: `text`: Expected `str`, got `int`",
-        "the message is no job: Expected `object`, got `array`",
-        "the message is no job: Input data was truncated",
+        f"the message is no job: Expected `object`, got `array`; {advice}",
+        f"the message is no job: Input data was truncated; {advice}",
     ]
 
 

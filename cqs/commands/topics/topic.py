@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import click
 import msgspec
 
+from cqs.client import CallFailed
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.queues.create import find_or_create
 from cqs.commands.server_command import Session, confirmed, server_command, table
@@ -126,14 +127,19 @@ def subscribe(
     if dead_letter is not None:
         dead = client.queue_arn(find_or_create(client, dead_letter))
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": dead})
-    answer = client.call_sns(
-        "Subscribe",
-        TopicArn=arn,
-        Protocol=protocol,
-        Endpoint=endpoint,
-        Attributes=attributes,
-        ReturnSubscriptionArn="true",
-    )
+    try:
+        answer = client.call_sns(
+            "Subscribe",
+            TopicArn=arn,
+            Protocol=protocol,
+            Endpoint=endpoint,
+            Attributes=attributes,
+            ReturnSubscriptionArn="true",
+        )
+    except CallFailed as error:
+        if "already exists" in str(error):
+            raise error.hinted("change it in the console, or end it first with `cqs topic unsubscribe`") from error
+        raise
     session.report(answer, answer["SubscriptionArn"])
 
 

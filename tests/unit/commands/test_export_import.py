@@ -156,6 +156,11 @@ async def test_bad_file_is_imported_up_to_the_line_named_and_can_be_continued(
     assert await bodies(shell, "jobs", "jobs-dead", "steps.fifo") == ["a", "b", "c", "d"]
 
 
+async def test_skipping_more_than_the_file_has_is_warned_of(shell: Shell) -> None:
+    assert "--skip" not in (await shell.run("import", str(VERSION_1), "--skip", "4")).stderr
+    assert "the file has 4 messages" in (await shell.run("import", str(VERSION_1), "--skip", "5")).stderr
+
+
 @pytest.mark.parametrize(
     ("given", "reason"),
     [

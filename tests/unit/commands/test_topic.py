@@ -59,6 +59,15 @@ async def test_subscribed_queue_gets_what_matches_until_it_is_unsubscribed(shell
     assert shown.splitlines()[-1].split(None, 4) == ["orders", "true", "dead", "attributes", policy]
 
 
+async def test_subscribing_again_with_other_options_says_how_to_change_them(shell):
+    await topic(shell, "create", "t")
+    await topic(shell, "subscribe", "t", "orders")
+
+    result = await shell.run("topic", "subscribe", "t", "orders", "--raw")
+
+    assert (result.exit_code, "`cqs topic unsubscribe`" in f"{result.stderr}{result.exception}") == (1, True)
+
+
 async def test_fifo_publish_is_deduplicated_and_filtered_by_its_body(shell):
     await topic(shell, "create", "t.fifo")
     await topic(shell, "subscribe", "t.fifo", "orders.fifo", "--filter", '{"a": {"b": [1]}}', "--filter-on", "body")
