@@ -22,6 +22,8 @@ PARTS = {
     "newest-versions": r"versions/",
     "rest": r"",
 }
+PROCESSES = {"drills-datacenters": 2}
+"""Of parts that get fewer than four. Here each starts a ring, and four rings starve each other on two cores."""
 
 
 def find_part(test_id: str) -> str:

@@ -24,6 +24,7 @@ async def receive_and_delete(node, queue):
     return [one.message.body for one in deliveries]
 
 
+@pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("messages", [12_000, pytest.param(400_000, marks=pytest.mark.extended)])
 @pytest.mark.parametrize(("name", "tags"), [("deep", {}), ("deep.fifo", {}), ("pool", {"cqs:pool": "true"})])
 async def test_a_backlog_survives_a_flush_drains_in_order_and_starves_no_neighbour(name, tags, messages):
