@@ -54,9 +54,10 @@ def newest(tmp_path_factory):
 
 @pytest.mark.parametrize("selection", SELECTIONS)
 @pytest.mark.parametrize("environment", ["lowest", "newest"])
-def test_selection_passes(environment, selection, request, tmp_path):
+def test_selection_passes(environment, selection, request, tmp_path_factory):
     python = request.getfixturevalue(environment)
-    options = ["-p", "no:cacheprovider", "--tb=short", "-rfEs", f"--basetemp={tmp_path}"]
+    folder = tmp_path_factory.mktemp("run")  # A short name, since the path of a Unix socket has at most 107 bytes.
+    options = ["-p", "no:cacheprovider", "--tb=short", "-rfEs", f"--basetemp={folder}"]
 
     done = subprocess.run([python, "-m", "pytest", *options, *SELECTIONS[selection]], cwd=ROOT, check=False)
 
