@@ -21,7 +21,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra.driver.budget import ByteBudget
 from cqs.store.cassandra.statements import Write
 
@@ -83,13 +83,13 @@ class WriteBatcher:
         self, partition: tuple[Hashable, ...], writes: Sequence[Write], weights: Sequence[int] = ()
     ) -> None:
         """Durable when it returns. `weights`: bytes of each write beyond the usual. Raises StoreUnavailable when none
-        was written, too much is waiting already, or it was not begun within WAIT_S_MAX; OutcomeUnknown when some may
-        have been written. `partition` begins with the queue's storage id."""
+        was written (StoreBehind if too much is waiting already, or it was not begun within WAIT_S_MAX); OutcomeUnknown
+        when some may have been written. `partition` begins with the queue's storage id."""
         queue, key = partition[0], _Key(partition, max(weights, default=0) > SMALL_WEIGHT_MAX)
         self._budgets[key.is_large].check(queue)
         pending_max = PENDING_WEIGHT_MAX if key.is_large else PENDING_WEIGHT_MAX + SMALL_RESERVE
         if self._pending_weight + self._pending_by_queue.get(queue, 0) > pending_max:
-            raise StoreUnavailable("Too many writes are waiting for Cassandra. Nothing was written.")
+            raise StoreBehind("Too many writes are waiting for Cassandra. Nothing was written.")
         entries = [self._enter(key, part, weight) for part, weight in _parts(writes, weights)]
         if len(entries) == 1:
             await entries[0].future
@@ -125,7 +125,7 @@ class WriteBatcher:
         lane = self._lanes[key]
         while lane:
             late = _late(lane, self._now_s())
-            self._settle(key, late, StoreUnavailable(_TOO_SLOW))
+            self._settle(key, late, StoreBehind(_TOO_SLOW))
             batch = _next_batch(lane)
             if not batch:
                 continue
@@ -144,7 +144,7 @@ class WriteBatcher:
         await budget.acquire(queue, lambda: weight, since_s, since_s + WAIT_S_MAX - self._now_s())
         try:
             if self._now_s() - since_s >= WAIT_S_MAX:  # This process may have been paused.
-                raise StoreUnavailable(_TOO_SLOW)
+                raise StoreBehind(_TOO_SLOW)
             self.batches += 1
             self.statements += len(writes)
             await self._write(writes, since_s)

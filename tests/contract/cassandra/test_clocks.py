@@ -10,7 +10,7 @@ from typing import Any, cast
 import msgspec
 import pytest
 
-from cqs.errors import StoreUnavailable
+from cqs.errors import StoreBehind
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
@@ -129,7 +129,7 @@ async def test_what_has_waited_too_long_to_be_written_is_given_up() -> None:
 
     writer.gate.set()
     await asyncio.gather(first, young)
-    with pytest.raises(StoreUnavailable, match="Nothing was written"):
+    with pytest.raises(StoreBehind, match="Nothing was written"):
         await late
     await partitions.rest()
 

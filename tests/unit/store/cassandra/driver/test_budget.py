@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from cqs.errors import StoreBehind, StoreUnavailable
+from cqs.errors import StoreBehind
 from cqs.store.cassandra import body_reader, write_batcher
 from cqs.store.cassandra.body_reader import BodyReader
 from cqs.store.cassandra.driver.budget import BEHIND_S, ByteBudget
@@ -97,7 +97,7 @@ async def test_a_flood_of_large_writes_is_bounded_and_holds_up_no_small_one(queu
     await turns()
 
     await asyncio.gather(write(batcher, 0, 0, 0), write(batcher, 99, 0, 0))
-    refused = [one for one in flood if one.done() and isinstance(one.exception(), StoreUnavailable)]
+    refused = [one for one in flood if one.done() and isinstance(one.exception(), StoreBehind)]
     node.gate.set()
     written = (await asyncio.gather(*flood, return_exceptions=True)).count(None)
 
