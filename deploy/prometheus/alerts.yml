@@ -123,6 +123,16 @@ groups:
           summary: "More than 1 % of the calls of {{ $labels.instance }} fail"
           description: "They get ServiceUnavailable, which is never the client's fault."
           runbook: docs/guides/alerts.md#cqsrequestsfail
+      - alert: CqsCallsShed
+        expr: >-
+          sum by (instance) (rate(cqs_calls_shed_total[5m])) > 0.01 * sum by (instance) (rate(cqs_requests_total[5m]))
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} refuses more than 1 % of its calls"
+          description: "They get status 429, because the node or its store is overloaded."
+          runbook: docs/guides/alerts.md#cqscallsshed
       - alert: CqsEventLoopLate
         expr: >-
           histogram_quantile(0.99, sum by (le, instance) (rate(cqs_event_loop_lag_seconds_bucket[5m]))) > 0.1

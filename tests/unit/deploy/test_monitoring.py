@@ -130,7 +130,7 @@ def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     guide = (ROOT / "docs/guides/alerts.md").read_text()
     names = [name for name, _ in alerts()]
 
-    assert len(names) == text.count("- alert:") == 25
+    assert len(names) == text.count("- alert:") == 26
     assert text.count("severity: critical") + text.count("severity: warning") == len(names)
     for name in names:
         assert f"### {name}\n" in guide
@@ -224,6 +224,28 @@ tests:
 """
 
 
+_OF_OVERLOAD = """
+rule_files: [{rules}]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {{series: 'up{{job="cqs"}}', values: "1x30"}}
+      - {{series: 'cqs_requests_total{{instance="lasting"}}', values: "0+1000x30"}}
+      - {{series: 'cqs_calls_shed_total{{instance="lasting", worker="1"}}', values: "0+8x30"}}
+      - {{series: 'cqs_calls_shed_total{{instance="lasting", worker="2"}}', values: "0+8x30"}}
+      - {{series: 'cqs_requests_total{{instance="rare"}}', values: "0+1000x30"}}
+      - {{series: 'cqs_calls_shed_total{{instance="rare"}}', values: "0+8x30"}}
+      - {{series: 'cqs_requests_total{{instance="burst"}}', values: "0+1000x30"}}
+      - {{series: 'cqs_calls_shed_total{{instance="burst"}}', values: "0x26 900x3"}}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{{alertstate="firing"}})
+        eval_time: 30m
+        exp_samples:
+          - {{labels: '{{alertname="CqsCallsShed", instance="lasting"}}', value: 1}}
+"""
+
+
 _OF_NODES_AND_MEMORY = """
 rule_files: [{rules}]
 evaluation_interval: 1m
@@ -254,8 +276,8 @@ tests:
 @needs("promtool")
 @pytest.mark.parametrize(
     "script",
-    [_OF_TWO_WORKERS, _OF_SHARDS, _OF_TOPICS, _OF_NODES_AND_MEMORY],
-    ids=["workers", "shards", "topics", "nodes"],
+    [_OF_TWO_WORKERS, _OF_SHARDS, _OF_TOPICS, _OF_NODES_AND_MEMORY, _OF_OVERLOAD],
+    ids=["workers", "shards", "topics", "nodes", "overload"],
 )
 def test_a_lasting_trouble_raises_one_alert_however_many_report_it(tmp_path: Path, script: str) -> None:
     tests = tmp_path / "tests.yml"
