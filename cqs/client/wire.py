@@ -168,7 +168,7 @@ def _explain(error: OSError, endpoint: str) -> str:
             return f"{refused}; `cqs serve` starts a server, --endpoint or AWS_ENDPOINT_URL_SQS names another"
         case ConnectionResetError() | BrokenPipeError():
             hint = "; if every call ends so, perhaps it expects https://" if endpoint.startswith("http://") else ""
-            return f"it closed the connection, as a server does when it stops or restarts; try again{hint}"
+            return f"it closed the connection, as a server does when it stops or restarts; see its log{hint}"
         case TimeoutError():
             return "timed out"
     return error.strerror or str(error) or type(error).__name__

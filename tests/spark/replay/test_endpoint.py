@@ -47,7 +47,7 @@ def test_server_that_is_down_is_told():
         (respond({"QueueUrl": 7}), "is no SQS server"),
         (respond({"message": "Not Found"}, 404), "is no SQS server"),
         (b"-ERR unknown command\r\n", "is no SQS server: it does not speak HTTP"),
-        (b"", "does not answer: it closed the connection, as a server does when it stops or restarts; try again"),
+        (b"", "does not answer: it closed the connection, as a server does when it stops or restarts; see its log"),
         (respond(b"Bad Gateway", 502), "is down or unreachable behind its proxy"),
         (refuse("InvalidClientTokenId", status=403), "refuses calls without keys (403 InvalidClientTokenId: no): set"),
         (refuse("RequestThrottled", status=403), "refuses to create a queue: 403 RequestThrottled"),

@@ -163,7 +163,9 @@ def test_a_closed_connection_is_put_down_to_a_restart_first(scheme: str, hint: s
 
     failure = build_failure(client._settings, ConnectionResetError(), was_sent=True)
 
-    assert str(failure).endswith(f"closed the connection, as a server does when it stops or restarts; try again{hint}")
+    assert str(failure).endswith(
+        f"closed the connection, as a server does when it stops or restarts; see its log{hint}"
+    )
 
 
 def free_port() -> int:
