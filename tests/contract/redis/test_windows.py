@@ -24,8 +24,9 @@ async def receive_and_delete(node, queue):
     return [one.message.body for one in deliveries]
 
 
-@pytest.mark.timeout(1_200)
-@pytest.mark.parametrize("messages", [12_000, pytest.param(400_000, marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "messages", [12_000, pytest.param(400_000, marks=[pytest.mark.extended, pytest.mark.timeout(1_200)])]
+)
 @pytest.mark.parametrize(("name", "tags"), [("deep", {}), ("deep.fifo", {}), ("pool", {"cqs:pool": "true"})])
 async def test_a_backlog_survives_a_flush_drains_in_order_and_starves_no_neighbour(name, tags, messages):
     """The larger backlog needs ten times the server's memory even without its bodies."""
