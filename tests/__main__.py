@@ -5,18 +5,21 @@ from __future__ import annotations
 
 import os
 import secrets
+import subprocess
 import sys
 from pathlib import Path
 from typing import NoReturn
 
 from deploy.cluster import jars
 from tests.needs import missing_programs
-from tests.parts import PROCESSES
+from tests.parts import PARTS, PROCESSES
 from tests.sdk.toolchains import NotFetched, java_class_path
 
 
 def main(arguments: list[str]) -> NoReturn:
     """Becomes pytest, with more processes than two cores need: many tests mostly wait for a server."""
+    if arguments == ["--all"]:
+        _run_each_part()
     is_all = arguments[:1] == ["--all"]
     if is_all:
         seed = secrets.randbelow(10**9)
@@ -28,6 +31,16 @@ def main(arguments: list[str]) -> NoReturn:
     _fetch_jars(is_all)
     os.chdir(Path(__file__).parents[1])
     os.execv(sys.executable, [sys.executable, "-m", "pytest", "--dist", "loadgroup", "--durations=25", *arguments])
+
+
+def _run_each_part() -> NoReturn:
+    """Runs the parts one after another, since some need the machine to themselves. A failure stops no later part."""
+    failed = []
+    for part in PARTS:
+        print(f"make test-all PART={part}", flush=True)
+        if subprocess.call([sys.executable, "-m", "tests", "--all", f"--part={part}"]):
+            failed.append(part)
+    sys.exit(f"These parts failed: {', '.join(failed)}" if failed else 0)
 
 
 def _fetch_jars(is_all: bool) -> None:

@@ -23,7 +23,7 @@ PARTS = {
     "rest": r"",
 }
 PROCESSES = {"drills-datacenters": 2}
-"""Of parts that get fewer than four. Here each starts a ring, and four rings starve each other on two cores."""
+"""Of parts that get fewer than four. Here each process starts a Cassandra ring of its own."""
 
 
 def find_part(test_id: str) -> str:

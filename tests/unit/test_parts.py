@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.__main__ import main
 from tests.parts import PARTS, find_part
 
 ROOT = Path(__file__).parents[2]
@@ -28,3 +29,16 @@ def test_a_new_folder_is_in_a_part():
 
 def test_contributors_are_told_of_each_part():
     assert [name for name in PARTS if f"`{name}`" not in (ROOT / "CONTRIBUTING.md").read_text()] == []
+
+
+@pytest.mark.parametrize(("failing", "code"), [(None, 0), ("--part=spark", "These parts failed: spark")])
+def test_without_a_part_each_runs_in_turn_and_a_failure_is_reported_at_the_end(monkeypatch, failing, code):
+    started = []
+    monkeypatch.setattr(subprocess, "call", lambda command: started.append(command[-1]) or command[-1] == failing)
+    monkeypatch.delattr("os.execv")
+
+    with pytest.raises(SystemExit) as ended:
+        main(["--all"])
+
+    assert started == [f"--part={name}" for name in PARTS]
+    assert ended.value.code == code
