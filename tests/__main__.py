@@ -12,7 +12,7 @@ from typing import NoReturn
 
 from deploy.cluster import jars
 from tests.needs import missing_programs
-from tests.parts import PARTS, PROCESSES
+from tests.parts import PARTS
 from tests.sdk.toolchains import NotFetched, java_class_path
 
 
@@ -24,8 +24,7 @@ def main(arguments: list[str]) -> NoReturn:
     if is_all:
         seed = secrets.randbelow(10**9)
         print(f"seed {seed}; to repeat a test: pytest --seed={seed} TEST", flush=True)
-        processes = next((count for part, count in PROCESSES.items() if f"--part={part}" in arguments), 4)
-        arguments = ["-n", str(processes), f"--seed={seed}", *arguments[1:]]
+        arguments = ["-n", "4", f"--seed={seed}", *arguments[1:]]
     else:
         arguments = ["-n", "3", "-m", "not extended", *arguments]
     _fetch_jars(is_all)

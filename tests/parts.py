@@ -22,8 +22,6 @@ PARTS = {
     "newest-versions": r"versions/",
     "rest": r"",
 }
-PROCESSES = {"drills-datacenters": 2}
-"""Of parts that get fewer than four. Here each process starts a Cassandra ring of its own."""
 
 
 def find_part(test_id: str) -> str:

@@ -7,7 +7,6 @@ there are several, since each change leaves two tombstones.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from itertools import chain
@@ -49,8 +48,10 @@ class CassandraGlobalStore:
         await self._session.write([Write(cql.REMOVE_CHANGE, (FAR_STAMP, *_to_key(change)))])
 
     async def list_changes(self, key: QueueName | None = None) -> list[QueueChange]:
+        """Reads one partition at a time. Until Cassandra notices that a data centre is lost, each such read holds one
+        of its request threads for the whole timeout, and the surviving data centre needs those for its traffic."""
         wanted = PARTITIONS if key is None else [_to_partition(key)]
-        found = await asyncio.gather(*(self._session.all(cql.READ_CHANGES, (one,), EVERYWHERE) for one in wanted))
+        found = [await self._session.all(cql.READ_CHANGES, (one,), EVERYWHERE) for one in wanted]
         return [one for one in self._changes.all(chain(*found)) if key in (None, one.key)]
 
     async def find(self, key: QueueName) -> Queue | None:
