@@ -22,8 +22,9 @@ def collector_off() -> Iterator[None]:
 
 
 def lives(kind: type) -> bool:
-    """Whether an object of the class exists."""
-    return any(isinstance(one, kind) for one in gc.get_objects())
+    """Whether an object of the class exists. `isinstance` would evaluate every lazy proxy in the process, such as
+    Django's settings."""
+    return any(issubclass(type(one), kind) for one in gc.get_objects())
 
 
 async def gone(kind: type) -> None:
