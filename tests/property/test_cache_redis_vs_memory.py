@@ -128,7 +128,7 @@ class TwinMachine(RuleBasedStateMachine):
 
     @rule(count=st.integers(1, 4), delay_ms=TIMES, age_ms=TIMES, group=GROUPS)
     def put(self, count: int, delay_ms: int, age_ms: int, group: int) -> None:
-        ages_ms = 0 if self.is_fifo or self.tenants else age_ms
+        ages_ms = 0 if self.tenants else age_ms
         entries = [self.entry(delay_ms, ages_ms, group) for _ in range(count * self.scale)]
         if self.is_fifo:
             entries.reverse()
@@ -202,7 +202,7 @@ class TwinMachine(RuleBasedStateMachine):
     def reveal(self, limit: int) -> None:
         one, two = self.twins.ask(lambda cache: cache.reveal(self.shard, self.retention_ms, limit))
         assert (one.visible, one.expired, one.unblocked) == (two.visible, two.expired, two.unblocked)
-        assert self.soon(one.next_ms) == self.soon(two.next_ms)
+        assert one.next_ms == two.next_ms
         self.same_work()
 
     @precondition(lambda self: self.is_fifo)
@@ -225,18 +225,11 @@ class TwinMachine(RuleBasedStateMachine):
     def same_numbers(self) -> None:
         sights = [sight for (sight,) in self.twins.ask(lambda cache: cache.survey([self.shard])) if sight]
         (one, none), (two, also_none) = [(sight.counts, sight.stranded) for sight in sights]
-        if self.is_fifo:
-            one, two = replace(one, oldest_ms=None), replace(two, oldest_ms=None)
         assert (one, none, also_none) == (two, 0, 0)
 
     def same_work(self) -> None:
         one, two = self.twins.ask(lambda cache: cache.next_vesting_ms())
-        assert self.soon(one) == self.soon(two)
-
-    def soon(self, time_ms: int | None) -> int | None:
-        """Returns the time; None for an expiry, since the two may consider different messages the oldest."""
-        is_far = self.is_fifo and time_ms is not None and time_ms > self.clock.now_ms() + self.retention_ms // 2
-        return None if is_far else time_ms
+        assert one == two
 
     @rule(state=st.sampled_from(list(State)), after=st.integers(0, 20), limit=st.integers(1, 5))
     def peek(self, state: State, after: int, limit: int) -> None:
@@ -249,7 +242,6 @@ class TwinMachine(RuleBasedStateMachine):
 
 class FifoTwins(TwinMachine):
     is_fifo = True
-    retention_ms = 10_000_000
 
 
 class TenantTwins(TwinMachine):

@@ -20,8 +20,9 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import chain
 from operator import attrgetter
+
+from sortedcontainers import SortedKeyList
 
 from cqs.cache.interface import Entry, State
 from cqs.cache.memory.order import first_waiting
@@ -115,16 +116,11 @@ class Group:
         self._mark = 0
 
 
-_SLACK = 64
-_READY = State.READY
-
-
 class FifoReadyQueue:
-    """See `cqs.cache.memory.order.ReadyQueue`. `entries` is the shard's own dict."""
+    """See `cqs.cache.memory.order.ReadyQueue`."""
 
     __slots__ = (
         "_ages",
-        "_entries",
         "_group",
         "_groups",
         "_is_filling",
@@ -134,32 +130,30 @@ class FifoReadyQueue:
         "groups_in_flight",
     )
 
-    def __init__(self, entries: dict[int, Entry]) -> None:
+    def __init__(self) -> None:
         self.groups_in_flight = 0
-        self._entries = entries
         self._groups: dict[str | None, Group] = {}
         self._rotation: deque[Group] = deque()
-        self._ages: deque[Entry] = deque()
+        self._ages = SortedKeyList(key=attrgetter("sent_ms", "address"))
+        """The ready messages, oldest first."""
         self._is_filling = True
         self._group: Group | None = None
         self._lock: Entry | None = None
         self._served: list[Group] = []
 
     def join(self, entry: Entry, now_ms: int) -> None:
-        self._ages.append(entry)
         self._add(entry)
 
     def rejoin(self, entries: Sequence[Entry]) -> None:
-        self._ages.extendleft(reversed(entries))
         for entry in entries:
             self._add(entry)
 
     def undo(self, entry: Entry, now_ms: int) -> None:
         self.unlock(entry, now_ms)
-        self._ages.appendleft(entry)
         self._add(entry, is_first=True)
 
     def leave(self, entry: Entry, now_ms: int) -> None:
+        self._ages.remove(entry)
         if self._is_filling:
             return
         group = self._groups[entry.group]
@@ -182,6 +176,7 @@ class FifoReadyQueue:
                 entry = self._group.first(self._lock)
                 if entry is not None:
                     self._group.pop()
+                    self._ages.remove(entry)
                     return entry
             if not self._rotation:
                 return None
@@ -214,21 +209,16 @@ class FifoReadyQueue:
 
     def end_fill(self) -> None:
         self._is_filling = False
-        self._sweep_ages()
         for group in self._groups.values():
             group.sort()
         for group in sorted(self._groups.values(), key=Group.age):
             self._offer(group)
 
     def head(self) -> Entry | None:
-        ages = self._ages
-        while ages and ages[0].state is not _READY:
-            ages.popleft()
-        return ages[0] if ages else None
+        return self._ages[0] if self._ages else None
 
     def oldest(self) -> Entry | None:
-        first = self.head()
-        return None if first is None else first_waiting(chain((first,), self._ages))
+        return first_waiting(self._ages)
 
     def noisy_groups(self, now_ms: int) -> int:
         return 0
@@ -240,8 +230,7 @@ class FifoReadyQueue:
         return group
 
     def _add(self, entry: Entry, *, is_first: bool = False) -> None:
-        if len(self._ages) > 2 * len(self._entries) + _SLACK:
-            self._sweep_ages()
+        self._ages.add(entry)
         group = self._group_of(entry)
         if self._is_filling:
             group.add_unsorted(entry)
@@ -261,7 +250,3 @@ class FifoReadyQueue:
                 self._rotation.append(group)
         elif group.is_empty and self._groups.get(group.name) is group:
             del self._groups[group.name]
-
-    def _sweep_ages(self) -> None:
-        ready = (entry for entry in self._entries.values() if entry.state is _READY)
-        self._ages = deque(sorted(ready, key=attrgetter("address")))

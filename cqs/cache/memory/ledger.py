@@ -103,7 +103,7 @@ class Ledger:
         """The last receive number issued."""
         self.vesting_ms = self.check_ms = NEVER_MS
         self.entries: dict[int, Entry] = {}
-        self.order: ReadyQueue = FifoReadyQueue(self.entries) if shard.is_fifo else StandardReadyQueue()
+        self.order: ReadyQueue = FifoReadyQueue() if shard.is_fifo else StandardReadyQueue()
         self.due = DueIndex(self.entries)
         self.ready = self.delayed = self.in_flight = 0
         self.retention_ms = retention_ms

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cqs.cache.interface import Outcome
-from tests.contract.cache.bench import VISIBILITY_MS, CacheBench, of, tickets
+from tests.contract.cache.bench import RETENTION_MS, VISIBILITY_MS, CacheBench, of, tickets
 
 
 class FifoRules:
@@ -32,6 +32,19 @@ class FifoRules:
         await fifo.run_out()
 
         assert of(await fifo.take()) == [4, 1, 2, 3]
+
+    async def test_young_message_that_returns_hides_neither_the_age_nor_the_expiry_of_an_old_one(
+        self, fifo: CacheBench
+    ) -> None:
+        age_ms = RETENTION_MS // 2
+        await fifo.put(1, 2, group="a", age_ms=age_ms)
+        await fifo.put(3, group="b")
+        assert of(await fifo.take(1)) == [1]
+
+        assert of(await fifo.take(visibility_ms=0)) == [3]
+
+        assert fifo.is_near((await fifo.counts()).oldest_ms, fifo.now_ms() - age_ms)
+        assert (await fifo.cache.reveal(fifo.shard, age_ms // 2, 10)).expired == [2]
 
     async def test_nothing_of_a_group_after_its_first_in_flight(self, fifo: CacheBench) -> None:
         await fifo.put(1, 2, 3, group="a")
