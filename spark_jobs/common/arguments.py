@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import atexit
 import fcntl
 import math
 import os
@@ -174,6 +175,7 @@ def lock_output(folder: str) -> Path:
         if place not in _LOCKS:
             lock = (place / ".lock").open("w")
             _LOCKS[place] = lock
+            atexit.register(lock.close)
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         _LOCKS.pop(place).close()
