@@ -243,6 +243,7 @@ class Coherence:
         )
         self.read_path = ReadPath(
             clock=clock,
+            background=background,
             store=store,
             cache=cache,
             cluster=cluster,

@@ -39,6 +39,9 @@ from cqs.metrics.node import NodeMetrics
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store, Stored
+from cqs.util.tasks import Background
+
+FILL_POLL_S = 0.1
 
 
 class FromStore(msgspec.Struct, frozen=True):
@@ -52,6 +55,7 @@ class ReadPath:
     """Methods that return messages raise StoreUnavailable, OutcomeUnknown."""
 
     clock: Clock
+    background: Background
     store: Store
     cache: QueueCache
     cluster: Cluster
@@ -238,8 +242,8 @@ class ReadPath:
         return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in taken]
 
     async def _filter_still_held(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
-        """Returns the messages that the cache still knows as taken by this receive. The others may be anybody's by now,
-        and their stored leases just expire. If the cache does not respond, all are released.
+        """Returns the messages that the cache still knows as taken by this receive. The others may be anybody's by now.
+        Those that the cache has lost are released, and so are all if it does not respond.
 
             node A                          Redis                       node B
             ──────                          ─────                       ──────
@@ -261,7 +265,28 @@ class ReadPath:
             await self.release(queue, taken, attempt_id)
             return []
         lost = {one.address for one, outcome in zip(hidden, outcomes, strict=True) if outcome is not Outcome.DONE}
-        return await self._skip(queue, taken, lost, attempt_id) if lost else taken
+        if not lost:
+            return taken
+        gone = [one for one, outcome in zip(hidden, outcomes, strict=True) if outcome is Outcome.GONE]
+        if gone and not attempt_id:
+            await self.background.wait_for("release lost leases", self._release_after_fill(queue, gone), 0)
+        return await self._skip(queue, taken, lost, attempt_id)
+
+    async def _release_after_fill(self, queue: Queue, taken: Sequence[Received]) -> None:
+        """As `release`, for messages that the cache has lost. A fill that begins after the write finds them released.
+        One that began earlier may lock their group with a lease that nobody holds:
+
+            receive                         Redis                       fill
+            ───────                         ─────                       ────
+            takes m, stores lease 5          loses the shard            reads m with lease 5
+            asks: no such message ◄─────────
+            stores the release               m: lease 5 ◄────────────── ends
+            gives lease 5 back ────────────► m is ready
+        """
+        await self.store.lease(queue, [to_released_lease(one) for one in taken])
+        while (await self.cache.state(shard_of(queue))).residency is Residency.INITIALIZING:
+            await self.clock.sleep(FILL_POLL_S)
+        await self._give_back(queue, taken)
 
     async def release(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
         """Makes the messages ready again in their old position, without counting the receive. With an attempt id they

@@ -269,6 +269,40 @@ async def test_a_lease_that_was_refilled_from_the_store_is_still_the_receivers(m
     assert await b.bodies(queue) == []
 
 
+@pytest.mark.parametrize("has_fill_read_the_lease", [False, True])
+async def test_a_receive_that_loses_the_cache_leaves_no_group_locked(monkeypatch, has_fill_read_the_lease):
+    town, a, b, queue = await two_nodes("orders.fifo")
+    await a.send(queue, "7", "8")
+    write, scan, has_read, may_end = town.store.lease, town.store.scan, asyncio.Event(), asyncio.Event()
+
+    async def scan_slowly(*arguments):
+        if not has_fill_read_the_lease:
+            has_read.set()
+            await may_end.wait()
+        pages = [page async for page in scan(*arguments)]
+        has_read.set()
+        await may_end.wait()
+        for page in pages:
+            yield page
+
+    async def write_and_lose_the_cache(queue, leases):
+        monkeypatch.setattr(town.store, "lease", write)
+        await write(queue, leases)
+        await town.cache.drop(shard_of(queue))
+        b.engine.coherence.filler.start(queue)
+        await has_read.wait()
+
+    monkeypatch.setattr(town.store, "scan", scan_slowly)
+    monkeypatch.setattr(town.store, "lease", write_and_lose_the_cache)
+    monkeypatch.setattr(town.clock, "sleep", lambda _: asyncio.sleep(0))
+    assert await a.bodies(queue) == []
+
+    may_end.set()
+    await until(lambda: not any(one.engine.coherence.filler.background.is_busy for one in (a, b)))
+
+    assert [(one.message.body, one.received.receive_count) for one in await b.receive(queue)] == [("7", 1), ("8", 1)]
+
+
 async def test_messages_whose_leases_the_cache_does_not_confirm_are_given_back_uncounted() -> None:
     town, a, _, queue = await two_nodes("orders.fifo")
     await a.send(queue, "7")
