@@ -9,14 +9,17 @@ argument's position (`0:name`), its keyword (`name`) and its default (`name=5`).
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Iterator
 from typing import Any
 
 import cqs.client
 import cqs.consumer
+import cqs.consumer.django
 import cqs.testing
 from cqs.client.options import Options
 from cqs.consumer.consumer import Consumer
+from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_tables
 from cqs.testing.clock import ManualClock
 
 _SPECIAL = ("__call__", "__enter__", "__exit__", "__aenter__", "__aexit__")
@@ -25,9 +28,10 @@ _BUILT_BY_CQS = (cqs.consumer.Task, Consumer)
 
 def describe_all() -> dict[str, list[str]]:
     """Returns the words of each public name."""
-    packages = (cqs.client, cqs.consumer, cqs.testing)
+    packages = (cqs.client, cqs.consumer, cqs.consumer.django, cqs.testing)
     public = {f"{one.__name__}.{name}": getattr(one, name) for one in packages for name in one.__all__}
     public |= {"cqs.consumer.App.build_consumer()": Consumer, "cqs.testing.clock.ManualClock": ManualClock}
+    public |= {f"cqs.consumer.sqlalchemy.{one.__name__}": one for one in (SQLAlchemyOutbox, define_tables)}
     lines = {"cqs.client.Client(**options)": sorted(Options.__optional_keys__)}
     for name, value in public.items():
         lines[name] = [] if value in _BUILT_BY_CQS else list(_describe_call(value))
@@ -57,7 +61,8 @@ def _describe_call(function: Any) -> Iterator[str]:
             yield f"{position}:{one.name}"
         if one.kind is not one.POSITIONAL_ONLY:
             yield one.name
-        yield f"!{one.name}" if one.default is one.empty else f"{one.name}={one.default!r}".replace(" ", "")
+        default = re.sub(r" at 0x\w+| ", "", repr(one.default))
+        yield f"!{one.name}" if one.default is one.empty else f"{one.name}={default}"
 
 
 if __name__ == "__main__":

@@ -24,7 +24,6 @@ from prometheus_client import generate_latest
 from cqs.cli import cli
 from cqs.consumer.metrics import Metrics
 from tests.compat.server import ACCOUNT, HERE, ROOT, Server
-from tests.compat.signatures import describe_all
 
 
 def read_list(name: str) -> list[str]:
@@ -178,8 +177,9 @@ def test_imports(package: str) -> None:
 
 
 def test_classes_functions_and_their_arguments() -> None:
-    """Anything may be added, except a required argument."""
-    today = describe_all()
+    """Anything may be added, except a required argument. In a new interpreter, because it imports Django."""
+    lines = run_python("-m", "tests.compat.signatures").splitlines()
+    today = {name: words.split() for name, _, words in (line.partition(":") for line in lines)}
 
     for name, released in read_table("signatures"):
         assert [word for word in released if word not in today[name] and not word.startswith("!")] == [], name

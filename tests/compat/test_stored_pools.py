@@ -11,7 +11,7 @@ from tests.compat.topic_sample import check_new_topic
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["format-2", "b89615e"])
+@pytest.mark.parametrize("name", ["format-2", "b89615e", "f086ad4"])
 def test_pool_has_its_limits_keys_leases_and_order(name, tmp_path):
     expected = copy_sample(POOLS / name, tmp_path)
 

@@ -1,0 +1,85 @@
+"""The output directory of a streaming audit, the journal files that it has read, and those that came later.
+
+    python -m tests.compat.stream_sample NAME
+
+lets the working tree write streams/NAME. Never record one again, or edit its files.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from cqs.journal.options import JournalOptions
+from cqs.testing.journal import JournalHere
+from spark_jobs.common.session import start_session
+from tests.compat.server import HERE
+from tests.spark.golden import Golden
+from tests.spark.streams import run
+
+STREAMS = HERE / "streams"
+DELAY_MS = 60_000
+_PLACEHOLDER = "/SAMPLE"
+"""Stands for the sample's directory, whose absolute path Spark stores."""
+
+
+def copy_stream(name: str, directory: Path) -> dict:
+    """Copies the sample with all its journal files, and returns the figures that its release gave for them."""
+    shutil.copytree(STREAMS / name, directory, dirs_exist_ok=True)
+    shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
+    _replace_path(directory / "output", _PLACEHOLDER, str(directory))
+    return json.loads((directory / "expected.json").read_bytes())
+
+
+def _replace_path(output: Path, old: str, new: str) -> None:
+    for path in list(output.rglob("*")):
+        if path.suffix == ".crc":
+            path.unlink()
+        elif path.is_file() and path.suffix != ".parquet":
+            path.write_text(path.read_text().replace(old, new))
+
+
+def _write_journals(directory: Path) -> None:
+    """The first files end with messages that have settled, others that ended just now, and some still waiting."""
+    golden = Golden(directory / "journal", seed=86)
+    queues = [golden.queue("orders"), golden.queue("payments.fifo"), golden.pool("jobs")]
+    sent = [golden.send(queue, 12, group, "shop") for queue, group in zip(queues, (None, "a", "acme"), strict=True)]
+    for queue, messages in zip(queues, sent, strict=True):
+        golden.timeout(queue, messages[0])
+        golden.consume(queue, *messages[1:5])
+    golden.corrupted(queues[0], *golden.send(queues[0], 1))
+    golden.tick(20 * DELAY_MS)
+    for queue, messages in zip(queues, sent, strict=True):
+        golden.consume(queue, *messages[5:7])
+        golden.receive(queue, messages[7])
+    golden.close()
+    golden.journals = [
+        JournalHere(JournalOptions(directory / "later", f"node-{name}"), golden.clock, golden.rng) for name in "cd"
+    ]
+    for queue, messages in zip(queues, sent, strict=True):
+        golden.delete(queue, messages[7])
+        golden.consume(queue, *messages[8:11])
+    golden.tick(20 * DELAY_MS)
+    golden.consume(queues[0], *golden.send(queues[0], 1))
+    golden.close()
+
+
+def main(name: str) -> None:
+    spark, target = start_session("sample", "local[2]", settings={"spark.sql.shuffle.partitions": "2"}), STREAMS / name
+    with tempfile.TemporaryDirectory() as temporary:
+        directory = Path(temporary)
+        _write_journals(directory)
+        run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
+        shutil.copytree(directory, target, ignore=shutil.ignore_patterns("stage", "*.lock"))
+        _replace_path(target / "output", temporary, _PLACEHOLDER)
+        shutil.copytree(directory / "later", directory / "journal", dirs_exist_ok=True)
+        figures = run(spark, directory / "journal", output=directory / "output", delay_ms=DELAY_MS)
+    expected = {part: figures[part] for part in ("totals", "queues", "tenants", "runs", "waiting")}
+    (target / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])

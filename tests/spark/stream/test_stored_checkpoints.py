@@ -1,0 +1,19 @@
+"""A stream that a release started goes on with its totals (`tests.compat.stream_sample`)."""
+
+import pytest
+
+from tests.compat.stream_sample import DELAY_MS, copy_stream
+from tests.compat.test_stored_data import restrict
+from tests.spark.streams import run
+
+
+@pytest.mark.parametrize("release", ["f086ad4"])
+def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
+    expected = copy_stream(release, tmp_path)
+    for read in (tmp_path / "journal").glob("node-[ab].*"):
+        read.unlink()  # so that the totals can come only from the checkpoint
+
+    figures = run(spark, tmp_path / "journal", output=tmp_path / "output", delay_ms=DELAY_MS)
+
+    assert (expected["totals"]["acknowledged"], expected["waiting"]) == (38, 3)
+    assert restrict(figures, expected) == expected
