@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -130,7 +129,7 @@ def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     guide = (ROOT / "docs/guides/alerts.md").read_text()
     names = [name for name, _ in alerts()]
 
-    assert len(names) == text.count("- alert:") == 26
+    assert len(names) == text.count("- alert:")
     assert text.count("severity: critical") + text.count("severity: warning") == len(names)
     for name in names:
         assert f"### {name}\n" in guide
@@ -138,157 +137,6 @@ def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     assert guide.count("\n- **Check:** ") == guide.count("\n- **Do:** ") == len(names)
 
 
-_OF_TWO_WORKERS = """
-rule_files: [{rules}]
-evaluation_interval: 1m
-tests:
-  - interval: 1m
-    input_series:
-      - series: 'up{{job="cqs"}}'
-        values: "1x30"
-      - series: 'cqs_dirty_shards{{instance="a", job="cqs", worker="1"}}'
-        values: "1x20"
-      - series: 'cqs_dirty_shards{{instance="a", job="cqs", worker="2"}}'
-        values: "1x20"
-      - series: 'cqs_messages_from_store_total{{instance="a", job="cqs", account="1", queue="orders"}}'
-        values: "0+60x20"
-      - series: 'cqs_store_hosts_lost{{instance="a", job="cqs", worker="1"}}'
-        values: "1x20"
-      - series: 'cqs_store_hosts_lost{{instance="a", job="cqs", worker="2"}}'
-        values: "1x20"
-      - series: 'cqs_journal_missing_events_total{{instance="a", job="cqs", worker="1"}}'
-        values: "0+1x20"
-      - series: 'cqs_journal_missing_events_total{{instance="a", job="cqs", worker="2"}}'
-        values: "0+1x20"
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS)
-        eval_time: 15m
-        exp_samples:
-          - {{labels: '{{alertname="CqsServedFromStore"}}', value: 1}}
-          - {{labels: '{{alertname="CqsStoreHostsLost"}}', value: 1}}
-          - {{labels: '{{alertname="CqsJournalIncomplete"}}', value: 1}}
-"""
-
-
-_OF_SHARDS = """
-rule_files: [{rules}]
-evaluation_interval: 1m
-tests:
-  - interval: 1m
-    input_series:
-      - series: 'up{{job="cqs"}}'
-        values: "1x30"
-      - series: 'cqs_shards_at_cap{{instance="a", account="1", queue="capped"}}'
-        values: "1x20"
-      - series: 'cqs_shards_at_cap{{instance="b", account="1", queue="capped"}}'
-        values: "1x20"
-      - series: 'cqs_shards_at_cap{{instance="a", account="1", queue="burst"}}'
-        values: "0x9 1x10"
-      - series: 'cqs_shards_need_servers{{instance="a", account="1", queue="capped"}}'
-        values: "0x20"
-      - series: 'cqs_shards_need_servers{{instance="a", account="1", queue="crowded"}}'
-        values: "1x20"
-    promql_expr_test:
-      - expr: count by (alertname, queue) (ALERTS{{alertstate="firing"}})
-        eval_time: 15m
-        exp_samples:
-          - {{labels: '{{alertname="CqsShardsAtCap", queue="capped"}}', value: 1}}
-          - {{labels: '{{alertname="CqsShardsNeedServers", queue="crowded"}}', value: 1}}
-"""
-
-
-_OF_TOPICS = """
-rule_files: [{rules}]
-evaluation_interval: 1m
-tests:
-  - interval: 1m
-    input_series:
-      - series: 'up{{job="cqs"}}'
-        values: "1x30"
-      - series: 'cqs_topic_copies_total{{account="1", topic="often", outcome="dropped", worker="1"}}'
-        values: "0+1x30"
-      - series: 'cqs_topic_copies_total{{account="1", topic="often", outcome="dropped", worker="2"}}'
-        values: "0+1x30"
-      - series: 'cqs_topic_copies_total{{account="1", topic="new", outcome="kept"}}'
-        values: "_x25 1x5"
-      - series: 'cqs_topic_copies_total{{account="1", topic="mended", outcome="dropped"}}'
-        values: "7x30"
-      - series: 'cqs_topic_copies_total{{account="1", topic="mended", outcome="delivered"}}'
-        values: "0+1x30"
-    promql_expr_test:
-      - expr: count by (alertname, topic) (ALERTS)
-        eval_time: 30m
-        exp_samples:
-          - {{labels: '{{alertname="CqsTopicDropsCopies", topic="often"}}', value: 1}}
-          - {{labels: '{{alertname="CqsTopicDropsCopies", topic="new"}}', value: 1}}
-"""
-
-
-_OF_OVERLOAD = """
-rule_files: [{rules}]
-evaluation_interval: 1m
-tests:
-  - interval: 1m
-    input_series:
-      - {{series: 'up{{job="cqs"}}', values: "1x30"}}
-      - {{series: 'cqs_requests_total{{instance="lasting"}}', values: "0+1000x30"}}
-      - {{series: 'cqs_calls_shed_total{{instance="lasting", worker="1"}}', values: "0+8x30"}}
-      - {{series: 'cqs_calls_shed_total{{instance="lasting", worker="2"}}', values: "0+8x30"}}
-      - {{series: 'cqs_requests_total{{instance="rare"}}', values: "0+1000x30"}}
-      - {{series: 'cqs_calls_shed_total{{instance="rare"}}', values: "0+8x30"}}
-      - {{series: 'cqs_requests_total{{instance="burst"}}', values: "0+1000x30"}}
-      - {{series: 'cqs_calls_shed_total{{instance="burst"}}', values: "0x26 900x3"}}
-    promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{{alertstate="firing"}})
-        eval_time: 30m
-        exp_samples:
-          - {{labels: '{{alertname="CqsCallsShed", instance="lasting"}}', value: 1}}
-"""
-
-
-_OF_NODES_AND_MEMORY = """
-rule_files: [{rules}]
-evaluation_interval: 1m
-tests:
-  - interval: 1m
-    input_series:
-      - {{series: 'up{{job="cqs"}}', values: "1x60 stale"}}
-      - {{series: 'cqs_nodes{{job="shrunk", instance="a"}}', values: "3x60 2x20"}}
-      - {{series: 'cqs_nodes{{job="shrunk", instance="b"}}', values: "3x60 2x20"}}
-      - {{series: 'cqs_nodes{{job="upgraded"}}', values: "3x50 4x9 3x20"}}
-      - {{series: 'cqs_nodes{{job="restarting"}}', values: "3x75 2x5"}}
-      - {{series: 'cqs_cache_memory_ratio{{server="roomy"}}', values: "0.55x80"}}
-      - {{series: 'cqs_cache_memory_ratio{{server="tight", instance="a"}}', values: "0.75x80"}}
-      - {{series: 'cqs_cache_memory_ratio{{server="tight", instance="b"}}', values: "0.75x80"}}
-      - {{series: 'cqs_cache_memory_ratio{{server="full"}}', values: "0.5x77 0.97x3"}}
-    promql_expr_test:
-      - expr: count by (alertname, job, server) (ALERTS{{alertstate="firing"}})
-        eval_time: 80m
-        exp_samples:
-          - {{labels: '{{alertname="CqsNoNodes", job="cqs"}}', value: 1}}
-          - {{labels: '{{alertname="CqsNodesVanished", job="shrunk"}}', value: 1}}
-          - {{labels: '{{alertname="CqsCacheMemoryHigh", server="tight"}}', value: 1}}
-          - {{labels: '{{alertname="CqsCacheMemoryFull", server="full"}}', value: 1}}
-"""
-
-
-@pytest.mark.extended
-@needs("promtool")
-@pytest.mark.parametrize(
-    "script",
-    [_OF_TWO_WORKERS, _OF_SHARDS, _OF_TOPICS, _OF_NODES_AND_MEMORY, _OF_OVERLOAD],
-    ids=["workers", "shards", "topics", "nodes", "overload"],
-)
-def test_a_lasting_trouble_raises_one_alert_however_many_report_it(tmp_path: Path, script: str) -> None:
-    tests = tmp_path / "tests.yml"
-    tests.write_text(script.format(rules=PROMETHEUS / "alerts.yml"))
-
-    done = subprocess.run(["promtool", "test", "rules", tests], capture_output=True, text=True, timeout=120)
-
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
-@pytest.mark.extended
 @needs("promtool")
 def test_prometheus_reads_rules_and_configuration() -> None:
     done = subprocess.run(

@@ -1,0 +1,233 @@
+"""Each alert fires for its trouble, once however many nodes report it, and ends with it: by `promtool test rules`."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.needs import needs
+from tests.unit.deploy.test_monitoring import PROMETHEUS, alerts
+
+
+class Case(NamedTuple):
+    """`series`: a value a minute, in promtool's notation: "1x3" is 1 1 1 1, "0+2x3" is 0 2 4 6, and "_" is none.
+    `firing`: by minute, the labels of every alert of that name that fires then."""
+
+    series: dict[str, str]
+    firing: dict[int, list[str]]
+
+
+def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
+    """A histogram. For 20 minutes, 2 % of one instance's calls are far above the bound, and 0.5 % of the other's."""
+    return {
+        f'{metric}_bucket{{instance="slow", le="{bound}"}}': "0+980x20 20600+1000x20",
+        f'{metric}_bucket{{instance="fast", le="{bound}"}}': "0+995x41",
+        **{
+            f'{metric}_bucket{{instance="{name}", le="{le}"}}': "0+1000x41"
+            for name in ("slow", "fast")
+            for le in ("1.0", "+Inf")
+        },
+    }
+
+
+ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
+CASES = {
+    "CqsDown": Case(
+        {'up{job="cqs", instance="a"}': "1 0x4 1x5", 'up{job="other", instance="b"}': "0x10"},
+        {1: [], 5: ['job="cqs", instance="a"'], 6: []},
+    ),
+    "CqsNoNodes": Case({'up{job="cqs"}': "1x5 stale _x9 1x5"}, {5: [], 10: ['job="cqs"'], 20: []}),
+    "CqsNodesVanished": Case(
+        {
+            'cqs_nodes{job="shrunk", instance="a"}': "3x60 2x20 3x9",
+            'cqs_nodes{job="shrunk", instance="b"}': "3x60 2x20 3x9",
+            'cqs_nodes{job="upgraded"}': "3x50 4x9 3x30",
+            'cqs_nodes{job="restarting"}': "3x75 2x5 3x9",
+        },
+        {80: ['job="shrunk"'], 90: []},
+    ),
+    "CqsStoreErrors": Case(
+        {'cqs_store_errors_total{instance="a", call="append"}': "0+1x10 10x10"},
+        {10: ['instance="a", call="append"'], 20: []},
+    ),
+    "CqsStoreHostsLost": Case(
+        {
+            'cqs_store_hosts_lost{instance="a", worker="1"}': "1x10 0",
+            'cqs_store_hosts_lost{instance="a", worker="2"}': "1x10 0",
+        },
+        {10: ['instance="a"'], 11: []},
+    ),
+    "CqsCommitsSlow": Case(build_slow_calls("cqs_commit_duration_seconds", "0.25"), {20: ['instance="slow"'], 30: []}),
+    "CqsCacheErrors": Case(
+        {'cqs_cache_errors_total{instance="a", call="take"}': "0+1x10 10x10"},
+        {10: ['instance="a", call="take"'], 15: []},
+    ),
+    "CqsCacheServerOut": Case(
+        {
+            'cqs_cache_servers{job="cqs", instance="a", state="out"}': "1x20 0",
+            'cqs_cache_servers{job="cqs", instance="b", state="out"}': "1x20 0",
+            'cqs_cache_servers{job="cqs", instance="a", state="in"}': "1x20 2",
+        },
+        {10: [], 20: ['job="cqs"'], 21: []},
+    ),
+    "CqsCacheMemoryHigh": Case(
+        {
+            'cqs_cache_memory_ratio{server="roomy"}': "0.55x11",
+            'cqs_cache_memory_ratio{server="tight", instance="a"}': "0.75x10 0.5",
+            'cqs_cache_memory_ratio{server="tight", instance="b"}': "0.75x10 0.5",
+        },
+        {10: ['server="tight"'], 11: []},
+    ),
+    "CqsCacheMemoryFull": Case(
+        {'cqs_cache_memory_ratio{server="tight"}': "0.75x4", 'cqs_cache_memory_ratio{server="full"}': "0.97x3 0.5"},
+        {3: ['server="full"'], 4: []},
+    ),
+    "CqsServedFromStore": Case(
+        {
+            'cqs_dirty_shards{instance="both", worker="1"}': "1x10 0x10",
+            'cqs_dirty_shards{instance="both", worker="2"}': "1x10 0x10",
+            f'cqs_messages_from_store_total{{instance="both", {ORDERS}}}': "0+60x10 600x10",
+            'cqs_dirty_shards{instance="dirty"}': "1x10 0x10",
+            f'cqs_messages_from_store_total{{instance="filling", {ORDERS}}}': "0+60x10 600x10",
+        },
+        {10: ['instance="both"', 'instance="dirty"', 'instance="filling"'], 20: []},
+    ),
+    "CqsRequestsFail": Case(
+        {
+            'cqs_requests_total{instance="a", code="ok"}': "0+1000x20",
+            'cqs_requests_total{instance="a", code="ServiceUnavailable"}': "0+20x10 200x10",
+            'cqs_requests_total{instance="b", code="ok"}': "0+1000x20",
+            'cqs_requests_total{instance="b", code="ServiceUnavailable"}': "0+5x20",
+            'cqs_requests_total{instance="b", code="QueueDoesNotExist"}': "0+500x20",
+        },
+        {10: ['instance="a"'], 20: []},
+    ),
+    "CqsCallsShed": Case(
+        {
+            'cqs_requests_total{instance="lasting"}': "0+1000x40",
+            'cqs_calls_shed_total{instance="lasting", worker="1"}': "0+8x30 240x10",
+            'cqs_calls_shed_total{instance="lasting", worker="2"}': "0+8x30 240x10",
+            'cqs_requests_total{instance="rare"}': "0+1000x40",
+            'cqs_calls_shed_total{instance="rare"}': "0+8x40",
+            'cqs_requests_total{instance="burst"}': "0+1000x40",
+            'cqs_calls_shed_total{instance="burst"}': "0x26 900x13",
+        },
+        {30: ['instance="lasting"'], 40: []},
+    ),
+    "CqsEventLoopLate": Case(build_slow_calls("cqs_event_loop_lag_seconds", "0.1"), {20: ['instance="slow"'], 30: []}),
+    "CqsFilesNearLimit": Case(
+        {'process_open_fds{instance="a"}': "900x10 700", 'process_max_fds{instance="a"}': "1000x11"},
+        {10: ['instance="a"'], 11: []},
+    ),
+    "CqsOldestMessageNearRetention": Case(
+        {
+            f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x60 0",
+            f"cqs_retention_seconds{{{ORDERS}}}": "3600x61",
+        },
+        {48: [], 60: [ORDERS], 61: []},
+    ),
+    "CqsMessagesExpired": Case(
+        {
+            f'cqs_messages_expired_total{{{ORDERS}, instance="a"}}': "0x4 3x20",
+            f'cqs_messages_expired_total{{{ORDERS}, instance="b"}}': "0x4 1x20",
+        },
+        {4: [], 5: [ORDERS], 25: []},
+    ),
+    "CqsOldestMessageOld": Case(
+        {
+            f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x80 0",
+            f"cqs_oldest_message_age_seconds{{{DEAD}}}": "0+60x81",
+            f"cqs_dead_letter_queue{{{DEAD}}}": "1x81",
+        },
+        {60: [], 80: [ORDERS], 81: []},
+    ),
+    "CqsBacklogGrows": Case(
+        {
+            f"cqs_messages_visible{{{ORDERS}}}": "0+50x30 1500x20",
+            f"cqs_messages_sent_total{{{ORDERS}}}": "0+100x50",
+            f"cqs_messages_deleted_total{{{ORDERS}}}": "0+50x30 1600+100x20",
+        },
+        {10: [], 30: [ORDERS], 50: []},
+    ),
+    "CqsInFlightNearLimit": Case(
+        {f"cqs_messages_in_flight{{{ORDERS}}}": "100000x10 90000"},
+        {10: [ORDERS], 11: []},
+    ),
+    "CqsShardsAtCap": Case(
+        {
+            f'cqs_shards_at_cap{{instance="a", {ORDERS}}}': "1x15 0",
+            f'cqs_shards_at_cap{{instance="b", {ORDERS}}}': "1x15 0",
+            'cqs_shards_at_cap{instance="a", account="1", queue="burst"}': "0x9 1x6",
+        },
+        {15: [ORDERS], 16: []},
+    ),
+    "CqsShardsNeedServers": Case({f"cqs_shards_need_servers{{{ORDERS}}}": "1x15 0"}, {5: [], 15: [ORDERS], 16: []}),
+    "CqsDeadLetters": Case(
+        {
+            f"cqs_messages_visible{{{ORDERS}}}": "5x61",
+            f"cqs_messages_visible{{{DEAD}}}": "5x60 0",
+            f"cqs_dead_letter_queue{{{DEAD}}}": "1x61",
+        },
+        {60: [DEAD], 61: []},
+    ),
+    "CqsDeadLettersGrow": Case(
+        {
+            f"cqs_messages_dead_lettered_total{{{ORDERS}}}": "0+2x10 20x10",
+            'cqs_messages_dead_lettered_total{account="1", queue="rare"}': "0+0.5x20",
+        },
+        {10: [ORDERS], 20: []},
+    ),
+    "CqsTopicDropsCopies": Case(
+        {
+            'cqs_topic_copies_total{account="1", topic="often", outcome="dropped", worker="1"}': "0+1x30 30x20",
+            'cqs_topic_copies_total{account="1", topic="often", outcome="dropped", worker="2"}': "0+1x30 30x20",
+            'cqs_topic_copies_total{account="1", topic="new", outcome="kept"}': "_x25 1x25",
+            'cqs_topic_copies_total{account="1", topic="mended", outcome="dropped"}': "7x50",
+            'cqs_topic_copies_total{account="1", topic="mended", outcome="delivered"}': "0+1x50",
+        },
+        {30: ['account="1", topic="often"', 'account="1", topic="new"'], 50: []},
+    ),
+    "CqsJournalIncomplete": Case(
+        {
+            'cqs_journal_missing_events_total{instance="a", worker="1"}': "0+1x10 10x20",
+            'cqs_journal_missing_events_total{instance="a", worker="2"}': "0+1x10 10x20",
+        },
+        {10: ['instance="a"'], 30: []},
+    ),
+}
+
+
+def test_every_alert_has_a_case_in_which_it_fires_and_ends() -> None:
+    assert CASES.keys() == {name for name, _ in alerts()}
+    for name, case in CASES.items():
+        assert any(case.firing.values()) and not case.firing[max(case.firing)], name
+
+
+def build_test(name: str, case: Case) -> dict[str, object]:
+    query = f'count without (alertname, alertstate, severity) (ALERTS{{alertname="{name}", alertstate="firing"}})'
+    return {
+        "name": name,
+        "interval": "1m",
+        "input_series": [{"series": series, "values": values} for series, values in case.series.items()],
+        "promql_expr_test": [
+            {
+                "expr": query,
+                "eval_time": f"{minute}m",
+                "exp_samples": [{"labels": f"{{{labels}}}", "value": 1} for labels in firing],
+            }
+            for minute, firing in case.firing.items()
+        ],
+    }
+
+
+@needs("promtool")
+def test_alerts_fire_and_end_as_their_cases_say(tmp_path: Path) -> None:
+    tests = [build_test(name, case) for name, case in CASES.items()]
+    path = tmp_path / "tests.json"
+    path.write_text(json.dumps({"rule_files": [str(PROMETHEUS / "alerts.yml")], "tests": tests}))
+
+    done = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True, timeout=300)
+
+    assert done.returncode == 0, done.stdout + done.stderr
