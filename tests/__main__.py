@@ -7,6 +7,7 @@ import os
 import secrets
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from typing import NoReturn
 
@@ -15,9 +16,15 @@ from tests.needs import missing_programs
 from tests.parts import PARTS
 from tests.sdk.toolchains import NotFetched, java_class_path
 
+_PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup", "--durations=25"]
+_ORDINARY = ["-m", "not extended"]
+
 
 def main(arguments: list[str]) -> NoReturn:
-    """Becomes pytest, with more processes than two cores need: many tests mostly wait for a server."""
+    """Runs pytest, with more processes than two cores need: many tests mostly wait for a server."""
+    os.chdir(Path(__file__).parents[1])
+    if not arguments:
+        _run_spark_beside_the_rest()
     if arguments == ["--all"]:
         _run_each_part()
     is_all = arguments[:1] == ["--all"]
@@ -26,10 +33,22 @@ def main(arguments: list[str]) -> NoReturn:
         print(f"seed {seed}; to repeat a test: pytest --seed={seed} TEST", flush=True)
         arguments = ["-n", "4", f"--seed={seed}", *arguments[1:]]
     else:
-        arguments = ["-n", "3", "-m", "not extended", *arguments]
+        arguments = ["-n", "3", *_ORDINARY, *arguments]
     _fetch_jars(is_all)
-    os.chdir(Path(__file__).parents[1])
-    os.execv(sys.executable, [sys.executable, "-m", "pytest", "--dist", "loadgroup", "--durations=25", *arguments])
+    os.execv(sys.executable, [*_PYTEST, *arguments])
+
+
+def _run_spark_beside_the_rest() -> NoReturn:
+    """Spark's tests get a process that runs nothing else. Their output is shown last."""
+    _fetch_jars(is_all=False)
+    with tempfile.TemporaryFile("w+") as output:
+        with subprocess.Popen([*_PYTEST, *_ORDINARY, "tests/spark"], stdout=output, stderr=output) as spark:
+            code = subprocess.call([*_PYTEST, *_ORDINARY, "-n", "3", "--ignore=tests/spark"])
+            print("The tests of Spark:", flush=True)
+        output.seek(0)
+        print(output.read(), end="", flush=True)
+    failed = [name for name, one in (("those of Spark", spark.returncode), ("those before Spark's", code)) if one]
+    sys.exit(f"Tests failed, among {' and '.join(failed)}" if failed else 0)
 
 
 def _run_each_part() -> NoReturn:

@@ -7,6 +7,9 @@
 
 With `--dist loadgroup` the tests of a module run in one process, and so do all tests that use one of `_SHARED`.
 
+Libraries that leave threads or global state behind do not share a process with other tests. Django and gevent run only
+in child processes. Spark runs only in tests/spark, to which `python -m tests` gives a process of its own.
+
 Random choices are the same in every run, so that a build fails only because of its own change; `--seed` picks others.
 A failing case found that way is added as a test of its own.
 """
@@ -19,6 +22,7 @@ import logging
 import os
 import secrets
 import signal
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -35,6 +39,7 @@ _OURS = ("CQS_QUERY_PYTHON", "CQS_AWSCLI", "CQS_CELERY_PYTHON")
 
 _SHARED = ("spark", "cassandra_ring", "chromium")
 """Fixtures that are too costly to start in each process. A test that uses several belongs to the first."""
+_reported: set[str] = set()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -58,12 +63,17 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Groups the tests, and starts the long groups first, so that the processes finish together."""
+    """Groups the tests, and starts the long groups first, so that the processes finish together. No other test follows
+    those of Spark."""
     if part := config.getoption("part"):
         items[:] = [item for item in items if parts.find_part(item.nodeid) == part]
     for item in items:
         item.add_marker(pytest.mark.xdist_group(_find_shared(item) or item.nodeid.partition("::")[0]))
-    items.sort(key=lambda item: (not _find_shared(item), not item.get_closest_marker("extended")))
+    items.sort(key=lambda item: (_is_of_spark(item), not _find_shared(item), not item.get_closest_marker("extended")))
+
+
+def _is_of_spark(item: pytest.Item) -> bool:
+    return item.nodeid.startswith("tests/spark/")
 
 
 def _find_shared(item: pytest.Item) -> str | None:
@@ -83,6 +93,18 @@ def pytest_collection_finish() -> None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     needs.check(item)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Fails the first test that finds an intrusive library in its process."""
+    yield
+    loaded = {"django", "gevent"} & sys.modules.keys()
+    if not _is_of_spark(item) and "pyspark" in sys.modules and sys.modules["pyspark"].SparkContext._gateway:
+        loaded.add("Spark")
+    if new := loaded - _reported:
+        _reported.update(new)
+        pytest.fail(f"{' and '.join(sorted(new))} must run in a child process; this test or an import loaded it here")
 
 
 @pytest.fixture(scope="session", autouse=True)

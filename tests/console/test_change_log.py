@@ -23,6 +23,7 @@ from tests.console.desk import Desk, make_desk
 from tests.console.hostile import TEXTS
 from tests.console.message_helpers import ORDERS, there
 from tests.engine import ACCOUNT, make_bench, until
+from tests.patching import replace_in
 
 pytestmark = pytest.mark.slow
 
@@ -152,7 +153,12 @@ async def test_a_line_for_which_the_disk_has_no_room_is_told(
 ) -> None:
     log = ChangeLog(tmp_path)
     write = os.write
-    monkeypatch.setattr(os, "write", lambda descriptor, content: write(descriptor, content[:10]))
+    replace_in(
+        monkeypatch,
+        "cqs.admin.state.change_log",
+        "os.write",
+        lambda descriptor, content: write(descriptor, content[:10]),
+    )
     await log.add(line(1))
 
     assert "console_action_not_written" in capsys.readouterr().out

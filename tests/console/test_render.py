@@ -20,6 +20,7 @@ from cqs.admin.render.sparkline import sparkline
 from tests.console.desk import Desk
 from tests.console.hostile import TEXTS, let_through
 from tests.engine import ACCOUNT
+from tests.patching import replace_in
 
 pytestmark = pytest.mark.slow
 
@@ -125,7 +126,7 @@ def test_a_glimpse_is_the_beginning_and_looks_no_further(text: str, monkeypatch:
         looked_at.append(one)
         return category(one)
 
-    monkeypatch.setattr(unicodedata, "category", counted)
+    replace_in(monkeypatch, formats, "unicodedata.category", counted)
 
     assert formats.excerpt(text * 50, 20) == wanted
     assert len(looked_at) <= 21

@@ -20,6 +20,7 @@ from cqs.errors import CannotStart
 from cqs.runtime import redis_process
 from cqs.runtime.redis_process import PrivateRedis
 from tests.needs import needs
+from tests.patching import replace_in
 
 pytestmark = needs("redis-server")
 
@@ -68,7 +69,7 @@ async def test_one_that_can_not_be_started_for_want_of_memory_is_started_later(
 
     os.kill(killed, signal.SIGKILL)
     with monkeypatch.context() as patched:
-        patched.setattr(subprocess, "Popen", without_memory)
+        replace_in(patched, "cqs.util.system", "subprocess.Popen", without_memory)
         await until(lambda: bool(refused), private.restart_if_dead)
         with pytest.raises(CannotStart, match=r"can't be started: .* Cannot allocate memory"):
             PrivateRedis()

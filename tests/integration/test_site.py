@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import importlib
 import json
 import re
 import subprocess
@@ -60,7 +59,12 @@ def test_links_lead_to_files_and_anchors_of_the_site(site: Path) -> None:
 
 @pytest.mark.parametrize("module", ["client", "consumer", "consumer.django", "consumer.sqlalchemy", "testing"])
 def test_api_has_every_exported_name(signatures: dict[str, str], module: str) -> None:
-    assert {f"cqs.{module}.{name}" for name in importlib.import_module(f"cqs.{module}").__all__} <= set(signatures)
+    """In a new interpreter, because one of them imports Django."""
+    names = subprocess.check_output(
+        [sys.executable, "-c", f"from cqs.{module} import __all__; print(*__all__)"], text=True
+    )
+
+    assert {f"cqs.{module}.{name}" for name in names.split()} <= set(signatures)
 
 
 @pytest.mark.parametrize("client", [Client, AsyncClient])

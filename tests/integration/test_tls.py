@@ -105,13 +105,17 @@ def test_a_certificate_that_vanishes_while_it_is_read_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_certificate(tmp_path)
-    certificate = Certificate(tmp_path / "cert.pem", tmp_path / "key.pem")
+
+    class Vanishing(type(tmp_path)):
+        pass
+
+    certificate = Certificate(Vanishing(tmp_path / "cert.pem"), Vanishing(tmp_path / "key.pem"))
 
     def read_and_vanish(path: Path) -> bytes:
         path.unlink()
         return b""
 
-    monkeypatch.setattr(Path, "read_bytes", read_and_vanish)
+    monkeypatch.setattr(Vanishing, "read_bytes", read_and_vanish)
     with pytest.raises(ConfigError, match="can't be read"):
         certificate.reload()
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import sys
 from types import SimpleNamespace
 from typing import Any
 
@@ -80,12 +79,14 @@ def test_an_interruption_that_python_ignores_ends_the_run_when_spark_is_done(
     """It came in a finalizer, which can't raise."""
     monkeypatch.setattr(session, "_silence", lambda _: None)
     lost = list[object]()
-    monkeypatch.setattr(sys, "unraisablehook", lambda told: lost.append(told.exc_type))
     spark: Any = SimpleNamespace(sparkContext=SimpleNamespace(_gateway=None))
 
     class Finalized:
         def __del__(self) -> None:
-            signal.raise_signal(number)
+            try:
+                signal.raise_signal(number)
+            except BaseException as ignored:
+                lost.append(type(ignored))
 
     with pytest.raises(SystemExit) as ended, session.interruptible(spark):
         Finalized()

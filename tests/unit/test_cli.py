@@ -15,6 +15,7 @@ from cqs import __version__
 from cqs.cli import cli, main
 from cqs.config.settings import settings
 from cqs.util.interrupt import loading
+from tests.patching import replace_in
 
 ROOT = Path(__file__).parents[2]
 
@@ -121,7 +122,7 @@ def test_ctrl_c_is_exit_code_130_and_says_nothing_more(
     def interrupted(_: float) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("cqs.commands.server.journal.time.sleep", interrupted)
+    replace_in(monkeypatch, "cqs.commands.server.journal", "time.sleep", interrupted)
 
     code, error = fail(monkeypatch, capsys, "journal", "--dir", str(tmp_path), "tail", "--follow")
 

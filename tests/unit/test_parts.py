@@ -8,6 +8,7 @@ import pytest
 
 from tests.__main__ import main
 from tests.parts import PARTS, find_part
+from tests.patching import ABSENT, replace_in
 
 ROOT = Path(__file__).parents[2]
 
@@ -34,11 +35,31 @@ def test_contributors_are_told_of_each_part():
 @pytest.mark.parametrize(("failing", "code"), [(None, 0), ("--part=spark", "These parts failed: spark")])
 def test_without_a_part_each_runs_in_turn_and_a_failure_is_reported_at_the_end(monkeypatch, failing, code):
     started = []
-    monkeypatch.setattr(subprocess, "call", lambda command: started.append(command[-1]) or command[-1] == failing)
-    monkeypatch.delattr("os.execv")
+    replace_in(
+        monkeypatch,
+        "tests.__main__",
+        "subprocess.call",
+        lambda command: started.append(command[-1]) or command[-1] == failing,
+    )
+    replace_in(monkeypatch, "tests.__main__", "os.execv", ABSENT)
 
     with pytest.raises(SystemExit) as ended:
         main(["--all"])
 
     assert started == [f"--part={name}" for name in PARTS]
     assert ended.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("failing", "code"), [("", 0), ("tests/spark", "of Spark"), ("--ignore=tests/spark", "before")]
+)
+def test_spark_has_its_own_process_and_a_failure_of_either_fails_the_run(monkeypatch, capfd, failing, code):
+    program = f"import sys; print(sys.argv[-1]); sys.exit(sys.argv[-1] == {failing!r})"
+    monkeypatch.setattr("tests.__main__._PYTEST", [sys.executable, "-c", program])
+    monkeypatch.setattr("tests.__main__._fetch_jars", lambda is_all: None)
+
+    with pytest.raises(SystemExit) as ended:
+        main([])
+
+    assert capfd.readouterr().out.splitlines() == ["--ignore=tests/spark", "The tests of Spark:", "tests/spark"]
+    assert code in ended.value.code if code else ended.value.code == 0

@@ -25,6 +25,7 @@ from tests.contract.cassandra.home import SECONDS_MAX, CassandraHome, OnCassandr
 from tests.contract.store.home import Maker, held, lease_of
 from tests.drills.link import End, Link
 from tests.needs import needs
+from tests.patching import replace_in
 from tests.processes import is_stopped
 
 REQUEST_MS = 3_000
@@ -107,7 +108,8 @@ class TestChangedAddresses(OnCassandra):
         def resolve_ours(host: str, *rest: Any, **more: Any) -> Any:
             return resolve(addresses[0] if host == "cassandra.test" else host, *rest, **more)
 
-        monkeypatch.setattr(socket, "getaddrinfo", resolve_ours)
+        for user in ("cqs.store.cassandra.driver.names", "cassandra.util"):
+            replace_in(monkeypatch, user, "socket.getaddrinfo", resolve_ours)
         home = CassandraHome(replace(keyspace, hosts=("cassandra.test",), port=port), clock)
         async with AsyncExitStack() as stack:
             for link in (old, new):

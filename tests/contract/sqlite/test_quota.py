@@ -4,7 +4,6 @@ write that fails is told until one succeeds."""
 from __future__ import annotations
 
 import errno
-import os
 import sqlite3
 
 import pytest
@@ -15,6 +14,7 @@ from cqs.store.sqlite import health
 from cqs.store.sqlite.store import SqliteStore
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome
 from tests.contract.store.home import Maker, addresses_of, held
+from tests.patching import replace_in
 
 
 def over_quota(*_: int) -> None:
@@ -35,7 +35,7 @@ async def test_deletes_go_on_beyond_the_quota_and_sends_come_back_with_it(
     refused, late = make.message(), make.message()
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(os, "posix_fallocate", over_quota)
+        replace_in(patch, "cqs.util.system", "os.posix_fallocate", over_quota)
         BrokenConnection(store, "INSERT OR IGNORE INTO messages", sqlite3.SQLITE_IOERR_WRITE, times=2)
         with pytest.raises(StoreUnavailable, match="a quota used up: free space there"):
             await store.append(queue, [refused])

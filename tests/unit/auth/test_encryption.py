@@ -13,6 +13,7 @@ import pytest
 from cqs.auth.encryption import Cipher, DecryptionFailed, parse_master_key, read_or_make_master_key
 from cqs.errors import ConfigError
 from cqs.util.private_file import make_private_file
+from tests.patching import replace_in
 from tests.unit.auth.auth_node import MASTER_KEY
 
 SECRET = b"wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"
@@ -84,7 +85,7 @@ def test_start_that_ends_while_it_makes_the_master_key_leaves_none(
 ) -> None:
     path = tmp_path / "master.key"
     with monkeypatch.context() as patched:
-        patched.setattr(os, "fsync", _full)
+        replace_in(patched, "cqs.util.system", "os.fsync", _full)
         with pytest.raises(ConfigError, match="can't be written: No space left"):
             read_or_make_master_key(path)
 
@@ -101,14 +102,13 @@ def test_master_key_that_another_process_makes_meanwhile_stays(tmp_path: Path) -
     assert list(tmp_path.iterdir()) == [path]
 
 
-def test_folder_that_may_not_be_looked_into_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def forbidden(_: Path, **__: object) -> None:
-        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
-
-    monkeypatch.setattr(Path, "stat", forbidden)
+def test_folder_that_may_not_be_looked_into_is_told(tmp_path: Path) -> None:
+    class Forbidden(type(tmp_path)):
+        def stat(self, **_: object) -> None:
+            raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
 
     with pytest.raises(ConfigError, match="Permission denied"):
-        read_or_make_master_key(tmp_path / "master.key")
+        read_or_make_master_key(Forbidden(tmp_path / "master.key"))
 
 
 def _full(_: int) -> None:

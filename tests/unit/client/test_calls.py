@@ -15,6 +15,7 @@ from cqs.client import AsyncClient, CallFailed, Client, Keys, MessageAttributeVa
 from cqs.commands.endpoint import client_of
 from cqs.errors import ConfigError
 from cqs.testing import Server
+from tests.patching import replace_in
 from tests.tls import certificate
 from tests.unit.client.scripted import Held, ScriptedServer, hang_up, refuse, succeed
 
@@ -26,7 +27,7 @@ UNAVAILABLE, THROTTLED = refuse(503, "ServiceUnavailable"), refuse(400, "Request
 def pauses(monkeypatch):
     """The upper bounds of the pauses between attempts, which are skipped."""
     bounds = []
-    monkeypatch.setattr(caller.random, "uniform", lambda _, bound: bounds.append(bound) or 0)
+    replace_in(monkeypatch, caller, "random.uniform", lambda _, bound: bounds.append(bound) or 0)
     return bounds
 
 

@@ -26,6 +26,7 @@ from cqs.consumer import App
 from cqs.errors import ConfigError
 from cqs.node import drain
 from tests.cluster import Town
+from tests.patching import replace_in
 from tests.protocol.world import World, eventually, headers_of, json_request, make_world
 from tests.unit.client.scripted import ScriptedServer, hang_up
 
@@ -123,7 +124,7 @@ def refuse(status, code):
 async def site(request, monkeypatch):
     site = Site(request.param)
     monkeypatch.setattr(routing, "monotonic", lambda: site.now_s)
-    monkeypatch.setattr(caller.random, "uniform", lambda *_: 0)
+    replace_in(monkeypatch, caller, "random.uniform", lambda *_: 0)
     monkeypatch.setattr(caller, "_DESCRIBE_S", 60)
     monkeypatch.setattr("cqs.client.options._NODE_CONNECT_S", 60)
     site.nodes = [await site.add_node(name) for name in "abc"]

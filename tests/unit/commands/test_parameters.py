@@ -11,6 +11,7 @@ import pytest
 
 from cqs.commands import progress
 from cqs.util.terminal import escape_json
+from tests.patching import replace_in
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell, ids
 from tests.unit.service.moves.dead_letters import one_pair
@@ -150,7 +151,7 @@ async def test_waiting_for_a_redrive_shows_progress(shell: Shell, monkeypatch: p
         raise KeyboardInterrupt
 
     await one_pair(shell.node.bench, "a", "b", suffix="-1")
-    monkeypatch.setattr("cqs.commands.messages.redrive.time.sleep", interrupt)
+    replace_in(monkeypatch, "cqs.commands.messages.redrive", "time.sleep", interrupt)
 
     result = await shell.run("redrive", "dead-1", "--wait")
 

@@ -17,6 +17,7 @@ from cqs.commands.messages import receive, redrive
 from cqs.commands.server_command import table
 from cqs.store.interface import StoreHost, StoreReport
 from tests.cluster import unserved
+from tests.patching import replace_in
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import STANDARD, make_world
 from tests.unit.service.moves.dead_letters import one_pair, running
@@ -379,7 +380,7 @@ async def test_watching_ends_with_ctrl_c_and_130(shell: Shell, monkeypatch: pyte
         if len(turns) == 3:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr("cqs.commands.server.stats.time.sleep", interrupt)
+    replace_in(monkeypatch, "cqs.commands.server.stats", "time.sleep", interrupt)
 
     result = await shell.run("stats", "--watch", "--every", "0.5")
 

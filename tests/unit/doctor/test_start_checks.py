@@ -18,6 +18,7 @@ from cqs.store.sqlite import probe
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 from tests.engine import ACCOUNT, make_bench
+from tests.patching import replace_in
 
 
 async def errors_of(flags: dict[str, object], file: Path | None = None) -> list[Finding]:
@@ -158,7 +159,12 @@ async def test_files_of_another_user_are_an_error(tmp_path: Path, name: str, mon
     read_or_make_master_key(tmp_path / "master.key")
     (tmp_path / name).touch()
     real = os.access
-    monkeypatch.setattr(os, "access", lambda path, mode: Path(path) != tmp_path / name and real(path, mode))
+    replace_in(
+        monkeypatch,
+        "cqs.doctor.host_checks",
+        "os.access",
+        lambda path, mode: Path(path) != tmp_path / name and real(path, mode),
+    )
 
     (found,) = await errors_of({"data_dir": str(tmp_path)})
 
@@ -169,11 +175,12 @@ async def test_files_of_another_user_are_an_error(tmp_path: Path, name: str, mon
 async def test_a_folder_in_one_that_may_not_be_entered_is_an_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def refused(path: Path) -> bool:
-        raise PermissionError(13, "Permission denied", str(path))
+    class Forbidden(type(tmp_path)):
+        def exists(self) -> bool:
+            raise PermissionError(13, "Permission denied", str(self))
 
-    monkeypatch.setattr(Path, "exists", refused)
-    monkeypatch.setattr(os, "access", lambda path, mode: Path(path) != tmp_path)
+    monkeypatch.setattr("cqs.runtime.backends.with_home", Forbidden)
+    replace_in(monkeypatch, "cqs.doctor.host_checks", "os.access", lambda path, mode: Path(path) != tmp_path)
 
     (found,) = await errors_of({"data_dir": str(tmp_path / "in" / "there")})
 

@@ -25,6 +25,7 @@ from cqs.journal.recorder import leave_unended
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from cqs.util.files import lock, wait_for_lock
+from tests.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
 
 
@@ -180,7 +181,7 @@ def test_full_disk_leaves_no_empty_files(tmp_path: Path, monkeypatch: pytest.Mon
         raise OSError(errno.ENOSPC, "No space left on device")
 
     bench = JournalBench(tmp_path)
-    monkeypatch.setattr("cqs.journal.writer.os.write", full)
+    replace_in(monkeypatch, "cqs.journal.writer", "os.write", full)
     for _ in range(3):
         bench.send("x")
         bench.flush()
@@ -370,7 +371,7 @@ def test_a_data_folder_that_is_gone_is_not_made_again_for_the_journal(tmp_path: 
 
 
 def test_a_full_disk_is_told_once_however_long_it_is_full(bench: JournalBench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cqs.journal.writer.os.write", refuse)
+    replace_in(monkeypatch, "cqs.journal.writer", "os.write", refuse)
     for _ in range(5):
         bench.send("x")
         bench.flush()
@@ -378,7 +379,7 @@ def test_a_full_disk_is_told_once_however_long_it_is_full(bench: JournalBench, m
     monkeypatch.undo()
     bench.send("kept")
     bench.flush()
-    monkeypatch.setattr("cqs.journal.writer.os.write", refuse)
+    replace_in(monkeypatch, "cqs.journal.writer", "os.write", refuse)
     bench.send("x")
     bench.flush()
 
@@ -393,7 +394,7 @@ def test_what_a_full_disk_can_not_compress_leaves_nothing_there(
     bench: JournalBench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench.journal.writing.abandon()
-    monkeypatch.setattr("shutil.copyfileobj", refuse)
+    replace_in(monkeypatch, "cqs.journal.files", "shutil.copyfileobj", refuse)
 
     with pytest.raises(OSError, match="No space left"):
         finish_leftovers(bench.folder)

@@ -23,6 +23,7 @@ from cqs.message import Attribute, Message
 from cqs.pool import Pool
 from cqs.queue import Settings
 from cqs.receipt import Receipt
+from tests.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench
 
 
@@ -252,7 +253,7 @@ def test_full_disk_loses_whole_lines_and_says_how_many(bench: JournalBench, monk
 
     bench.send("kept")
     bench.flush()
-    monkeypatch.setattr("cqs.journal.writer.os.write", write_until_full)
+    replace_in(monkeypatch, "cqs.journal.writer", "os.write", write_until_full)
     bench.send("lost", "lost too")
     bench.flush()
     bench.send("while it is full")

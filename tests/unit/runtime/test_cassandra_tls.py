@@ -18,6 +18,7 @@ from cqs.runtime.backends import cassandra_options
 from cqs.store.cassandra.driver.names import find_certificate_name
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from tests.integration.doctor_case import doctor
+from tests.patching import replace_in
 from tests.tls import certificate
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
@@ -71,7 +72,7 @@ def test_a_name_that_has_no_address_does_not_hide_the_others(monkeypatch: pytest
             raise socket.gaierror
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.2", 9042))]
 
-    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    replace_in(monkeypatch, "cqs.store.cassandra.driver.names", "socket.getaddrinfo", resolve)
 
     assert find_certificate_name(cassandra_options(Backends(cassandra=("gone", "here"))), "127.0.0.2") == "here"
 

@@ -19,6 +19,7 @@ import pytest
 import structlog
 
 from cqs.runtime import logs
+from tests.patching import replace_in
 
 
 @pytest.fixture
@@ -195,7 +196,7 @@ def opening(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
         raise PermissionError
 
     if request.param == "asked first":
-        monkeypatch.setattr(os, "open", refuse)
+        replace_in(monkeypatch, "cqs.util.system", "os.open", refuse)
 
 
 @pytest.mark.usefixtures("opening")

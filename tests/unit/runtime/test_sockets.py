@@ -11,6 +11,7 @@ import pytest
 from cqs.config.settings import Listening
 from cqs.errors import CannotStart, ConfigError
 from cqs.runtime.sockets import advertised_url, local_url, open_sockets
+from tests.patching import replace_in
 
 
 @contextmanager
@@ -39,7 +40,7 @@ def test_all_addresses_of_a_name_get_the_same_port() -> None:
 def test_an_address_that_the_machine_lacks_is_left_out_if_it_has_another(monkeypatch: pytest.MonkeyPatch) -> None:
     """As `localhost` in a container without IPv6."""
     found = [(socket.AF_INET6, 0, 0, "", ("2001:db8::1", 0, 0, 0)), (socket.AF_INET, 0, 0, "", ("127.0.0.1", 0))]
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
+    replace_in(monkeypatch, "cqs.runtime.sockets", "socket.getaddrinfo", lambda *_, **__: found)
 
     with opened(Listening(host="two", port=0, is_open_to_network=True)) as (only,):
         assert only.getsockname()[0] == "127.0.0.1"
@@ -48,12 +49,12 @@ def test_an_address_that_the_machine_lacks_is_left_out_if_it_has_another(monkeyp
 def test_a_family_that_the_machine_lacks_is_left_out_too(monkeypatch: pytest.MonkeyPatch) -> None:
     unknown = 99
     found = [(unknown, 0, 0, "", ("::1", 0, 0, 0)), (socket.AF_INET, 0, 0, "", ("127.0.0.1", 0))]
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
+    replace_in(monkeypatch, "cqs.runtime.sockets", "socket.getaddrinfo", lambda *_, **__: found)
 
     with opened(Listening(host="two", port=0)) as (only,):
         assert only.getsockname()[0] == "127.0.0.1"
 
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found[:1])
+    replace_in(monkeypatch, "cqs.runtime.sockets", "socket.getaddrinfo", lambda *_, **__: found[:1])
     with pytest.raises(CannotStart, match=r"^can't listen on ::1 port 9324: Address family not supported"):
         open_sockets(Listening(host="two"))
 
@@ -109,7 +110,7 @@ def test_endpoint_is_what_a_local_client_can_reach(listening: Listening, endpoin
 
 
 def test_a_node_that_listens_on_all_addresses_is_reached_by_its_machines_name(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(socket, "gethostname", lambda: "api-1")
+    replace_in(monkeypatch, "cqs.runtime.sockets", "socket.gethostname", lambda: "api-1")
 
     assert advertised_url(Listening(host="0.0.0.0", port=9324)) == "http://api-1:9324"
     assert advertised_url(Listening(host="::", port=9324, tls_cert="cert.pem")) == "https://api-1:9324"

@@ -13,6 +13,7 @@ import pytest
 
 from cqs.util.child_process import Child
 from cqs.util.frames import take_frames
+from tests.patching import replace_in
 
 BIG = 32 << 20
 """More than a socket takes at once."""
@@ -39,7 +40,7 @@ class Hearing:
 @pytest.fixture
 def hearing(monkeypatch: pytest.MonkeyPatch) -> Iterator[Hearing]:
     it = Hearing()
-    monkeypatch.setattr("cqs.util.child_process.subprocess.Popen", it.start)
+    replace_in(monkeypatch, "cqs.util.child_process", "subprocess.Popen", it.start)
     yield it
     it.link.close()
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import resource
 import signal
@@ -13,6 +12,7 @@ import pytest
 
 from cqs.store.sqlite.schema import connect
 from cqs.util import system
+from tests.patching import ABSENT, replace_in
 
 
 @pytest.fixture
@@ -32,9 +32,9 @@ def test_sync_flushes_the_drive_where_the_file_system_can(monkeypatch, code, exp
         if code:
             raise OSError(code, os.strerror(code))
 
-    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
-    monkeypatch.setattr(fcntl, "fcntl", control)
-    monkeypatch.setattr(os, "fsync", lambda fd: calls.append("fsync"))
+    replace_in(monkeypatch, system, "fcntl.F_FULLFSYNC", 51)
+    replace_in(monkeypatch, system, "fcntl.fcntl", control)
+    replace_in(monkeypatch, system, "os.fsync", lambda fd: calls.append("fsync"))
     try:
         system.sync(0)
     except OSError:
@@ -50,7 +50,7 @@ def test_sqlite_flushes_the_drive(tmp_path, pragma):
 
 
 def test_space_is_allocated_by_writing_and_contents_stay(monkeypatch, file):
-    monkeypatch.delattr(os, "posix_fallocate")
+    replace_in(monkeypatch, system, "os.posix_fallocate", ABSENT)
     file.write(b"kept")
 
     system.allocate(file.fileno(), 1_500_000)
@@ -60,8 +60,10 @@ def test_space_is_allocated_by_writing_and_contents_stay(monkeypatch, file):
 
 
 def test_space_that_is_not_there_is_refused_before_any_is_taken(monkeypatch, file):
-    monkeypatch.delattr(os, "posix_fallocate")
-    monkeypatch.setattr(os, "fstatvfs", lambda fd: os.statvfs_result((4_096, 4_096, 100, 1, 1, 0, 0, 0, 0, 255)))
+    replace_in(monkeypatch, system, "os.posix_fallocate", ABSENT)
+    replace_in(
+        monkeypatch, system, "os.fstatvfs", lambda fd: os.statvfs_result((4_096, 4_096, 100, 1, 1, 0, 0, 0, 0, 255))
+    )
 
     with pytest.raises(OSError, match="No space"):
         system.allocate(file.fileno(), 8_192)
@@ -78,15 +80,15 @@ def test_an_infinite_limit_of_open_files_is_raised_to_a_ceiling_and_never_lowere
             raise ValueError("current limit exceeds maximum limit")
         limits.append(wanted)
 
-    monkeypatch.setattr(resource, "getrlimit", lambda kind: limits[-1])
-    monkeypatch.setattr(resource, "setrlimit", set_limit)
+    replace_in(monkeypatch, system, "resource.getrlimit", lambda kind: limits[-1])
+    replace_in(monkeypatch, system, "resource.setrlimit", set_limit)
     system.raise_open_files_limit()
 
     assert limits[-1] == (expected, resource.RLIM_INFINITY)
 
 
 def test_a_blocked_signal_is_taken_once_without_sigtimedwait(monkeypatch):
-    monkeypatch.delattr(signal, "sigtimedwait")
+    replace_in(monkeypatch, system, "signal.sigtimedwait", ABSENT)
     numbers = {signal.SIGCHLD}
 
     with system.block_signals(numbers):
