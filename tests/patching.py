@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import importlib
-import inspect
+from pathlib import Path
 from types import ModuleType
 
 import pytest
@@ -30,6 +30,7 @@ def replace_in(monkeypatch: pytest.MonkeyPatch, user: ModuleType | str, name: st
     """Until `monkeypatch` is undone, `name`, such as "os.write", means `value` in the module `user`."""
     module = importlib.import_module(user) if isinstance(user, str) else user
     library, member = name.split(".")
-    source = inspect.getsource(module)
+    file = Path(module.__file__)
+    source = file.with_name(f"{file.name.partition('.')[0]}.py").read_text()  # also beside a compiled module
     assert name in source or f'{library}, "{member}"' in source, f"{module.__name__} does not use {name}"
     monkeypatch.setattr(module, library, _Overlay(getattr(module, library), member, value))
