@@ -24,6 +24,8 @@ _COMMANDS = {
     "config": ("server.config", "Show every setting, its value and where it came from."),
     "doctor": ("server.doctor", "Check a configuration, this machine and the servers it names."),
     "env": ("server.env", "Print the environment variables that point AWS clients here."),
+    "backup": ("server.backup", "Copy the store of an embedded server to a file."),
+    "restore": ("server.restore", "Make such a file the store of an embedded server."),
     "user": ("identity.user", "Create and change users."),
     "key": ("identity.key", "Create and change access keys."),
     "schema": ("cluster.schema", "Create the tables in Cassandra."),

@@ -177,6 +177,12 @@ QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-
 QUEUES = _declare("cqs_queues", Kind.GAUGE, "Number of queues.", scope=Scope.SHARED)
 MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tasks.", scope=Scope.SHARED)
 STORE_SIZE = _declare("cqs_store_size_bytes", Kind.GAUGE, "Size of the SQLite files.", scope=Scope.SHARED)
+BACKUP_AGE = _declare(
+    "cqs_backup_age_seconds",
+    Kind.GAUGE,
+    "Age of the last complete copy made by cqs backup; infinite if there is none (only with SQLite).",
+    scope=Scope.SHARED,
+)
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
     Kind.COUNTER,

@@ -4,6 +4,7 @@ cache are chosen in `cqs.runtime.backends`."""
 from __future__ import annotations
 
 import functools
+import math
 import platform
 import random
 import socket
@@ -40,7 +41,7 @@ from cqs.ids import Addresses
 from cqs.journal import recorder
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
-from cqs.metrics.declarations import CALLS_SHED, CALLS_WAITING, JOURNAL_MISSING, STORE_SIZE
+from cqs.metrics.declarations import BACKUP_AGE, CALLS_SHED, CALLS_WAITING, JOURNAL_MISSING, STORE_SIZE
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
 from cqs.receipt import Receipts
@@ -108,7 +109,7 @@ def _journal_options(config: Config) -> JournalOptions:
 
 
 def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
-    """The node's metrics, all zero; with an open SQLite store they include its commits and size."""
+    """The node's metrics, all zero; with an open SQLite store they include its commits, size and backups."""
     wanted = config.monitoring
     metrics = NodeMetrics(
         places=wanted.queue_series,
@@ -125,6 +126,8 @@ def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
         store.executors.commits.observers.append(metrics.commit_done)
         folder = resolve_data_dir(config.storage)
         metrics.watch(STORE_SIZE, lambda: _database_size(folder))
+        read_ms = store.open_backups().read_last_ms
+        metrics.watch(BACKUP_AGE, lambda: (clock.now_ms() - last_ms) / 1_000 if (last_ms := read_ms()) else math.inf)
     return metrics
 
 

@@ -7,14 +7,16 @@ have happened; never a driver's error. All writes are idempotent by address, so 
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from enum import StrEnum
+from pathlib import Path
 from typing import NamedTuple, Protocol
 
 import msgspec
 
 from cqs import ids
 from cqs.errors import CqsError, StoreUnavailable
+from cqs.identity import Identities
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.topic import Topic, TopicName
@@ -251,6 +253,32 @@ class TopicCatalog(Protocol):
         returned if there is none."""
 
 
+class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
+    """What a backup was found to hold. `damaged` counts the messages and queues that can't be read."""
+
+    queues: int
+    messages: int
+    damaged: int
+    identities: Identities
+
+
+class Backups(Protocol):
+    """Copies of a whole store, each in one file. Calls block, and raise CqsError or OSError. `check` is called before
+    anything is replaced, and raises to prevent that."""
+
+    def write(self, file: Path, check: Callable[[BackupContents], None]) -> BackupContents:
+        """Replaces the file, atomically, by a verified copy of one moment. A server may be using the store."""
+
+    def restore(
+        self, file: Path, check: Callable[[BackupContents], None], *, may_replace: bool
+    ) -> tuple[BackupContents, Path | None]:
+        """Verifies the file and makes it the store, atomically. Also returns where the data is that it replaced.
+        Refuses a store that is in use, and unless `may_replace` one that exists."""
+
+    def read_last_ms(self) -> int:
+        """When the last complete backup began; 0 = there is none. Quick, and never raises."""
+
+
 class Store(MessageStore, Catalog, TopicCatalog, Protocol):
     """A backend as server.py opens and closes it."""
 
@@ -259,6 +287,9 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
 
     async def close(self) -> None:
         """Completes accepted work. Idempotent."""
+
+    def open_backups(self) -> Backups:
+        """The store need not be open. Raises CqsError, which says what to use, if it is not backed up this way."""
 
     async def read_time_ms(self) -> int:
         """When a node that has the store to itself last ran, as far as it is known; 0 = it is not."""

@@ -1,15 +1,18 @@
-"""Files with secrets: checking who may read them, and creating them."""
+"""Files with secrets: checking who may read them, and creating or replacing them."""
 
 from __future__ import annotations
 
 import os
 import stat
 import tempfile
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
+from cqs.errors import CqsError
 from cqs.util import system
-from cqs.util.files import sync
+from cqs.util.files import lock, sync
 
 
 def is_private(status: os.stat_result) -> bool:
@@ -33,3 +36,32 @@ def make_private_file(path: Path, content: bytes) -> None:
     finally:
         os.unlink(part)
     sync(path.parent)
+
+
+@contextmanager
+def replacing(path: Path) -> Iterator[BinaryIO]:
+    """Yields the new file NAME.partial, which only its owner can read. If the block succeeds, that replaces the path,
+    atomically and durably; otherwise it is removed. One that a killed process left is removed first. Raises OSError,
+    and CqsError if another process is replacing the path."""
+    partial = path.with_name(f"{path.name}.partial")
+    with suppress(FileNotFoundError), open(partial, "r+b") as left:
+        _hold(left, partial)
+        partial.unlink()
+    with open(partial, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        _hold(file, partial)
+        try:
+            yield file
+            file.flush()
+            system.sync(file.fileno())
+            partial.replace(path)
+        except BaseException:
+            partial.unlink(missing_ok=True)
+            raise
+    with suppress(PermissionError):  # A folder that may be written, but not listed.
+        sync(path.parent)
+
+
+def _hold(file: BinaryIO, path: Path) -> None:
+    """The other process may also have renamed or removed the file since it was opened here."""
+    if not lock(file.fileno()) or not os.path.samestat(os.fstat(file.fileno()), path.stat()):
+        raise CqsError(f"another process is writing {path}")

@@ -3,6 +3,10 @@
 #   openssl rand -base64 32 > master-key
 #   kubectl create secret generic cqs --from-file=master-key --from-file=users.toml     (users: docs/guides/security.md)
 #   kubectl apply -f embedded.yaml
+#
+# Keep master-key, and back up regularly (docs/guides/operations.md). The volume then needs room for three copies:
+#
+#   kubectl exec cqs-0 -- cqs backup /var/lib/cqs/backup.db && kubectl cp cqs-0:/var/lib/cqs/backup.db $(date +%F).db
 apiVersion: v1
 kind: Service
 metadata:

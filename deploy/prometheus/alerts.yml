@@ -63,6 +63,16 @@ groups:
           summary: "Commits of {{ $labels.instance }} are slow"
           description: "One commit in a hundred takes more than 0.25 s; sends wait for it."
           runbook: docs/guides/alerts.md#cqscommitsslow
+      - alert: CqsBackupOld
+        expr: >-
+          cqs_backup_age_seconds > 25 * 3600
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has no backup of the last day"
+          description: "If its disk is lost, so is everything since the last backup."
+          runbook: docs/guides/alerts.md#cqsbackupold
       - alert: CqsCacheErrors
         expr: >-
           sum by (instance, call) (rate(cqs_cache_errors_total[1m])) > 0

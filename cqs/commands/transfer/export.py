@@ -13,9 +13,8 @@ import click
 
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
-from cqs.errors import CqsError
 from cqs.transfer.exporter import AmbiguousQueue, plan_export, write_export
-from cqs.util import files, system
+from cqs.util.private_file import replacing
 
 
 @retrying_command
@@ -50,7 +49,6 @@ def _is_regular(name: str) -> bool:
 
 @contextmanager
 def _writing(name: str) -> Iterator[BinaryIO]:
-    """A regular file is written as NAME.partial, which only its owner can read, and renamed when it is on disk."""
     if name == "-":
         yield sys.stdout.buffer
         sys.stdout.buffer.flush()
@@ -58,14 +56,5 @@ def _writing(name: str) -> Iterator[BinaryIO]:
         with open(name, "wb") as file:
             yield file
     else:
-        path = Path(name).resolve()
-        partial = path.with_name(f"{path.name}.partial")
-        with open(partial, "ab", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-            # The other export may also have renamed the file since it was opened here.
-            if not files.lock(file.fileno()) or not os.path.samestat(os.fstat(file.fileno()), partial.stat()):
-                raise CqsError(f"another export is writing {path}")
-            file.truncate(0)
-            yield file
-            file.flush()
-            system.sync(file.fileno())
-            partial.replace(path)
+        with replacing(Path(name).resolve()) as partial:
+            yield partial

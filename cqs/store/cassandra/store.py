@@ -10,10 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
+from typing import NoReturn
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import StoreUnavailable, after_a_write
+from cqs.errors import CqsError, StoreUnavailable, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.cassandra import schema
@@ -105,6 +106,12 @@ class CassandraStore:
         await self.partitions.rest()
         await self.marks.rest()
         await self.session.close()
+
+    def open_backups(self) -> NoReturn:
+        raise CqsError(
+            "Cassandra is backed up by `nodetool snapshot` on each of its nodes: see Back up and Restore in "
+            "docs/guides/operations.md. `cqs export` and `cqs import` copy the queues of one account."
+        )
 
     async def read_time_ms(self) -> int:
         return 0

@@ -83,9 +83,9 @@ class DataDirectory:
         self.file = path / FILE_NAME
         self._lock: int | None = None
 
-    def take(self) -> None:
-        """Creates the directory and its files if missing, readable only by their owner, and locks them. Raises
-        DataInUse, StoreUnavailable."""
+    def take(self, *, opens_file: bool = True) -> None:
+        """Creates the directory and its files if missing, readable only by their owner, and locks them. Unless
+        `opens_file`, the database is neither created nor checked. Raises DataInUse, StoreUnavailable."""
         try:
             self._check_length()
             files.make(self.path, FOLDER_MODE)
@@ -95,7 +95,8 @@ class DataDirectory:
             raise StoreUnavailable(f"The data directory {self.path} can't be used: {reason}.") from error
         try:
             self._hold(lock)
-            self._take_file()
+            if opens_file:
+                self._take_file()
         except OSError as error:
             os.close(lock)
             raise StoreUnavailable(f"{self.file} can't be opened for writing: {error.strerror}.") from error

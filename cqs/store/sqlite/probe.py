@@ -7,6 +7,7 @@ import sqlite3
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from cqs.errors import StoreUnavailable
 from cqs.identity import Identities
@@ -39,7 +40,8 @@ def look(folder: Path) -> ProbeResult | None:
     if size == 0:
         return ProbeResult(path, 0, "it is empty")
     try:
-        return ProbeResult(path, size, _problem(path))
+        with closing(_connect(path)) as connection:
+            return ProbeResult(path, size, find_problem(connection, check="quick_check"))
     except sqlite3.Error as error:
         return ProbeResult(path, size, str(error))
 
@@ -64,18 +66,15 @@ def _connect(path: Path) -> sqlite3.Connection:
     return sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
 
 
-def _problem(path: Path) -> str:
-    connection = _connect(path)
-    try:
-        found = [str(row[0]) for row in connection.execute("PRAGMA quick_check(3)")]
-        if found != ["ok"]:
-            return "; ".join(found)
-        tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
-        if not {"meta", "messages"} <= tables:
-            return "it is an SQLite file of another program"
-        (version,) = connection.execute("SELECT value FROM meta WHERE name = 'schema_version'").fetchone()
-        if version in VERSIONS:
-            return ""
-        return f"it has schema version {version}, and at most {VERSIONS[-1]} is expected"
-    finally:
-        connection.close()
+def find_problem(connection: sqlite3.Connection, *, check: Literal["quick_check", "integrity_check"] | None) -> str:
+    """Why a server could not use the database; "" = it could. `check` is the pragma that reads all its pages. Raises
+    sqlite3.Error."""
+    if check and (found := [str(row[0]) for row in connection.execute(f"PRAGMA {check}(3)")]) != ["ok"]:
+        return "; ".join(found)
+    tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
+    if not {"meta", "messages"} <= tables:
+        return "it is an SQLite file of another program" if tables else "it is empty"
+    (version,) = connection.execute("SELECT max(value) FROM meta WHERE name = 'schema_version'").fetchone()
+    if version in VERSIONS:
+        return ""
+    return f"it has schema version {version}, and at most {VERSIONS[-1]} is expected"

@@ -87,24 +87,6 @@ async def test_a_connection_writes_nothing(home: SqliteHome, store: SqliteStore)
     assert wal.read_bytes() == before
 
 
-async def test_the_backup_of_the_docs_is_a_whole_store(
-    store: SqliteStore, queue: Queue, make: Maker, home: SqliteHome, tmp_path: Path, clock: ManualClock
-) -> None:
-    messages = make.messages(3)
-    await store.append(queue, messages)
-    copy = SqliteHome(tmp_path / "copy", clock)
-    copy.folder.mkdir()
-    (command,) = re.findall(r"^sqlite3 \S+ \"(.+)\"$", (ROOT / "docs/guides/operations.md").read_text(), re.MULTILINE)
-
-    with closing(sqlite3.connect(home.file)) as connection:
-        connection.execute(command.replace("/backup/messages.db", str(copy.file)))
-
-    restored = await copy.open()
-    assert await restored.queues() == [queue]
-    assert await restored.read(queue, addresses_of(messages)) == messages
-    await copy.close()
-
-
 async def test_a_second_store_on_the_directory_is_refused_by_name(home: SqliteHome, store: SqliteStore) -> None:
     with pytest.raises(StoreUnavailable, match=rf"{home.folder} is in use by another process \(pid \d+\)"):
         await home.open()

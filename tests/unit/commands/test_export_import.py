@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -128,7 +129,8 @@ async def test_failed_export_replaces_no_file_and_is_not_taken_for_a_whole_one(
     await failure(shell, "export", "--file", str(path))
 
     assert (path.read_bytes(), path.stat().st_mode & 0o777) == (whole, 0o600)
-    assert "backup.jsonl.partial, line 3: the export stops here" in await failure(shell, "import", f"{path}.partial")
+    assert os.listdir(tmp_path) == [path.name]
+    assert "line 3: the export stops here" in await failure(shell, "import", given=(await shell.run("export")).stdout)
 
 
 @pytest.mark.parametrize(

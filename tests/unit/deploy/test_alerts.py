@@ -60,6 +60,14 @@ CASES = {
         {10: ['instance="a"'], 11: []},
     ),
     "CqsCommitsSlow": Case(build_slow_calls("cqs_commit_duration_seconds", "0.25"), {20: ['instance="slow"'], 30: []}),
+    "CqsBackupOld": Case(
+        {
+            'cqs_backup_age_seconds{instance="daily"}': "82800+60x70 0+60x20",
+            'cqs_backup_age_seconds{instance="failed"}': "90060+60x80 0+60x10",
+            'cqs_backup_age_seconds{instance="never"}': "+Inf " * 81 + "0+60x10",
+        },
+        {30: [], 70: ['instance="failed"', 'instance="never"'], 85: []},
+    ),
     "CqsCacheErrors": Case(
         {'cqs_cache_errors_total{instance="a", call="take"}': "0+1x10 10x10"},
         {10: ['instance="a", call="take"'], 15: []},

@@ -100,6 +100,7 @@ def test_dashboard_shows_nearly_everything() -> None:
         "cqs_retention_seconds",
         "cqs_leader",
         "cqs_build_info",
+        "cqs_backup_age_seconds",
     }
 
 

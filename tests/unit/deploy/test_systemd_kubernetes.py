@@ -148,11 +148,12 @@ def test_systemd_never_gives_up_restarting() -> None:
 
 @pytest.mark.extended
 @needs("systemd-analyze")
-def test_systemd_understands_the_unit(tmp_path: Path) -> None:
-    unit = tmp_path / "cqs.service"
-    unit.write_text(UNIT.read_text().replace("/opt/cqs/bin/cqs", str(Path(sys.executable).with_name("cqs"))))
+def test_systemd_understands_the_units(tmp_path: Path) -> None:
+    for unit in UNIT.parent.iterdir():
+        text = unit.read_text().replace("/opt/cqs/bin/cqs", str(Path(sys.executable).with_name("cqs")))
+        (tmp_path / unit.name).write_text(text)
     done = subprocess.run(
-        ["systemd-analyze", "verify", "--man=no", str(unit)], capture_output=True, text=True, timeout=120
+        ["systemd-analyze", "verify", "--man=no", *tmp_path.iterdir()], capture_output=True, text=True, timeout=120
     )
 
     assert (done.returncode, done.stderr) == (0, "")

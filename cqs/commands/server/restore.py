@@ -1,0 +1,44 @@
+"""`cqs restore`: makes a backup the store of an embedded server."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from cqs.clock import SystemClock
+from cqs.commands.options import load_settings
+from cqs.commands.server.backup import check_damage, describe
+from cqs.errors import CqsError
+from cqs.runtime.backends import build_store, describe_data_location
+from cqs.runtime.identities import find_key_problem
+from cqs.store.interface import BackupContents
+
+
+@click.command()
+@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
+@click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
+@click.option("--master-key-file", metavar="FILE", help="Master key of the server, if it is not in the data directory.")
+@click.option("--replace", is_flag=True, help="If the data directory has data, move that into a folder inside it.")
+@click.option("--without-master-key", is_flag=True, help="Go on if the master key is lost: no access key will work.")
+@click.option("--allow-damaged", is_flag=True, help="Go on if the backup has damaged messages or queues.")
+def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: bool, **given: object) -> None:
+    """Make FILE, written by `cqs backup`, the data of an embedded server. Stop the server first.
+
+    Nothing is changed unless FILE is intact and the server's master key decrypts its access keys. Messages sent since
+    the backup are lost, and those deleted since then return.
+    """
+    config = load_settings(given).config
+
+    def check(contents: BackupContents) -> None:
+        check_damage(contents, is_allowed=allow_damaged)
+        if problem := find_key_problem(config, contents.identities):
+            if not without_master_key:
+                raise CqsError(f"{problem}. Nothing was restored; if the master key is lost, say --without-master-key.")
+            click.echo(f"cqs: {problem}", err=True)
+
+    contents, kept = build_store(config, SystemClock()).open_backups().restore(file, check, may_replace=replace)
+    click.echo(f"restored {describe(contents)} to {describe_data_location(config)}")
+    if kept is not None:
+        click.echo(f"The data that was there is in {kept}: delete that when you no longer need it.")

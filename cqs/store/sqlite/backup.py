@@ -1,0 +1,175 @@
+"""Backups of a data directory's database. A backup is an SQLite file, made by `VACUUM INTO`.
+
+    back up    one read transaction, beside the server ──► FILE.partial ──► verify ──► sync, rename to FILE
+    restore    lock as a server does ──► verify FILE ──► messages.db.partial ──► link the old files into replaced-TIME/
+                                                         ──► sync, rename to messages.db ──► remove the old WAL
+
+What `VACUUM INTO` makes is not in WAL mode. So if a restore is killed before its last step, a server refuses the old
+WAL (`data_dir.wal_fault`), and does not apply it to the new file.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from shutil import disk_usage
+
+from cqs.clock import Clock
+from cqs.errors import CqsError
+from cqs.store import rows
+from cqs.store.interface import BackupContents
+from cqs.store.sqlite import catalog, schema
+from cqs.store.sqlite.data_dir import FILE_MODE, FOLDER_MODE, LOCK_NAME, DataDirectory, list_files, wal_fault
+from cqs.store.sqlite.identity import read_identities
+from cqs.store.sqlite.probe import find_problem
+from cqs.util import files
+from cqs.util.private_file import replacing
+
+MARK_NAME = "last-backup"
+"""An empty file in the data directory, modified when the last complete backup began."""
+_STEPS_BETWEEN_SIGNALS = 1_000
+
+
+class SqliteBackups:
+    """The `Backups` of a data directory."""
+
+    def __init__(self, folder: Path, clock: Clock) -> None:
+        self._folder, self._clock = folder, clock
+        self._file = folder / schema.FILE_NAME
+
+    def read_last_ms(self) -> int:
+        try:
+            return (self._folder / MARK_NAME).stat().st_mtime_ns // 1_000_000
+        except OSError:
+            return 0
+
+    def write(self, file: Path, check: Callable[[BackupContents], None]) -> BackupContents:
+        if not self._file.exists():
+            raise CqsError(f"There is no data of a server in {self._folder}: give its --config or --data-dir.")
+        if fault := wal_fault(self._file):
+            raise CqsError("{}: {}.".format(*fault))
+        began_ms, file = self._clock.now_ms(), file.resolve()
+        with _reading(self._file) as source:
+            self._check_replaceable(file, schema.read_secret(source))
+        with replacing(file) as partial:
+            _copy(self._file, Path(partial.name))
+            check(contents := _verify(Path(partial.name)))
+        self._mark(file, began_ms)
+        return contents
+
+    def restore(
+        self, file: Path, check: Callable[[BackupContents], None], *, may_replace: bool
+    ) -> tuple[BackupContents, Path | None]:
+        if self._is_own(file.resolve(strict=True)):
+            raise CqsError(f"{file} is the server's own file, and no backup.")
+        directory = DataDirectory(self._folder)
+        directory.take(opens_file=False)
+        try:
+            self._give_to_owner(self._folder / LOCK_NAME)
+            old = [self._folder / Path(one.path).name for one in list_files(self._file)]
+            if old and not may_replace:
+                raise CqsError(f"{self._folder} has data. --replace moves it aside; or choose another data directory.")
+            check(contents := _verify(file))
+            with replacing(self._file) as partial:
+                _copy(file, Path(partial.name))
+                self._give_to_owner(Path(partial.name))
+                kept = self._keep(old) if old else None
+            for path in {*old, self._folder / MARK_NAME} - {self._file}:
+                path.unlink(missing_ok=True)
+            files.sync(self._folder)
+        finally:
+            directory.give_up()
+        return contents, kept
+
+    def _is_own(self, file: Path) -> bool:
+        is_inside = self._folder.exists() and file.parent.samefile(self._folder)
+        return is_inside and file.name.partition("-")[0] == self._file.name
+
+    def _check_replaceable(self, file: Path, secret: bytes) -> None:
+        """A server that has lost its disk starts with an empty one. Its first backup must not replace the good one."""
+        if self._is_own(file):
+            raise CqsError(f"{file} is the server's own file: choose another name.")
+        if not file.exists() or (file.is_file() and not file.stat().st_size):
+            return
+        if file.is_file() and len(list_files(file)) == 1:
+            with suppress(CqsError), _reading(file) as old:
+                if schema.read_secret(old) == secret:
+                    return
+        raise CqsError(
+            f"{file} exists, and is no backup of this server's data. If that was lost, restore it; otherwise move "
+            f"{file.name} away, or choose another name."
+        )
+
+    def _mark(self, file: Path, began_ms: int) -> None:
+        mark = self._folder / MARK_NAME
+        try:
+            mark.touch(FILE_MODE)
+            os.utime(mark, ns=(began_ms * 1_000_000,) * 2)
+            self._give_to_owner(mark)
+        except OSError as error:
+            raise CqsError(f"{file} is complete, but its time can't be noted in {mark}: {error.strerror}.") from error
+
+    def _keep(self, old: list[Path]) -> Path:
+        """Links, so that the directory is never without a database: a server would start with an empty one."""
+        now = datetime.fromtimestamp(self._clock.now_ms() / 1_000, UTC)
+        kept = self._folder / f"replaced-{now:%Y%m%dT%H%M%S.%f}"[:-3]
+        files.make(kept, FOLDER_MODE)
+        self._give_to_owner(kept)
+        for path in old:
+            os.link(path, kept / path.name)
+        files.sync(kept)
+        return kept
+
+    def _give_to_owner(self, path: Path) -> None:
+        """What root leaves in the data directory must be usable by the server."""
+        if os.geteuid() == 0 and (folder := self._folder.stat()).st_uid != 0:
+            os.chown(path, folder.st_uid, folder.st_gid, follow_symlinks=False)
+
+
+@contextmanager
+def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
+    """Raises CqsError unless it is a database of a version that this program reads."""
+    try:
+        with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", schema.BUSY_MS / 1_000, uri=True)) as db:
+            db.set_progress_handler(lambda: False, _STEPS_BETWEEN_SIGNALS)  # Python sees Ctrl-C only while it runs.
+            if problem := find_problem(db, check=None):
+                raise CqsError(f"{file} can't be used: {problem}.")
+            yield db
+    except sqlite3.Error as error:
+        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_INTERRUPT:
+            raise KeyboardInterrupt from None
+        raise CqsError(f"{file} can't be {purpose}: {error}.") from error
+
+
+def _copy(source: Path, empty: Path) -> None:
+    """The target has no SQLite locks: on NFS they would collide with the lock of `replacing`."""
+    with _reading(source, f"copied to {empty}") as db:
+        pages, unused, page_bytes = (
+            db.execute(f"PRAGMA {name}").fetchone()[0] for name in ("page_count", "freelist_count", "page_size")
+        )
+        if (needed := (pages - unused) * page_bytes) > disk_usage(empty).free:
+            raise CqsError(f"The disk of {empty.parent} has no room for {needed:,} bytes. Nothing was replaced.")
+        try:
+            db.execute("VACUUM INTO ?", (f"{empty.as_uri()}?nolock=1",))
+        finally:
+            Path(f"{empty}-journal").unlink(missing_ok=True)
+
+
+def _verify(file: Path) -> BackupContents:
+    """Reads every page, every message with its checksum, and the definitions of queues and users."""
+    with _reading(file) as db:
+        if problem := find_problem(db, check="integrity_check"):
+            raise CqsError(f"{file} is damaged: {problem}.")
+        queues, living = catalog.queues(db), catalog.read_storage_ids(db)
+        damaged = db.execute("SELECT count(*) FROM queues").fetchone()[0] - len(queues)
+        messages = 0
+        for row in db.execute(f"SELECT {rows.COLUMNS} FROM messages"):
+            if rows.decode(row) is None:
+                damaged += 1
+            elif row[1] in living:
+                messages += 1
+        return BackupContents(queues=len(queues), messages=messages, damaged=damaged, identities=read_identities(db))
