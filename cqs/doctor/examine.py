@@ -7,7 +7,7 @@ from contextlib import suppress
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
-from cqs.doctor.finding import Finding, error, ok, warning
+from cqs.doctor.finding import Finding, error, warning
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.queue_checks import check_queues
 from cqs.doctor.start_checks import check_start
@@ -16,7 +16,6 @@ from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
 from cqs.errors import ConfigError
 from cqs.identity import Mode
 from cqs.runtime.backends import cassandra_options
-from cqs.runtime.redis_process import find_program
 from cqs.runtime.wiring import build_webhook_hosts
 
 
@@ -35,14 +34,9 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     if config.backends.redis:
         check_client()
     if "spawn" in config.backends.redis:
-        program = find_program()
-        findings.append(
-            ok("redis spawn", program)
-            if program
-            else error(
-                "redis spawn", "no redis-server and no valkey-server on the PATH", "apt-get install redis-server"
-            )
-        )
+        from cqs.doctor.redis_checks import check_private_redis
+
+        findings.append(await check_private_redis(clock))
     if any(place != "spawn" for place in config.backends.redis):
         from cqs.doctor.redis_checks import check_redis
 

@@ -1,4 +1,4 @@
-"""Checks Redis servers: reachability, settings that could lose data silently, memory and clocks."""
+"""Checks Redis servers: a probe message, settings that could lose data silently, memory and clocks."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from cqs.cache.redis import replies, url
-from cqs.cache.redis.health import VERSION_MIN, ProbeResult, has_append_only_file, look
+from cqs.cache.redis.health import ProbeResult, Unfit, has_append_only_file, look
+from cqs.cache.redis.probe import FAILS
 from cqs.cache.redis.replies import ConnectionLost, in_words
 from cqs.cache.redis.server import CONTENT_SHARE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
@@ -17,8 +18,9 @@ from cqs.clock import Clock
 from cqs.config.settings import Backends
 from cqs.config.values import show_size
 from cqs.doctor.finding import Finding, check_clock, error, ok, warning
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheUnavailable, CannotStart
 from cqs.runtime.backends import build_connector
+from cqs.runtime.redis_process import PrivateRedis, find_program
 from cqs.sharding.server_list import ServerList, build_configured
 
 MEMORY_PART = 0.9
@@ -51,6 +53,25 @@ async def check_redis(wanted: Backends, stored: ServerList | None, clock: Clock)
     return findings
 
 
+async def check_private_redis(clock: Clock) -> Finding:
+    """Starts a server as `--redis spawn` would, and tries it."""
+    part, program = "redis spawn", find_program()
+    if not program:
+        return error(part, "no redis-server and no valkey-server on the PATH", "apt-get install redis-server")
+    try:
+        private = PrivateRedis()
+    except CannotStart as failure:
+        return error(part, str(failure), "repair its installation")
+    address = url.parse(private.url)
+    try:
+        await look(address, random.Random(), clock)
+    except CacheUnavailable as failure:
+        return _unusable(part, failure, address)
+    finally:
+        private.stop()
+    return ok(part, program)
+
+
 def _choose_servers(wanted: Backends, stored: ServerList | None) -> tuple[list[Address], list[Finding]]:
     """The servers that a node may connect to, and a finding for each configured one that it will not."""
     places = [place for place in wanted.redis if place != "spawn"]
@@ -71,10 +92,13 @@ _TO_DO = (
     (replies.NEEDLESS_LOGIN, "set requirepass there, or leave it out here"),
     (replies.PROTECTED, "set a password there (requirepass), or `protected-mode no` if only trusted hosts reach it"),
     (replies.TOO_LITTLE, _ALLOW),
+    (FAILS, f"undo what makes it refuse; if that is a permission, {_ALLOW}"),
 )
 
 
 def _unusable(part: str, failure: CacheUnavailable, address: Address) -> Finding:
+    if isinstance(failure, Unfit):
+        return error(part, failure.reason, failure.to_do)
     reason = in_words(failure, address)
     for words, to_do in _TO_DO:
         if reason.startswith(words):
@@ -92,17 +116,8 @@ def _health(part: str, found: ProbeResult, budget_bytes: int) -> list[Finding]:
     info = found.info
     version = info.get("redis_version", "?")
     wrong: list[Finding] = []
-    if tuple(int(number) for number in version.split(".")[:2] if number.isdigit()) < VERSION_MIN:
-        wrong.append(error(part, f"it is Redis {version}", "use 6.2 or newer, or Valkey"))
-    if info.get("role") != "master":
-        wrong.append(
-            error(part, "it is a replica; writes not yet replicated would be lost silently",
-                  "give the address of its master, or run REPLICAOF NO ONE on it")
-        )  # fmt: skip
-    if info.get("cluster_enabled") == "1":
-        wrong.append(
-            error(part, "it runs in cluster mode", "use separate servers (cluster-enabled no): CQS spreads the queues")
-        )
+    if not found.is_tried:
+        wrong.append(error(part, "it is full, and refuses a probe message", "raise maxmemory, or add a server"))
     if found.why_unsubscribed:
         wrong.append(warning(part, f"{NO_PUB_SUB}: {found.why_unsubscribed}", _ALLOW))
     wrong += _persistence(part, found)
@@ -121,13 +136,7 @@ def _persistence(part: str, found: ProbeResult) -> Iterator[Finding]:
 
 
 def _memory(part: str, info: Mapping[str, str], budget_bytes: int) -> Iterator[Finding]:
-    limit, policy = int(info.get("maxmemory", 0)), info.get("maxmemory_policy", "noeviction")
-    if limit and policy != "noeviction":
-        yield error(
-            part,
-            f"maxmemory-policy is {policy}, so it may evict messages",
-            "CONFIG SET maxmemory-policy noeviction",
-        )
+    limit = int(info.get("maxmemory", 0))
     room = limit or int(info.get("total_system_memory", 0))
     if room and budget_bytes > room * MEMORY_PART:
         yield warning(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import socketserver
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -45,28 +44,15 @@ def doctor(*arguments: str, **env: str) -> Told:
 
 
 @contextmanager
-def pretended_redis(version: str, behind_s: int) -> Iterator[str]:
-    """Yields the address of a server that answers INFO, TIME and CONFIG GET like a master of this version, whose clock
-    runs this far behind ours."""
-    info = f"redis_version:{version}\r\nrole:master\r\nrun_id:abc\r\nused_memory:1\r\n"
+def pretended_redis(version: str) -> Iterator[str]:
+    """Yields the address of a server whose INFO is that of a master of this version. It says OK to all else."""
+    info = f"redis_version:{version}\r\nrole:master\r\nrun_id:abc\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n"
 
     class Answers(socketserver.StreamRequestHandler):
         def handle(self) -> None:
             while count := self.rfile.readline():
-                words = [self.rfile.readline() and self.rfile.readline().strip() for _ in range(int(count[1:]))]
-                self.wfile.write(self.answer(*words).encode())
-
-        def answer(self, name: bytes, *rest: bytes) -> str:
-            if name == b"INFO":
-                return f"${len(info)}\r\n{info}\r\n"
-            if name not in (b"TIME", b"CONFIG"):
-                return "+OK\r\n"
-            texts = self.now() if name == b"TIME" else [rest[1].decode(), ""]
-            return f"*2\r\n{''.join(f'${len(text)}{chr(13)}{chr(10)}{text}{chr(13)}{chr(10)}' for text in texts)}"
-
-        def now(self) -> list[str]:
-            seconds, nanos = divmod(time.time_ns(), 1_000_000_000)
-            return [str(seconds - behind_s), str(nanos // 1_000)]
+                words = [self.rfile.read(int(self.rfile.readline()[1:]) + 2) for _ in range(int(count[1:]))]
+                self.wfile.write(f"${len(info)}\r\n{info}\r\n".encode() if words[0] == b"INFO\r\n" else b"+OK\r\n")
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Answers) as server:
         server.daemon_threads = True

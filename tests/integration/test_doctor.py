@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -9,11 +10,17 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from cqs.cache.redis.probe import FAILS
+from cqs.cache.redis.replies import TOO_LITTLE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
 from cqs.cli import cli
-from cqs.doctor.redis_checks import ACL_RULES
+from cqs.clock import SystemClock
+from cqs.config.settings import Backends
+from cqs.doctor.redis_checks import ACL_RULES, check_redis
+from cqs.testing.clock import ManualClock
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
+from tests.contract.redis.world import admin_of
 from tests.integration.certificates import make_certificate
 from tests.integration.doctor_case import doctor, pretended_redis
 from tests.integration.process import serving
@@ -50,7 +57,7 @@ def test_people_are_told_in_lines(folder: str) -> None:
 
 
 def test_a_port_that_another_program_uses(folder: str) -> None:
-    with pretended_redis("7.0.0", 0) as place:
+    with pretended_redis("7.0.0") as place:
         port = place.rpartition(":")[2]
         told = doctor("--data-dir", folder, "--port", port)
 
@@ -156,6 +163,8 @@ def test_a_cluster_that_signs_needs_a_master_key(folder: str) -> None:
         ([], f":{PASSWORD}@", "error", "a password is given but the server has none"),
         (["--replicaof", "127.0.0.1", "1"], "", "error", "it is a replica"),
         (["--cluster-enabled", "yes"], "", "error", "it runs in cluster mode"),
+        (["--user", "default", "on", "nopass", "~*", "&*", "+@all", "-@scripting"], "", "error", TOO_LITTLE),
+        (["--rename-command", "ZADD", ""], "", "error", FAILS),
         (["--save", "60 1"], "", "warning", 'it saves to disk (save "60 1")'),
         (["--appendonly", "yes"], "", "warning", "it writes an append-only file"),
         (["--maxmemory", "2gb", "--maxmemory-policy", "allkeys-lru"], "", "error", "maxmemory-policy is allkeys-lru"),
@@ -188,6 +197,19 @@ def test_redis_with_one_fault(
 
 
 @needs("redis-server")
+def test_private_redis_is_started_and_tried(folder: str, tmp_path: Path) -> None:
+    program = tmp_path / "redis-server"
+    program.write_text(f'#!/bin/sh\nexec {shutil.which("redis-server")} "$@" --rename-command ZADD ""\n')
+    program.chmod(0o755)
+
+    sound = doctor("--data-dir", folder, "--redis", "spawn").about("redis")
+    ((level, text),) = doctor("--data-dir", folder, "--redis", "spawn", PATH=str(tmp_path)).about("redis")
+
+    assert sound == [("ok", shutil.which("redis-server"))]
+    assert (level, text.startswith(FAILS)) == ("error", True)
+
+
+@needs("redis-server")
 def test_one_redis_by_two_names(folder: str) -> None:
     (port,) = free_ports(["127.0.0.1"], 1)
     with RedisProcess(port=port):
@@ -197,17 +219,21 @@ def test_one_redis_by_two_names(folder: str) -> None:
     assert ("error", f"it is the same server as redis 127.0.0.1:{port}") in told.about("redis localhost")
 
 
-@pytest.mark.parametrize(
-    ("version", "behind_s", "level", "words"),
-    [
-        ("6.0.16", 0, "error", "it is Redis 6.0.16"),
-        ("6.2.0", 0, "ok", "Redis 6.2.0"),
-        ("7.0.0", 5, "warning", "its clock is"),
-        ("7.0.0", 60, "error", "its clock is"),
-    ],
-)
-def test_redis_of_another_time(folder: str, version: str, behind_s: int, level: str, words: str) -> None:
-    with pretended_redis(version, behind_s) as address:
-        ((found, text),) = doctor("--data-dir", folder, "--redis", address).about("redis")
+@pytest.mark.parametrize(("version", "words"), [("6.0.16", "it is Redis 6.0.16"), ("6.2.0", FAILS)])
+def test_server_that_only_looks_like_redis(folder: str, version: str, words: str) -> None:
+    with pretended_redis(version) as address:
+        ((level, text),) = doctor("--data-dir", folder, "--redis", address).about("redis")
 
-    assert (found, text.startswith(words)) == (level, True), text
+    assert (level, text.startswith(words)) == ("error", True), text
+
+
+@needs("redis-server")
+@pytest.mark.parametrize(("ahead_s", "level"), [(8, "warning"), (7_200, "error")])
+async def test_redis_of_another_time(ahead_s: int, level: str) -> None:
+    with RedisProcess() as process:
+        clock = ManualClock(SystemClock().now_ms() + ahead_s * 1_000)
+        (found,) = await check_redis(Backends(redis=(process.url,)), None, clock)
+
+        assert (found.level, found.text.startswith("its clock is")) == (level, True)
+        with admin_of(process) as admin:
+            assert admin.keys() == []

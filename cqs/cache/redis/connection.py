@@ -24,7 +24,7 @@ import hiredis
 from cqs.cache.redis.replies import (
     NO_AUTH,
     ConnectionLost,
-    Refused,
+    NoRoom,
     Reply,
     UnknownScript,
     explain_login,
@@ -128,7 +128,7 @@ class Connection:
         if self._transport is None:
             raise CacheUnavailable(f"Redis {self.address}: {self.reason}")
         if len(self._pending) >= PENDING_MAX:
-            raise Refused(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
+            raise NoRoom(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
         loop = self._loop
         future: asyncio.Future[Reply] = loop.create_future()
         if not self._out:

@@ -1,5 +1,7 @@
-"""The health of a Redis server: whether its INFO shows that it can hold hot state, and a probe for `cqs doctor`.
+"""The health of a Redis server: what its INFO tells that trying it (`cqs.cache.redis.probe`) would not, and one look
+at both for `cqs doctor`.
 
+a Sentinel, or cluster mode   never: the first holds no data, and the second refuses scripts with keys of two slots
 a replica                     never: what it has not replicated would be lost silently
 may evict keys                never: messages would vanish one by one
 older than 6.2                no: scripts need its commands
@@ -15,6 +17,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from cqs.cache.redis.connection import Connection, Send
+from cqs.cache.redis.probe import probe_scripts
 from cqs.cache.redis.replies import ConnectionLost, Reply, in_words
 from cqs.cache.redis.subscriber import subscribe
 from cqs.cache.redis.url import Address
@@ -25,6 +28,14 @@ VERSION_MIN = (6, 2)
 RUN_ID_LENGTH = 16
 SHORT_SHARE = 0.97
 PROBE_S_MAX = 5.0
+
+
+class Unfit(CacheUnavailable):
+    """The server's kind or settings rule it out."""
+
+    def __init__(self, reason: str, to_do: str) -> None:
+        super().__init__(f"{reason}; {to_do}")
+        self.reason, self.to_do = reason, to_do
 
 
 def parse_info(info: Reply) -> dict[str, str]:
@@ -45,17 +56,23 @@ def read_run_id(fields: dict[str, str]) -> str:
     return require_field(fields, "run_id")
 
 
-def why_unusable(fields: dict[str, str]) -> str:
-    """Why the server may not be used, in words; "" = it may be used."""
-    version = require_field(fields, "redis_version")
+def check_fit(fields: dict[str, str]) -> None:
+    """Raises Unfit if the server may not be used, and CacheUnavailable if it is no Redis."""
+    version, mode = require_field(fields, "redis_version"), fields.get("redis_mode", fields.get("server_mode"))
+    if mode == "sentinel":
+        raise Unfit("it is a Sentinel, which holds no data", "give the addresses of Redis servers: CQS fails over")
+    if mode == "cluster" or fields.get("cluster_enabled") == "1":
+        raise Unfit("it runs in cluster mode", "use separate servers (cluster-enabled no): CQS spreads the queues")
     if tuple(int(part) for part in version.split(".")[:2] if part.isdigit()) < VERSION_MIN:
-        return f"it is Redis {version}; 6.2 or newer is needed"
+        raise Unfit(f"it is Redis {version}", "use 6.2 or newer, or Valkey")
     if require_field(fields, "role") != "master":
-        return "it is a replica; writes not yet replicated would be lost silently"
+        raise Unfit(
+            "it is a replica, and writes not yet replicated would be lost silently",
+            "give the address of its master, or run REPLICAOF NO ONE on it",
+        )
     policy = require_field(fields, "maxmemory_policy")
     if require_field(fields, "maxmemory") != "0" and policy != "noeviction":
-        return f"maxmemory-policy is {policy}, so it may evict messages; set it to noeviction"
-    return ""
+        raise Unfit(f"maxmemory-policy is {policy}, so it may evict messages", "CONFIG SET maxmemory-policy noeviction")
 
 
 def why_full(fields: dict[str, str]) -> str:
@@ -107,27 +124,31 @@ def count_keys(fields: dict[str, str], database: int) -> int:
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
     """`info`: the fields of INFO. `save_points`: see `read_save_points`. `ahead_ms`: how far its clock is ahead of
-    ours, corrected for the time the answer took. `why_unsubscribed`: why it carries no wake-ups; "" = it does."""
+    ours, corrected for the time the answer took. `why_unsubscribed`: why it carries no wake-ups; "" = it does.
+    `is_tried`: the probe message passed; False = the server had no room for it."""
 
     info: Mapping[str, str]
     save_points: str | None
     ahead_ms: float
     why_unsubscribed: str
+    is_tried: bool
 
 
 async def look(address: Address, rng: random.Random, clock: Clock) -> ProbeResult:
-    """Raises CacheUnavailable, with Redis' own words, within about PROBE_S_MAX."""
+    """Raises CacheUnavailable if a node would not use the server, or it is silent for a third of PROBE_S_MAX."""
     link = Connection(address, rng, timeout_s=PROBE_S_MAX / 3, on_push=lambda _: None)
     await link.start()
     try:
         if not link.is_connected:
             raise CacheUnavailable(f"Redis {address}: {link.reason}")
         info = parse_info(await link.call(b"INFO"))
+        check_fit(info)
+        is_tried = await probe_scripts(link.call)
         before_ms = clock.now_ms()
         seconds, micros = cast("list[bytes]", await link.call(b"TIME"))
         middle_ms = (before_ms + clock.now_ms()) / 2
         ahead_ms = int(seconds) * 1_000 + int(micros) / 1_000 - middle_ms
-        return ProbeResult(info, await read_save_points(link.call), ahead_ms, await _why_unsubscribed(link))
+        return ProbeResult(info, await read_save_points(link.call), ahead_ms, await _why_unsubscribed(link), is_tried)
     finally:
         await link.close()
 

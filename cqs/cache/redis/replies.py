@@ -16,7 +16,11 @@ class ConnectionLost(CacheUnavailable):
 
 
 class Refused(CacheUnavailable):
-    """Redis answered this call with an error, or too many wait before it; other calls may succeed."""
+    """This call was refused, but other calls may succeed."""
+
+
+class NoRoom(Refused):
+    """Redis has no memory for this call, or too many wait before it."""
 
 
 class UnknownScript(Refused):
@@ -36,6 +40,8 @@ def settle(future: asyncio.Future[Reply], reply: object, server: str) -> None:
         kind: type[CacheUnavailable] = CacheUnavailable if text.startswith(_UNFIT) else Refused
         if text.startswith("NOSCRIPT"):
             kind = UnknownScript
+        elif "OOM command not allowed" in text:
+            kind = NoRoom
         future.set_exception(kind(f"Redis {server}: {text}"))
     else:
         future.set_result(reply)  # type: ignore[arg-type]

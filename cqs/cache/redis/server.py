@@ -1,9 +1,10 @@
 """One Redis server as the cache sees it: its connection, circuit breaker, identity and memory.
 
 Each new connection greets the server before any other command: it determines which incarnation of the server this is
-(`cqs.cache.redis.incarnation`), and rejects an unhealthy server (`cqs.cache.redis.health`), with the reason. The
-server is checked again every LOOK_S: if it has become a replica or has started to evict keys, it is given up within a
-second and its shards are served from the store until it is fixed.
+(`cqs.cache.redis.incarnation`), and rejects an unhealthy server (`cqs.cache.redis.health`), with the reason. A process
+that has not passed the probe (`cqs.cache.redis.probe`), or where a script has failed since, must pass it. All this is
+repeated every LOOK_S: a server that has become a replica, say, or has begun to refuse scripts is given up within a
+second, and its shards are served from the store until it is fixed.
 
 Content is kept up to a budget for the server's total memory: the value in the last INFO plus what this node has put
 since. So nothing is counted per shard, and nothing drifts when keys expire; with N nodes, the budget may be exceeded by
@@ -20,7 +21,7 @@ import contextlib
 import random
 from collections.abc import Sequence
 from time import monotonic
-from typing import Protocol, cast
+from typing import Protocol
 
 import msgspec
 import structlog
@@ -29,6 +30,7 @@ from cqs.cache.interface import ServerReport
 from cqs.cache.overflow import CAPACITY_MIN
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.health import (
+    check_fit,
     count_keys,
     disk_warnings,
     is_short,
@@ -36,13 +38,12 @@ from cqs.cache.redis.health import (
     read_run_id,
     require_field,
     why_full,
-    why_unusable,
 )
 from cqs.cache.redis.incarnation import KEPT_MS, Incarnation
 from cqs.cache.redis.keys import LIFE
-from cqs.cache.redis.replies import ConnectionLost, Refused, Reply, in_words
+from cqs.cache.redis.probe import probe_scripts
+from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, in_words
 from cqs.cache.redis.script import Script
-from cqs.cache.redis.scripts import all_scripts
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 
@@ -90,6 +91,8 @@ class RedisServer:
         """The run id that older nodes reach by this server's name, if it is another; no other process is used."""
         self.doubted = ""
         """The same for newer nodes: another process is reconnected, once."""
+        self._proven = ""
+        """The run id that has passed the probe; "" once a script has failed since."""
         self._gate = gate
         self._budget_bytes = self._content_bytes_max = budget_bytes
         self._life, self._run_id = Incarnation(rng), b""
@@ -141,13 +144,17 @@ class RedisServer:
             )
         try:
             reply = await self.link.run(script, keys, arguments)
-        except Refused:
+        except Refused as error:
             gate.succeeded()
+            if not isinstance(error, NoRoom):
+                self._proven = ""
+                await self._discard_shard(keys)
             raise
         except ConnectionLost:
             self._note_loss()
             raise
         except CacheUnavailable:
+            self._proven = ""
             gate.failed(_now_ms())
             raise
         except BaseException:
@@ -155,6 +162,12 @@ class RedisServer:
             raise
         gate.succeeded()
         return reply
+
+    async def _discard_shard(self, keys: Sequence[bytes]) -> None:
+        """Redis does not undo what a failed script has written, so the shard that it worked on is made absent."""
+        if len(keys) == 2:  # The shard's state, and the vesting index.
+            with contextlib.suppress(CacheUnavailable):
+                await self.link.call(b"UNLINK", keys[0])
 
     async def regained(self) -> bool:
         return await self.link.connected(REGAIN_S)
@@ -180,7 +193,8 @@ class RedisServer:
             return self._report(self.link.reason)
         try:
             fields = parse_info(await self.link.call(b"INFO"))
-            self._note(fields)
+            check_fit(fields)
+            self._note_memory(fields)
             return msgspec.structs.replace(
                 self._report(*self._warnings),
                 version=fields.get("redis_version", ""),
@@ -213,11 +227,12 @@ class RedisServer:
         while True:
             self._life.tick()
             if self.link.is_connected:
-                with contextlib.suppress(CacheUnavailable):
-                    fields = parse_info(await self.link.call(b"INFO"))
-                    self._note(fields)
-                    self._run_id = await self._life.look(self.link.call, read_run_id(fields))
-                    await self._check_process(self.link.call, read_run_id(fields))
+                try:
+                    await self._examine(self.link.call)
+                except CacheUnavailable as error:
+                    if self.link.is_connected and not isinstance(error, ConnectionLost | NoRoom):
+                        self.link.give_up(in_words(error, self.address), is_refused=True)
+                else:
                     if self._gate.is_open and self._gate.may_call(_now_ms()):
                         self._gate.succeeded()
             if trouble != self.trouble:
@@ -225,14 +240,16 @@ class RedisServer:
                 _log.warning("redis_in_trouble" if trouble else "redis_in_order", server=str(self.address), why=trouble)
             await asyncio.sleep(self._look_s)
 
-    def _note(self, fields: dict[str, str]) -> None:
-        """Evaluates an INFO. Raises CacheUnavailable when the server may not be used: the connection is given up, and
-        keeps greeting until the server is fit again."""
-        unfit = why_unusable(fields)
-        if unfit:
-            self.link.give_up(unfit, is_refused=True)
-            raise CacheUnavailable(unfit)
+    async def _examine(self, send: Send) -> None:
+        """Raises CacheUnavailable when the server may not be used."""
+        fields = parse_info(await send(b"INFO"))
+        check_fit(fields)
         self._note_memory(fields)
+        process = read_run_id(fields)
+        self._run_id = await self._life.look(send, process)
+        await self._check_process(send, process)
+        if self._proven != process and await probe_scripts(send):
+            self._proven = process
 
     def _note_memory(self, fields: dict[str, str]) -> None:
         self._used_bytes = int(require_field(fields, "used_memory"))
@@ -254,25 +271,8 @@ class RedisServer:
 
     async def _greet(self, send: Send) -> None:
         """Raises CacheUnavailable when the server is unhealthy, so that the connection is not used."""
-        fields = parse_info(await send(b"INFO"))
-        unfit = why_unusable(fields)
-        if unfit:
-            raise CacheUnavailable(unfit)
-        self._note_memory(fields)
-        run_id = await self._life.look(send, read_run_id(fields))
-        await self._check_process(send, read_run_id(fields))
+        await self._examine(send)
         self._warnings = await disk_warnings(send)
-        await _teach(send)
-        self._run_id = run_id
-
-
-async def _teach(send: Send) -> None:
-    """Loads the scripts that the server does not know yet."""
-    scripts = all_scripts()
-    known = await send(b"SCRIPT", b"EXISTS", *(script.sha for script in scripts))
-    for script, is_known in zip(scripts, cast("list[int]", known), strict=True):
-        if not is_known:
-            await send(b"SCRIPT", b"LOAD", script.text)
 
 
 def _now_ms() -> float:

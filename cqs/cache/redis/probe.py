@@ -1,0 +1,109 @@
+"""Finds out whether a Redis server can do the job, by doing it: a message is stored, hidden and deleted with the real
+scripts, in a shard of each kind.
+
+No queue notices. The shards have random names and an incarnation that no server has, so they are absent for everybody
+else, and what a killed probe leaves behind expires.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Sequence
+from typing import cast
+
+from cqs.cache.interface import Counts, Entry, Outcome, TakeRequest
+from cqs.cache.redis.cache import RedisCache
+from cqs.cache.redis.connection import Send
+from cqs.cache.redis.replies import NoRoom, Refused, Reply
+from cqs.cache.redis.script import Script
+from cqs.cache.redis.scripts import all_scripts
+from cqs.errors import CacheUnavailable
+from cqs.message import Message
+from cqs.pool import Pool
+from cqs.sharding.shard import Shard
+
+FAILS = "it fails the probe message"
+_HOUR_MS = 3_600_000
+
+
+async def probe_scripts(send: Send) -> bool:
+    """Loads the scripts, and tries them. False: the server is too full or too busy to tell. Raises CacheUnavailable
+    with the reason if it fails, or ConnectionLost."""
+    try:
+        await _load_scripts(send)
+        now_ms = int(cast("list[bytes]", await send(b"TIME"))[0]) * 1_000
+        kinds = ((False, None), (True, None), (False, Pool()))
+        ends = await asyncio.gather(*(_try_shard(send, now_ms, *kind) for kind in kinds), return_exceptions=True)
+        for end in filter(None, ends):
+            raise end
+    except NoRoom:
+        return False
+    except Refused as error:
+        raise CacheUnavailable(f"{FAILS}: {str(error).partition(': ')[2]}") from error
+    except (LookupError, TypeError, ValueError) as error:
+        raise CacheUnavailable(f"{FAILS}: its answers are not those of Redis") from error
+    return True
+
+
+async def _load_scripts(send: Send) -> None:
+    scripts = all_scripts()
+    await send(b"EVAL", b"return 1", 0)  # The way of a script that the server has forgotten.
+    known = cast("list[int]", await send(b"SCRIPT", b"EXISTS", *(script.sha for script in scripts)))
+    for script, is_known in zip(scripts, known, strict=True):
+        if not is_known:
+            await send(b"SCRIPT", b"LOAD", script.text)
+
+
+async def _try_shard(send: Send, now_ms: int, is_fifo: bool, pool: Pool | None) -> None:
+    """The shard is dropped as the leftover of another incarnation, which writes no key of the server. That is tried
+    first, so that nothing is made that can't be removed."""
+    rng = random.Random()
+    cache, cleaner = (RedisCache(_Runner(send, run_id), rng) for run_id in (b"0", b"1"))
+    shard = Shard(rng.getrandbits(64), is_fifo)
+    await cleaner.drop(shard)
+    try:
+        if not await _pass_message(cache, shard, pool, Message(1, "probe", now_ms, group="probe" if is_fifo else None)):
+            raise CacheUnavailable(f"{FAILS}: it does not keep what it is given")
+    finally:
+        await cleaner.drop(shard)
+
+
+async def _pass_message(cache: RedisCache, shard: Shard, pool: Pool | None, message: Message) -> bool:
+    """Whether it was delivered, then hidden, and then gone."""
+    request = TakeRequest(
+        count_max=1, visibility_ms=_HOUR_MS, retention_ms=_HOUR_MS, pool_version=pool.version if pool else 0
+    )
+    await cache.fill(shard, await cache.begin_fill(shard, _HOUR_MS, pool) or 0, [], is_last=True)
+    entry = Entry(address=message.address, sent_ms=message.sent_ms, group=message.group, message=message)
+    await cache.put(shard, [entry])
+    received = (await cache.take(shard, request)).received
+    return (
+        [one.message and one.message.body for one in received] == [message.body]
+        and not (await cache.take(shard, request)).received
+        and await cache.hide(shard, received[0].ticket, message.sent_ms + 2 * _HOUR_MS) is Outcome.DONE
+        and await cache.remove(shard, [message.address]) == 1
+        and await cache.counts(shard) == Counts()
+    )
+
+
+class _Runner:
+    """A `ScriptRunner` on a connection that need not be open to other callers yet."""
+
+    capacity = None
+
+    def __init__(self, send: Send, run_id: bytes) -> None:
+        self._send = send
+        self.run_id = run_id
+
+    async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
+        return await self._send(b"EVALSHA", script.sha, len(keys), *keys, *arguments)
+
+    async def regained(self) -> bool:
+        return False
+
+    def has_room(self, size: int) -> bool:
+        return True
+
+    def add_entries(self, count: int) -> None:
+        pass
