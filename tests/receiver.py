@@ -30,7 +30,7 @@ class Call(NamedTuple):
 
 class Receiver(ThreadingHTTPServer):
     """Use it with `with`. `answer` takes a notification's path and returns a status, HANG or HANG_UP. Confirmations get
-    200, and their SubscribeURL is visited if `is_confirming`."""
+    `confirmation_status`, and their SubscribeURL is visited if `is_confirming`. Each response has `body`."""
 
     request_queue_size = 256
 
@@ -40,6 +40,7 @@ class Receiver(ThreadingHTTPServer):
             self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.url = f"http{'s' if tls else ''}://{host}:{self.server_port}"
         self.answer, self.is_confirming = lambda path: 200, is_confirming
+        self.confirmation_status, self.body = 200, b""
         self.calls, self.confirmations, self.confirmed = [], [], set()
 
     def __enter__(self):
@@ -72,6 +73,7 @@ class Receiver(ThreadingHTTPServer):
 class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     timeout = 10
+    wbufsize = -1  # A response is written in one piece.
 
     def do_POST(self):
         receiver, size = self.server, int(self.headers["Content-Length"])
@@ -79,7 +81,7 @@ class _Handler(BaseHTTPRequestHandler):
         if len(body) < size:
             return
         if self.headers["x-amz-sns-message-type"] == "SubscriptionConfirmation":
-            status = 200
+            status = receiver.confirmation_status
             receiver.confirmations.append(Call(self.path, self.headers, body.decode(), status))
             if receiver.is_confirming:
                 with urlopen(json.loads(body)["SubscribeURL"], timeout=60):
@@ -96,8 +98,9 @@ class _Handler(BaseHTTPRequestHandler):
             return
         self.send_response(status)
         self.send_header("Location", "/redirected")
-        self.send_header("Content-Length", "0")
+        self.send_header("Content-Length", str(len(receiver.body)))
         self.end_headers()
+        self.wfile.write(receiver.body)
 
     def log_message(self, *_):
         pass

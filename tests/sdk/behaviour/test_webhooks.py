@@ -171,6 +171,19 @@ def test_failed_calls_are_repeated_with_the_same_request(sns, new_topic, receive
     assert len({(one.body, one.headers["x-amz-sns-message-id"]) for one in calls}) == 1
 
 
+def test_a_204_with_a_body_confirms_and_delivers_once(sns, new_topic, receiver):
+    topic = new_topic()
+    receiver.answer, receiver.confirmation_status, receiver.body = lambda path: 204, 204, b"{}"
+    receiver.subscribe(sns, topic, "/", **retrying(1))
+
+    for number in range(20):
+        sns.publish(TopicArn=topic, Message=str(number))
+        receiver.wait_for("/", number + 1)
+
+    assert [one.text for one in receiver.calls] == [str(number) for number in range(20)]
+    assert len(receiver.confirmations) == 1
+
+
 @pytest.mark.parametrize(("status", "count"), [(503, 3), (404, 1), (307, 1)])
 def test_what_a_receiver_does_not_take_is_a_dead_letter_and_can_be_posted_again(
     sns, sqs, call, new_topic, new_queue, receiver, status, count

@@ -2,7 +2,8 @@
 
 import asyncio
 import socket
-from contextlib import asynccontextmanager
+import struct
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
@@ -25,7 +26,7 @@ async def posting(*addresses, timeout_ms=60_000, ca_file=""):
 
     client = WebhookClient(AllowedHosts(["hooks.test", "127.0.0.1"]), timeout_ms, ca_file, look_up)
     try:
-        yield lambda url: client.post(url, {}, b"tea")
+        yield lambda url, body=b"tea": client.post(url, {}, body)
     finally:
         await client.close()
 
@@ -73,7 +74,7 @@ async def test_an_unknown_name_and_a_silent_receiver_give_no_answer():
     ("start", "repeated", "outcome"),
     [
         (b"HTTP/1.1 200 OK\r\n\r\n", b"secret: x\r\n", 200),
-        (b"HTTP/1.1 200 OK\r\n", b"secret: x\r\n", "gave no HTTP response"),
+        (b"HTTP/1.1 200 OK\r\n", b"secret: x\r\n", 200),
         (b"secret banner\r\n", b"secret: x\r\n", "gave no HTTP response"),
         (b"", b"HTTP/1.1 100 Continue\r\n\r\n", "gave no HTTP response"),
         (b"", b"HTTP/1.1 204 No Content\r\n\r\n", 204),
@@ -107,6 +108,136 @@ async def test_an_endless_response_is_not_read(start, repeated, outcome):
 
     assert str(outcome) in str(found) and "secret" not in str(found)
     assert written < 1 << 25
+
+
+OK = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+CLOSE, RESET = object(), object()
+
+
+class Script:
+    """A receiver that answers each POST with the next list of steps: bytes to write, CLOSE or RESET."""
+
+    def __init__(self, *answers):
+        self._answers, self.writers, self.calls = iter(answers), [], []
+        self._tasks, self.has_closed = [], asyncio.Event()
+
+    @asynccontextmanager
+    async def serving(self, tls=None):
+        async with await asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=tls) as server:
+            yield f"http{'s' if tls else ''}://127.0.0.1:{server.sockets[0].getsockname()[1]}/"
+            for writer in self.writers:
+                writer.transport.abort()
+            await asyncio.gather(*self._tasks)
+
+    async def _serve(self, reader, writer):
+        self.writers.append(writer)
+        self._tasks.append(asyncio.current_task())
+        with suppress(asyncio.IncompleteReadError, OSError):
+            while not writer.is_closing():
+                await reader.readuntil(b"tea")
+                self.calls.append(self.writers.index(writer))
+                for step in next(self._answers):
+                    if step is RESET:
+                        linger = struct.pack("ii", 1, 0)
+                        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+                    writer.write(step) if isinstance(step, bytes) else writer.transport.abort()
+                    await asyncio.sleep(0.001)
+        writer.transport.abort()
+        self.has_closed.set()
+
+
+ODD_ANSWERS = {
+    "204 with a body": [b"HTTP/1.1 204 No Content\r\nContent-Length: 2\r\n\r\n{}"],
+    "204 with chunks": [b"HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"],
+    "a header of 9 kB": [b"HTTP/1.1 204 No Content\r\nSet-Cookie: " + b"x" * 9_000 + b"\r\n\r\n"],
+    "a header of 90 kB": [b"HTTP/1.1 204 No Content\r\nSet-Cookie: " + b"x" * 90_000 + b"\r\n\r\n"],
+    "malformed headers": [b"HTTP/1.1 204 No Content\r\nno colon\r\nContent-Length: \xff\r\n\r\n"],
+    "headers that never end": [b"HTTP/1.1 204 No Content\r\n"],
+    "a body that never comes": [b"HTTP/1.1 204 No Content\r\nContent-Length: 2\r\n\r\n"],
+    "a reset": [b"HTTP/1.1 204 No Content\r\n", RESET],
+    "no reason and no end": [b"HTTP/1.0 204\n", CLOSE],
+    "in pieces": [b"\r\nHT", b"TP/1.1 100 Continue\r\n\r\nHTTP/", b"1.1 20", b"4 No Content\r\n\r\n", CLOSE],
+    "a second response": [b"HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 500 Error\r\nContent-Length: 0\r\n\r\n"],
+}
+
+
+@pytest.mark.parametrize("is_tls", [False, True])
+@pytest.mark.parametrize("answer", ODD_ANSWERS)
+async def test_the_status_line_counts_whatever_follows(answer, is_tls, tmp_path):
+    script, tls = Script(ODD_ANSWERS[answer], [OK]), certificate(str(tmp_path / "own")).server
+    async with script.serving(tls if is_tls else None) as url, posting(ca_file=str(tmp_path / "own.pem")) as post:
+        assert await post(url) == 204
+        await script.has_closed.wait()
+        assert await post(url) == 200
+
+    assert script.calls == [0, 1]
+
+
+@pytest.mark.parametrize("answer", [b"HTTP/1.1 2000 OK\r\n\r\n", b"HTTP/1.1 20", b"echo: HTTP/1.1 200 OK\r\n\r\n"])
+async def test_what_only_resembles_a_status_line_is_no_answer(answer):
+    script = Script([answer, CLOSE])
+    async with script.serving() as url, posting() as post:
+        with pytest.raises(NoAnswer, match="gave no HTTP response"):
+            await post(url)
+
+    assert script.calls == [0]
+
+
+@pytest.mark.parametrize("junk", [b"{}", b"HTTP/1.1 202 Accepted\r\nContent-Length: 0\r\n\r\n"])
+async def test_junk_on_an_idle_connection_is_not_the_next_answer(junk):
+    script = Script([OK], [OK])
+    async with script.serving() as url, posting() as post:
+        await post(url)
+        script.writers[0].write(junk)
+        await script.has_closed.wait()
+        assert await post(url) == 200
+
+    assert script.calls == [0, 1]
+
+
+@pytest.mark.parametrize(
+    ("second", "connections"), [([b"{}", OK], [0, 0]), ([RESET], [0, 0, 1]), ([b"{}", CLOSE], [0, 0, 1])]
+)
+async def test_what_ends_an_answer_late_does_not_spoil_the_next_call(second, connections):
+    script = Script([OK], second, [OK])
+    async with script.serving() as url, posting() as post:
+        assert [await post(url), await post(url)] == [200, 200]
+
+    assert script.calls == connections
+
+
+async def test_a_receiver_that_hangs_up_is_asked_only_once_more():
+    script = Script([OK], [OK], [CLOSE], [CLOSE])
+    async with script.serving() as url, posting() as post:
+        await asyncio.gather(post(url), post(url))
+        with pytest.raises(NoAnswer, match="gave no HTTP response"):
+            await post(url)
+
+    assert len(script.calls) == 4 and script.calls[-1] == 2
+
+
+@pytest.mark.filterwarnings("ignore:Sending a large body")
+@pytest.mark.parametrize("is_answered", [True, False])
+async def test_a_request_is_written_to_its_end_after_an_early_answer_and_dropped_after_none(is_answered):
+    body, size, may_read = b"x" * (16 << 20), asyncio.Future(), asyncio.Event()
+
+    async def read_late(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        if is_answered:
+            writer.write(OK)
+        else:
+            await may_read.wait()
+        size.set_result(len(await reader.read()))
+        writer.close()
+
+    async with (
+        await asyncio.start_server(read_late, "127.0.0.1", 0) as server,
+        posting(timeout_ms=60_000 if is_answered else 200) as post,
+    ):
+        with suppress(NoAnswer):
+            await post(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/", body)
+        may_read.set()
+        assert (await size == len(body)) is is_answered
 
 
 async def test_each_call_on_a_connection_may_get_a_whole_response():
