@@ -1,11 +1,20 @@
 """Posts the backlog of one webhook. It is a consumer like any other: a message is deleted only after its receiver, its
 dead-letter queue or the kept copies have it, so a crash repeats a call and loses none. Its receives count its attempts.
+
+A call holds memory and a socket until it is answered, so slow receivers would fill any budget that they shared with the
+others. A node therefore has three, each shared fairly:
+
+    failing   the calls to a receiver whose last call failed
+    prompt    as many calls at once as a receiver has answered promptly in the last PROMPT_S, which keeps up its rate;
+              and one more, unless its last call was slow
+    slow      all other calls
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,7 +25,7 @@ from msgspec.structs import replace
 
 from cqs import limits
 from cqs.auth.topics import REFUSED_ACCOUNT, may_call
-from cqs.errors import QueueDoesNotExist, ReceiptHandleExpired
+from cqs.errors import Overloaded, QueueDoesNotExist, ReceiptHandleExpired
 from cqs.identity import Mode
 from cqs.message import Message
 from cqs.queue import Queue
@@ -37,7 +46,8 @@ from cqs.util.tasks import report_failure
 CALLS_MAX = 32
 CALL_BYTES_MIN = 256 << 10
 """A call counts as at least this much, which bounds a node's connections."""
-WORKING_BYTES, FAILING_BYTES = 128 << 20, 64 << 20
+PROMPT_BYTES, SLOW_BYTES, FAILING_BYTES = 192 << 20, 64 << 20, 64 << 20
+PROMPT_S = 1.0
 LEASE_MARGIN_MS = 15_000
 AGE_DAYS_MAX = backlog.RETENTION_MS // 86_400_000 - 1
 """An older copy is given up without a call, so that the head of a backlog is set aside before it expires."""
@@ -56,8 +66,7 @@ Post = Callable[[str, Mapping[str, str], bytes], Awaitable[int]]
 
 @dataclass(eq=False)
 class Outlet:
-    """What the senders of a node share. `post` ends within `timeout_ms`. Receivers whose last call failed have a budget
-    of their own, so they can't use up that of the others, however many of them hang."""
+    """What the senders of a node share. `post` ends within `timeout_ms`."""
 
     engine: Engine
     mode: Mode
@@ -65,13 +74,38 @@ class Outlet:
     timeout_ms: int
 
     def __post_init__(self) -> None:
-        self.working = FairSemaphore(WORKING_BYTES, burst_s=3_600)
+        self.prompt = FairSemaphore(PROMPT_BYTES, burst_s=3_600)
+        self.slow = FairSemaphore(SLOW_BYTES, burst_s=3_600)
         self.failing = FairSemaphore(FAILING_BYTES, burst_s=3_600)
 
 
 class _Target(NamedTuple):
     compiled: CompiledTopic
     subscription: Subscription
+
+
+class _Letter(NamedTuple):
+    """A received message. Its text is kept only as `body`, so that a call holds it once."""
+
+    message: Message
+    heading: Heading
+    body: bytes
+    handle: str
+    attempt: int
+
+
+def _prepare(delivery: Delivery) -> _Letter:
+    message, heading = backlog.split_heading(delivery.message)
+    assert heading is not None
+    body, attempt = message.body.encode(), delivery.received.receive_count
+    return _Letter(replace(message, body=""), heading, body, delivery.handle, attempt)
+
+
+class _ImpatientPermit(Permit):
+    """Is refused where another would wait in line."""
+
+    async def wait(self, size: int) -> None:
+        raise Overloaded
 
 
 class _Failure(NamedTuple):
@@ -86,6 +120,8 @@ class Sender:
         self._outlet, self._engine, self._queue = outlet, outlet.engine, queue
         self._calls: set[asyncio.Task[None]] = set()
         self._count_max = 1
+        self._prompt_answers_s: deque[float] = deque(maxlen=CALLS_MAX)
+        self._is_slow = False
         self._failure = queue.tags.get(FAILURE_TAG, "")
         self._reported_s = -math.inf
         self._cleaned_s = self._engine.clock.monotonic_s()
@@ -131,13 +167,16 @@ class Sender:
         engine.background.start_in_turn(f"report {queue.name}", store)
 
     async def _start_calls(self, group: asyncio.TaskGroup) -> float:
-        """Waits for a message, or takes more of a backlog, and starts their calls. Returns how long to pause."""
-        while len(self._calls) >= CALLS_MAX or (self._calls and self._is_crowded()):
+        """Waits for a message, or takes more of a backlog, and starts their calls. Returns how long to pause.
+
+        Only a sender without calls waits in a budget's line. Another waits for its next answer, which may earn it a
+        better budget."""
+        while len(self._calls) >= CALLS_MAX:
             await asyncio.wait(self._calls, return_when=asyncio.FIRST_COMPLETED)
-        engine, budget = self._engine, self._get_budget()
+        engine, (budget, room) = self._engine, self._choose_budget()
         queue, began_s = engine.registry.get_newest(self._queue), engine.clock.monotonic_s()
-        count_max = 1 if self._is_crowded() else min(self._count_max, CALLS_MAX - len(self._calls))
-        permit, self._count_max = Permit(budget, queue.uid), 1
+        count_max, self._count_max = min(self._count_max, room), 1
+        permit = (_ImpatientPermit if self._calls or count_max > 1 else Permit)(budget, queue.uid)
         try:
             deliveries = await self._receive(queue, permit, count_max)
             if not deliveries and count_max > 1:
@@ -148,29 +187,32 @@ class Sender:
             target = await self._find_or_release(queue, deliveries)
             if target is None:
                 return WAIT_S
-            for delivery in deliveries:
+            for letter in map(_prepare, deliveries):
                 own = Permit(budget, queue.uid)
-                own.resize(max(CALL_BYTES_MIN, 2 * delivery.message.weight))
-                call = group.create_task(self._deliver(queue, target, delivery, own))
+                own.resize(max(CALL_BYTES_MIN, len(letter.body) + letter.message.weight))
+                call = group.create_task(self._deliver(queue, target, letter, own))
                 self._calls.add(call)
                 call.add_done_callback(self._calls.discard)
+        except Overloaded:
+            if count_max == 1 and self._calls and self._choose_budget()[0] is budget:
+                await asyncio.wait(self._calls, return_when=asyncio.FIRST_COMPLETED)
+            return 0
         finally:
             permit.resize(0)
         rate = policy.find_effective(target.compiled.topic, target.subscription).rate
         self._count_max = min(max(1, rate // 10), limits.BATCH_ENTRIES_MAX) if rate else limits.BATCH_ENTRIES_MAX
         return len(deliveries) / rate if rate else 0
 
-    def _get_budget(self) -> FairSemaphore:
-        return self._outlet.failing if self._failure else self._outlet.working
-
-    def _is_crowded(self) -> bool:
-        """Then each receiver gets one call at a time. Those that have just begun to hang still count as working, and
-        would use up the budget."""
-        budget = self._get_budget()
-        return budget.free < budget.capacity // 2
+    def _choose_budget(self) -> tuple[FairSemaphore, int]:
+        """The budget of the next calls, and how many may start in it."""
+        outlet, count, since_s = self._outlet, len(self._calls), self._engine.clock.monotonic_s() - PROMPT_S
+        earned = sum(answered_s >= since_s for answered_s in self._prompt_answers_s) + (not self._is_slow)
+        if self._failure or count >= earned:
+            return outlet.failing if self._failure else outlet.slow, CALLS_MAX - count
+        return outlet.prompt, min(earned, CALLS_MAX) - count
 
     async def _receive(self, queue: Queue, permit: Permit, count_max: int) -> list[Delivery]:
-        """Waits only for one message: the budget may be crowded by the time that it comes."""
+        """Waits only for one message: the budget may be full by the time that it comes."""
 
         def keep_end(end: Callable[[], None] | None) -> None:
             self._end_wait = end
@@ -212,40 +254,43 @@ class Sender:
                 if not held.ready + held.in_flight:
                     await queues.delete(engine, queue)
 
-    async def _deliver(self, queue: Queue, target: _Target, delivery: Delivery, permit: Permit) -> None:
+    async def _deliver(self, queue: Queue, target: _Target, letter: _Letter, permit: Permit) -> None:
         """Never raises: after an error the message returns when its lease ends."""
         try:
-            await self._attempt(queue, target, delivery)
+            await self._attempt(queue, target, letter)
         except Exception as error:
             report_failure(error, queue.name)
         finally:
             permit.resize(0)
 
-    async def _attempt(self, queue: Queue, target: _Target, delivery: Delivery) -> None:
+    async def _attempt(self, queue: Queue, target: _Target, letter: _Letter) -> None:
         engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
-        message, heading = backlog.split_heading(delivery.message)
-        assert heading is not None
-        is_copy, delay_s = heading.form is not Form.CONFIRMATION, None
-        failure = await self._call(target, message, heading) if is_copy or subscription.is_pending else None
+        is_copy, delay_s, began_s = letter.heading.form is not Form.CONFIRMATION, None, engine.clock.monotonic_s()
+        failure = await self._call(target, letter) if is_copy or subscription.is_pending else None
+        if is_copy:
+            self._is_slow = engine.clock.monotonic_s() - began_s > PROMPT_S
+            if not (failure or self._is_slow):
+                self._prompt_answers_s.append(engine.clock.monotonic_s())
         self._failure = failure.reason[: limits.TAG_VALUE_MAX] if failure else ""
         if failure and failure.may_pass:
-            delay_s = policy.find_effective(topic, subscription).find_delay_s(delivery.received.receive_count)
+            delay_s = policy.find_effective(topic, subscription).find_delay_s(letter.attempt)
         if is_copy:
             if failure is None:
                 copy = Copy(subscription, Outcome.DELIVERED)
             elif delay_s is not None:
                 copy = Copy(subscription, Outcome.RETRIED, reason=failure.reason)
             else:
-                copy = await self._give_up(target, message, heading, failure.reason)
-            engine.listener.posted(topic, heading.message_id, copy)
+                copy = await self._give_up(target, letter, failure.reason)
+            engine.listener.posted(topic, letter.heading.message_id, copy)
         if delay_s is None:
-            await delete.delete(engine, queue, delivery.handle)
+            await delete.delete(engine, queue, letter.handle)
         else:
             with suppress(ReceiptHandleExpired):
-                await visibility.change(engine, queue, delivery.handle, round(delay_s * 1_000))
+                await visibility.change(engine, queue, letter.handle, round(delay_s * 1_000))
 
-    async def _call(self, target: _Target, message: Message, heading: Heading) -> _Failure | None:
+    async def _call(self, target: _Target, letter: _Letter) -> _Failure | None:
         topic, subscription = target.compiled.topic, target.subscription
+        message, heading = letter.message, letter.heading
         if not may_call(self._outlet.mode, topic, subscription):
             return _Failure(f"The subscription {REFUSED_ACCOUNT}.", may_pass=False)
         if self._engine.clock.now_ms() - message.sent_ms > AGE_DAYS_MAX * 86_400_000:
@@ -266,7 +311,7 @@ class Sender:
             "User-Agent": USER_AGENT,
         }
         try:
-            status = await self._outlet.post(url, headers, message.body.encode())
+            status = await self._outlet.post(url, headers, letter.body)
         except NoAnswer as error:
             return _Failure(str(error), may_pass=True)
         if 200 <= status < 300:
@@ -274,14 +319,15 @@ class Sender:
         hint = " Redirects are not followed." if 300 <= status < 400 else ""
         return _Failure(f"The receiver answered with status {status}.{hint}", may_pass=status >= 500 or status == 429)
 
-    async def _give_up(self, target: _Target, message: Message, heading: Heading, reason: str) -> Copy:
+    async def _give_up(self, target: _Target, letter: _Letter, reason: str) -> Copy:
         """The dead letter is the request's body, which a raw subscription passes on unchanged."""
         engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
+        message, heading = replace(letter.message, body=letter.body.decode()), letter.heading
         content = Notification(message=message.body, attributes=message.attributes, trace_header=message.trace_header)
-        letter = Envelope(topic=topic, notification=content, message_id=heading.message_id)
+        envelope = Envelope(topic=topic, notification=content, message_id=heading.message_id)
         raw = replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"})
         fan_out = FanOut(engine=engine, compiled=target.compiled, mode=self._outlet.mode, producer="")
-        copy = await fan_out.dead_letter(raw, letter, reason)
+        copy = await fan_out.dead_letter(raw, envelope, reason)
         if copy.queue is None:
             given = heading.attach(MessageInput(message.body, message.attributes, trace_header=message.trace_header))
             (copy,) = await kept.keep(engine, topic, subscription, [(given, reason)])

@@ -1,11 +1,15 @@
 """What becomes of a webhook's copies, under a manual clock."""
 
+import asyncio
+from collections import defaultdict
 from itertools import pairwise
+from urllib.parse import urlsplit
 
 import pytest
 
 from cqs.errors import StoreUnavailable, UnsupportedOperation
 from cqs.identity import Mode
+from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.service import revisibility
 from cqs.service.topics import subscriptions, topics
 from cqs.service.webhooks import sender
@@ -121,41 +125,89 @@ async def test_signed_mode_calls_no_webhook_of_another_account(bench):
     assert (calls, list_outcomes(bench)) == ([], [Outcome.KEPT])
 
 
-async def test_receivers_that_are_known_to_hang_leave_the_others_their_memory(bench):
-    topic, hung = await create_topic(bench), set()
+class Receivers:
+    """A `Post` whose calls are answered only by `answer`."""
 
-    def answer(url):
-        is_first = url not in hung
-        hung.add(url)
-        return 200 if "works" in url else 500 if is_first else None
+    def __init__(self, bench):
+        self._bench, self.open = bench, defaultdict(list)
+        self.calls = Calls(bench)
+        self.calls.outlet.post = self._post
 
-    calls, large = Calls(bench, answer), "x" * 200_000
-    dead = [await add_webhook(bench, topic, f"dead{number}") for number in range(20)]
-    await publish(bench, topic, "first")
-    async with calls.sending(*[find_backlog(bench, topic, one) for one in dead]):
-        await until(lambda: len(bench.listener.posts) == 20)
-        for _ in range(40):
-            await publish(bench, topic, large)
-        await until(lambda: calls.outlet.failing.free < sender.FAILING_BYTES // 2)
-        working = await add_webhook(bench, topic, "works")
-        for _ in range(40):
-            await publish(bench, topic, large)
-        async with calls.sending(find_backlog(bench, topic, working)):
-            await until(lambda: list_outcomes(bench).count(Outcome.DELIVERED) == 40)
-        assert calls.outlet.failing.free >= 0 and calls.outlet.working.free > sender.WORKING_BYTES // 2
+    async def _post(self, url, headers, body):
+        self.open[urlsplit(url).hostname.removesuffix(".test")].append((answer := asyncio.Future(), len(body)))
+        return await answer
 
-
-async def test_receivers_that_all_begin_to_hang_leave_another_its_turn(bench):
-    topic, calls = await create_topic(bench), Calls(bench, lambda url: 200 if "works" in url else None)
-    webhooks = [await add_webhook(bench, topic, name) for name in (*map("hangs{}".format, range(60)), "works")]
-    await publish(bench, topic, *"0123456789")
-    *hanging, working = [find_backlog(bench, topic, one) for one in webhooks]
-
-    async with calls.sending(*hanging):
-        await until(lambda: len({url for url, _, _ in calls}) == 60)
+    async def answer(self, *names, status=200):
+        """Answers the calls that are under way, and returns their number."""
         await settle()
-        async with calls.sending(working):
-            await until(lambda: list_outcomes(bench) == [Outcome.DELIVERED] * 10)
+        answers = [answer for name in names for answer, _ in self.open.pop(name, [])]
+        for answer in answers:
+            answer.set_result(status)
+        await settle()
+        return len(answers)
+
+    async def add(self, names, count, size):
+        """Returns the backlogs of new webhooks, each with this many copies."""
+        queues, body = [], "x" * size
+        for name in names:
+            topic = await create_topic(self._bench, name, MaximumMessageSize=str(MESSAGE_SIZE_MAX))
+            webhook = await add_webhook(self._bench, topic, name)
+            for _ in range(count):
+                await publish(self._bench, topic, body)
+            queues.append(find_backlog(self._bench, topic, webhook))
+        return queues
+
+    async def check_full_rate(self, size):
+        """A new webhook reaches CALLS_MAX calls at once, while the calls of all webhooks stay within the budgets."""
+        async with self.calls.sending(*await self.add(["works"], 5 * sender.CALLS_MAX, size)):
+            rounds = [await self.answer("works") for _ in range(7)]
+            sizes = [max(size, sender.CALL_BYTES_MIN) for calls in self.open.values() for _, size in calls]
+        self.open.pop("works", None)
+        assert sender.CALLS_MAX in rounds, rounds
+        assert sum(sizes) <= sender.PROMPT_BYTES + sender.SLOW_BYTES + sender.FAILING_BYTES
+
+
+@pytest.mark.parametrize(("count", "copies", "size"), [(9, 40, 10), (100, 10, 10), (100, 3, 1_000_000)])
+async def test_receivers_that_begin_to_be_slow_leave_another_all_its_calls(bench, count, copies, size):
+    receivers, names = Receivers(bench), [f"slow{number}" for number in range(count)]
+
+    async with receivers.calls.sending(*await receivers.add(names, copies, size)):
+        await until(lambda: len(receivers.open) == count)
+        await receivers.check_full_rate(size)
+
+
+@pytest.mark.parametrize("status", [200, 500])
+async def test_receivers_known_to_be_slow_or_to_fail_take_turns_and_leave_another_all_its_calls(
+    bench, monkeypatch, status
+):
+    """One call to each of them would fill any budget."""
+    for name, size in {"PROMPT_BYTES": 28 << 20, "SLOW_BYTES": 4 << 20, "FAILING_BYTES": 4 << 20}.items():
+        monkeypatch.setattr(sender, name, size)
+    receivers, names = Receivers(bench), [f"slow{number}" for number in range(120)]
+
+    async def list_called():
+        await settle()
+        called = set(receivers.open)
+        bench.clock.advance_ms(12_000)
+        await receivers.answer(*names, status=status)
+        return called
+
+    async with receivers.calls.sending(*await receivers.add(names, 12, 10)):
+        assert await list_called() | await list_called() == set(names)
+        await receivers.check_full_rate(10)
+        assert set().union(*[await list_called() for _ in range(11)]) >= set(names[1:])  # The first is done.
+
+
+async def test_a_slow_receiver_gets_all_its_calls_beside_those_that_fail(bench):
+    receivers, names = Receivers(bench), [f"dead{number}" for number in range(20)]
+
+    async with receivers.calls.sending(*await receivers.add(names, 60, 10)):
+        await receivers.answer(*names, status=500)
+        async with receivers.calls.sending(*await receivers.add(["slow"], 80, 10)):
+            for _ in range(2):
+                await settle()
+                bench.clock.advance_ms(12_000)
+                assert await receivers.answer("slow") == sender.CALLS_MAX
 
 
 @pytest.mark.parametrize("is_topic_deleted", [False, True])
