@@ -1,0 +1,51 @@
+"""A receive whose write Cassandra's budget refuses, from an SDK over HTTP down to a real keyspace."""
+
+import asyncio
+import math
+import random
+from contextlib import closing
+
+import boto3
+import pytest
+
+from cqs.store.cassandra import CassandraStore
+from cqs.store.cassandra.write_batcher import SMALL_IN_FLIGHT_MAX
+from tests.contract.cassandra.home import OnCassandra
+from tests.engine import make_bench
+from tests.needs import needs
+from tests.protocol.world import eventually, make_world
+
+pytestmark = [needs("java", "mvn"), pytest.mark.slow]
+
+
+class TestShedding(OnCassandra):
+    @pytest.fixture
+    async def bench(self, home, clock):
+        bench = await make_bench(store=CassandraStore(home.options, clock), clock=clock, seed=random.getrandbits(62))
+        yield bench
+        await bench.store.close()
+        await home.close()
+
+    @pytest.mark.parametrize("is_pop", [False, True], ids=["lease of a FIFO receive", "delete of a pop"])
+    async def test_a_refused_write_is_a_429_without_effect_and_the_sdk_retries(self, bench, is_pop):
+        world = await make_world(bench=bench)
+        queue = await bench.create("once", {"cqs:delivery": "single"}) if is_pop else world.fifo
+        ordered = {} if is_pop else {"MessageGroupId": "g", "MessageDeduplicationId": "d"}
+        await world.json("SendMessage", QueueUrl=queue.name, MessageBody="tea", **ordered)
+        budget, key = bench.store.partitions._budgets[False], queue.storage_id
+        held = await budget.acquire(key, lambda: SMALL_IN_FLIGHT_MAX, 0, 0)
+        overdue = asyncio.create_task(budget.acquire(key, lambda: 1, -math.inf, 600))
+
+        async with world.listening() as door:
+            keys = {"aws_access_key_id": "a", "aws_secret_access_key": "b"}
+            with closing(boto3.client("sqs", "us-east-1", endpoint_url=f"http://127.0.0.1:{door.port}", **keys)) as sqs:
+                members = {"QueueUrl": queue.name, "MessageSystemAttributeNames": ["All"]}
+                receiving = asyncio.create_task(asyncio.to_thread(sqs.receive_message, **members))
+                await eventually(lambda: world.dispatcher.admission.shed_count)
+                budget.release(key, held)
+                budget.release(key, await overdue)
+                answer = await receiving
+
+        ((body, attributes),) = [(one["Body"], one["Attributes"]) for one in answer["Messages"]]
+        assert (body, attributes["ApproximateReceiveCount"]) == ("tea", "1")
+        assert answer["ResponseMetadata"]["RetryAttempts"] == world.dispatcher.admission.shed_count
