@@ -133,6 +133,9 @@ def _http(code: str, status: int) -> WireError:
 
 
 UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False, True)
+_THROTTLED = WireError(_SQS + "RequestThrottled", "RequestThrottled", 429, is_http=True)
+"""For SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for Go retry by the code, and
+do not know SNS's own `Throttled`."""
 
 TABLE: dict[type[errors.SqsError], WireError] = {
     errors.QueueDoesNotExist: _modelled("QueueDoesNotExist", _PREFIX + "NonExistentQueue"),
@@ -154,9 +157,8 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.BatchRequestTooLong: _modelled("BatchRequestTooLong", _PREFIX + "BatchRequestTooLong"),
     errors.UnsupportedOperation: _modelled("UnsupportedOperation", _PREFIX + "UnsupportedOperation"),
     errors.ResourceNotFound: _modelled("ResourceNotFoundException", status=404),
-    errors.RequestThrottled: _modelled("RequestThrottled"),
-    # Some SDKs retry by the status, others by the code.
-    errors.Overloaded: _modelled("RequestThrottled", status=429)._replace(is_http=True),
+    errors.RequestThrottled: _THROTTLED,
+    errors.Overloaded: _THROTTLED,
     errors.InvalidParameterValue: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.ReceiptHandleExpired: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.MissingParameter: _common("MissingRequiredParameterException", "MissingParameter"),
@@ -195,7 +197,6 @@ SNS_TABLE = TABLE | {
     errors.InvalidParameterValue: _modelled("ParameterValueInvalid"),
     errors.UnsupportedOperation: _modelled("InvalidState"),
     errors.ResourceNotFound: _modelled("ResourceNotFound", status=404),
-    errors.RequestThrottled: _modelled("Throttled", status=429),
     errors.EmptyBatchRequest: _modelled("EmptyBatchRequest"),
     errors.TooManyEntriesInBatchRequest: _modelled("TooManyEntriesInBatchRequest"),
     errors.BatchEntryIdsNotDistinct: _modelled("BatchEntryIdsNotDistinct"),

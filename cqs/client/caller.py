@@ -71,23 +71,36 @@ class Caller(ABC):
         """Closes the connections to all other endpoints; that of a call under way when it ends."""
 
     async def call_sns(self, action: str, /, **members: object) -> dict[str, Any]:
-        """Calls an action of SNS at the endpoint, once, with members by their wire names. Raises CallFailed."""
-        response = await self._exchange(self._settings, sns.build_request(self._settings, action, members), TIMEOUT_S)
-        return sns.decode_result(self._settings, response, action)
+        """Calls an action of SNS at the endpoint, with members by their wire names. A call in doubt is not repeated.
+        Raises CallFailed."""
+        settings = self._settings
+
+        async def attempt() -> dict[str, Any]:
+            response = await self._exchange(settings, sns.build_request(settings, action, members), TIMEOUT_S)
+            return sns.decode_result(settings, response, action)
+
+        return await self._repeat(attempt, may_repeat=False)
 
     async def _request(
         self, action: str, queue_url: str, body: bytes, result: type[T], *, may_repeat: bool, wait_s: float = 0
     ) -> T:
-        """`queue_url` "" = none. Raises the last attempt's CallFailed, which is in doubt if any attempt was."""
-        settings, is_in_doubt, backoff_s = self._settings, False, _BACKOFF_S_FIRST
-        attempts_left, timeout_s = settings.attempts, TIMEOUT_S + wait_s
-        is_routed = settings.is_zero_hop and action.startswith(_ROUTED)
+        """`queue_url` "" = none. Raises as `_repeat`."""
+        settings, timeout_s = self._settings, TIMEOUT_S + wait_s
+
+        async def attempt() -> T:
+            if settings.is_zero_hop and action.startswith(_ROUTED):
+                return await self._attempt_at_node(action, queue_url, body, result, timeout_s)
+            response = await self._exchange(settings, build_request(settings, action, body), timeout_s)
+            return decode_result(settings, response, result)
+
+        return await self._repeat(attempt, may_repeat=may_repeat)
+
+    async def _repeat(self, attempt: Callable[[], Awaitable[T]], *, may_repeat: bool) -> T:
+        """Raises the last attempt's CallFailed, which is in doubt if any attempt was."""
+        attempts_left, is_in_doubt, backoff_s = self._settings.attempts, False, _BACKOFF_S_FIRST
         while True:
             try:
-                if is_routed:
-                    return await self._attempt_at_node(action, queue_url, body, result, timeout_s)
-                response = await self._exchange(settings, build_request(settings, action, body), timeout_s)
-                return decode_result(settings, response, result)
+                return await attempt()
             except CallFailed as error:
                 error.is_in_doubt = is_in_doubt = is_in_doubt or error.is_in_doubt
                 attempts_left -= 1

@@ -39,7 +39,7 @@ async def test_key_that_calls_too_often_is_throttled_and_told_when_to_come_again
     world = await limited(rate=2)
     answers = [await world.call("alice", "ListQueues") for _ in range(3)]
 
-    assert [said(answer)[:2] for answer in answers] == [(200, ""), (200, ""), (400, "RequestThrottled")]
+    assert [said(answer)[:2] for answer in answers] == [(200, ""), (200, ""), (429, "RequestThrottled")]
     assert [retry_after(answer) for answer in answers] == [None, None, b"1"]
     assert said(await world.call("bob", "ListQueues"))[0] == 200
     world.bench.clock.advance_ms(1_000)
@@ -97,7 +97,7 @@ async def test_poll_too_many_is_throttled_but_messages_that_are_there_are_given(
 
     refused = await world.call("alice", "ReceiveMessage", **wait)
     short = await world.call("alice", "ReceiveMessage", QueueUrl=URL)
-    assert (said(refused)[:2], retry_after(refused)) == ((400, "RequestThrottled"), b"1")
+    assert (said(refused)[:2], retry_after(refused)) == ((429, "RequestThrottled"), b"1")
     assert said(short)[0] == 200
 
     await world.call("alice", "SendMessage", QueueUrl=URL, MessageBody="tea")
