@@ -134,7 +134,7 @@ def _http(code: str, status: int) -> WireError:
 
 UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False, True)
 _THROTTLED = WireError(_SQS + "RequestThrottled", "RequestThrottled", 429, is_http=True)
-"""For SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for Go retry by the code, and
+"""For SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for Go go by the code, and
 do not know SNS's own `Throttled`."""
 
 TABLE: dict[type[errors.SqsError], WireError] = {

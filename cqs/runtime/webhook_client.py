@@ -3,7 +3,7 @@
 An address is checked as its socket is made, so no answer of a name server can get past the check. No redirect, proxy or
 cookie is used, and a receiver gets to send only RESPONSE_BYTES_MAX for each call.
 
-Only a response's status line counts. aiohttp parses the rest, which decides no more than whether the connection is kept.
+Only a response's status line counts. aiohttp parses the rest, which only decides whether the connection is kept.
 """
 
 from __future__ import annotations
