@@ -118,14 +118,13 @@ class Leases:
         return [replace(one, handed_us=self._handed_us) for one in leases]
 
     async def write(self, storage_id: int, leases: Sequence[Lease]) -> None:
-        """Durable when it returns."""
-        now_ms = self._clock.now_ms()
-        await together(
-            [
-                self._write_living(storage_id, [one for one in leases if one.hidden_until_ms > now_ms], now_ms),
-                self.write_ended(storage_id, [one for one in leases if one.hidden_until_ms <= now_ms]),
-            ]
-        )
+        """Durable when it returns. Raises as `together`, for which an empty write would count as done."""
+        now_ms, writes = self._clock.now_ms(), []
+        if living := [one for one in leases if one.hidden_until_ms > now_ms]:
+            writes.append(self._write_living(storage_id, living, now_ms))
+        if ended := [one for one in leases if one.hidden_until_ms <= now_ms]:
+            writes.append(self.write_ended(storage_id, ended))
+        await together(writes)
 
     async def _write_living(self, storage_id: int, leases: Sequence[Lease], now_ms: int) -> None:
         minutes: dict[int, list[Write]] = {}
@@ -135,11 +134,9 @@ class Leases:
             key = (storage_id, minute, ids.key_of(one.address), ids.tail_of(one.address), one.receive_number)
             values = (*key, one.hidden_until_ms, one.receive_count, one.first_receive_ms, ttl_s, one.handed_us)
             minutes.setdefault(minute, []).append(Write(cql.INSERT_LEASE, values))
-        if minutes:
-            new = [minute for minute in minutes if (storage_id, minute) not in self._noted]
-            notes = [self._note(storage_id, minute, now_ms) for minute in new]
-            lanes = [self._partitions.write((storage_id, "m", minute), lane) for minute, lane in minutes.items()]
-            await together([*notes, *lanes])
+        if new := [minute for minute in minutes if (storage_id, minute) not in self._noted]:
+            await together([self._note(storage_id, minute, now_ms) for minute in new])  # Alone, they change nothing.
+        await together([self._partitions.write((storage_id, "m", minute), lane) for minute, lane in minutes.items()])
 
     async def _note(self, storage_id: int, minute: int, now_ms: int) -> None:
         """Records that the minute has leases, for readers."""
