@@ -175,6 +175,8 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
     """The shard is partial, and nothing was received or fewer than LOW_WATER messages are ready."""
     revealed: int = 0
     """How many due messages of a FIFO shard became ready first."""
+    is_replay: bool = False
+    """It repeats the answer to an earlier take with the same `request_id`."""
 
     @property
     def is_unfinished(self) -> bool:

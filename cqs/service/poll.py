@@ -158,7 +158,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
         may_have_more = await redrive.dead_letter(engine, queue, taken.dead) if taken.dead else taken.is_unfinished
         if taken.received:
-            leasing = read_path.lease(queue, taken.received, request.attempt_id)
+            leasing = read_path.lease(queue, taken.received, request.attempt_id, taken.is_replay)
             received = await (_lend_room(request, taken.received, leasing) if queue.settings.is_fifo else leasing)
             if received:
                 return _deliver(engine, queue, request, received, started_ns, is_from_store=False)

@@ -28,6 +28,8 @@ FEATURES = (POOLS, ACTIVITY_MARKS, LIVE_SERVERS, SHARDS, SINGLE_DELIVERY, WINDOW
 """What this version can do, and an older one would get wrong."""
 PERIOD_MS = 300_000
 """Activity marks are kept by period: the time divided by this. All versions must agree on it."""
+_PURGE_EVERY = 1_024
+"""Expired leases leave memory once in so many new ones."""
 
 
 class Node(msgspec.Struct, frozen=True, kw_only=True):
@@ -201,6 +203,8 @@ class MemoryCoordination:
         known = self._cluster.leaders.get(name)
         if known is not None and known[0] != holder and known[1] > now_ms:
             return False
+        if known is None and len(self._cluster.leaders) % _PURGE_EVERY == 0:
+            self._cluster.leaders = {key: one for key, one in self._cluster.leaders.items() if one[1] > now_ms}
         self._cluster.leaders[name] = (holder, now_ms + ttl_ms)
         return True
 

@@ -181,7 +181,7 @@ class MemoryShard:
         if request.request_id and self._replays is not None:
             repeated = self._replays.repeat(request, now_ms)
             if repeated:
-                return Taken(received=repeated)
+                return Taken(received=repeated, is_replay=True)
         if not self._must_reveal(now_ms):
             return self._take_ready(request, now_ms)
         due: list[Entry] = []

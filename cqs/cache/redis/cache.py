@@ -173,7 +173,7 @@ class RedisCache:
                 if not await self.server.regained():
                     raise
                 reply = await self._free(_TAKE, shard, freed, *words)
-            residency, is_over, is_unfinished, received_ms, received, dead, expired, due, *low = cast(
+            residency, is_over, is_unfinished, received_ms, received, dead, expired, due, *flags = cast(
                 "list[int]", reply
             )
             revealed += due
@@ -187,8 +187,9 @@ class RedisCache:
             expired=[codec.decode_address(word) for word in cast("list[bytes]", expired)],
             residency=codec.RESIDENCY[cast(bytes, residency)],
             is_over_limit=bool(is_over),
-            is_low=bool(low),
+            is_low=any(flags[:1]),
             revealed=revealed,
+            is_replay=bool(request.request_id) and any(flags[1:]),
         )
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:

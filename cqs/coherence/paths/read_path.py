@@ -17,6 +17,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from cqs import limits
 from cqs.cache.interface import Outcome, QueueCache, Received, Residency, State, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import Wakeups
@@ -41,7 +42,10 @@ from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store, Stored
 from cqs.util.tasks import Background
 
-FILL_POLL_S = 0.1
+RELEASE_POLL_S, RELEASE_POLLS_MAX = 0.1, 600
+RELEASE_WAIT_S = 2.0
+"""How long a receive with an attempt id waits for its messages to be ready again, for the sake of its repeat."""
+_DELIVER, _RELEASE = "deliver", "release"
 
 
 class FromStore(msgspec.Struct, frozen=True):
@@ -130,9 +134,9 @@ class ReadPath:
             return []
         return await self.fallback.take(queue, request.count_max, request.visibility_ms)
 
-    async def lease(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
+    async def lease(self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool) -> list[Received]:
         """Returns those of the messages just taken that may be delivered, with their contents. On an error all are
-        released.
+        released. With an attempt id it raises ServiceUnavailable where it would otherwise leave a group locked.
 
         Leases are stored so that visibility timeouts and receive counts survive the loss of the cache. A standard
         receive does not wait for the write, so messages received in the last 20 ms before a crash may be redelivered.
@@ -140,6 +144,8 @@ class ReadPath:
         may be serving from the store; like them, it then reads whose lease is there
         (`cqs.coherence.recovery.fallback`).
         """
+        if is_replay and not await self._decide(queue, taken, attempt_id, _DELIVER):
+            return await self._abandon(queue, taken, attempt_id)
         taken = leased = await self.drop_stale(queue, taken, attempt_id)
         if not taken:
             return taken
@@ -196,9 +202,11 @@ class ReadPath:
         except CqsError as error:
             if not attempt_id:  # Not `release`: the lease that it stores would replace another receiver's.
                 await self._give_back(queue, taken)
-            if isinstance(error, CacheUnavailable):
-                return []
-            raise
+            if not isinstance(error, CacheUnavailable):
+                raise
+            if attempt_id:
+                raise ServiceUnavailable from error
+            return []
         await self.write_path.remove_from_cache(queue, sorted(gone))
         return await self._skip(queue, left, {one.address for one in foreign}, attempt_id)
 
@@ -212,8 +220,10 @@ class ReadPath:
                 (behind if one.group in stopped else kept).append(one)
             elif queue.settings.is_fifo:
                 stopped.add(one.group)
+        if behind and attempt_id:
+            return await self._abandon(queue, [*kept, *behind], attempt_id)
         if behind:
-            await self.release(queue, behind, attempt_id)
+            await self.release(queue, behind, "")
         return kept
 
     async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
@@ -259,22 +269,47 @@ class ReadPath:
             return taken
         try:
             outcomes = await self.cache.fence(shard_of(queue), [one.ticket for one in hidden], 0)
-        except ServiceUnavailable:
-            return []
-        except CacheUnavailable:
-            await self.release(queue, taken, attempt_id)
-            return []
+        except (CacheUnavailable, ServiceUnavailable):
+            return await self._abandon(queue, taken, attempt_id)
         lost = {one.address for one, outcome in zip(hidden, outcomes, strict=True) if outcome is not Outcome.DONE}
         if not lost:
             return taken
-        gone = [one for one, outcome in zip(hidden, outcomes, strict=True) if outcome is Outcome.GONE]
-        if gone and not attempt_id:
-            await self.background.wait_for("release lost leases", self._release_after_fill(queue, gone), 0)
-        return await self._skip(queue, taken, lost, attempt_id)
+        if attempt_id:
+            return await self._abandon(queue, taken, attempt_id)
+        if gone := [one for one, outcome in zip(hidden, outcomes, strict=True) if outcome is Outcome.GONE]:
+            await self._abandon(queue, gone, "")
+        return await self._skip(queue, taken, lost, "")
+
+    async def _abandon(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> list[Received]:
+        """Ends a FIFO receive without its messages, and releases them as soon as the cache allows. Returns none. With
+        an attempt id it raises ServiceUnavailable, so that the client repeats the receive."""
+        if not attempt_id or await self._decide(queue, taken, attempt_id, _RELEASE):
+            releasing = self._release_after_fill(queue, taken)
+            await self.background.wait_for("release lost leases", releasing, RELEASE_WAIT_S if attempt_id else 0)
+        if attempt_id:
+            raise ServiceUnavailable(f"The cache of {queue.name} failed during this receive. Repeat it.")
+        return []
+
+    async def _decide(self, queue: Queue, taken: Sequence[Received], attempt_id: str, decision: str) -> bool:
+        """Whether this decision on the messages of an attempt is the one that counts. The cache, which knew of the
+        repeat, may be lost, so the first to ask the store wins. A receive that delivers at its first try never asks.
+
+            receive, attempt x                  store                   the same, repeated after a timeout
+            ──────────────────                  ─────                   ──────────────────────────────────
+            takes m: lease 5, and is slow
+                                                "deliver" ◄──────────── takes m: lease 5 again ──► delivered
+            finds that the cache is lost
+            asks for "release": no ◄─────────── "deliver"               otherwise m would go to another consumer too
+        """
+        received_ms, window_ms = taken[0].received_ms, limits.ATTEMPT_WINDOW_MS
+        if decision == _RELEASE and self.clock.now_ms() - received_ms > window_ms:
+            return False  # The store may have forgotten the other decision.
+        name = f"attempt {queue.storage_id} {received_ms} {attempt_id}"
+        return await self.cluster.coordination.lead(name, decision, 2 * window_ms)
 
     async def _release_after_fill(self, queue: Queue, taken: Sequence[Received]) -> None:
-        """As `release`, for messages that the cache has lost. A fill that begins after the write finds them released.
-        One that began earlier may lock their group with a lease that nobody holds:
+        """As `release`, for a cache that is lost or does not respond. A fill that begins after the write finds the
+        messages released. One that began earlier may lock their group with a lease that nobody holds:
 
             receive                         Redis                       fill
             ───────                         ─────                       ────
@@ -283,10 +318,19 @@ class ReadPath:
             stores the release               m: lease 5 ◄────────────── ends
             gives lease 5 back ────────────► m is ready
         """
-        await self.store.lease(queue, [to_released_lease(one) for one in taken])
-        while (await self.cache.state(shard_of(queue))).residency is Residency.INITIALIZING:
-            await self.clock.sleep(FILL_POLL_S)
-        await self._give_back(queue, taken)
+        with contextlib.suppress(StoreUnavailable, OutcomeUnknown):
+            await self.store.lease(queue, [to_released_lease(one) for one in taken])
+        for _ in range(RELEASE_POLLS_MAX):
+            with contextlib.suppress(CacheUnavailable):
+                residency = (await self.cache.state(shard_of(queue))).residency
+                if self.filler.is_lost(queue, residency):
+                    self.filler.start(queue)
+                elif residency is not Residency.INITIALIZING:
+                    count = await self.cache.give_back(shard_of(queue), [one.ticket for one in taken])
+                    self.waiters.wake(queue.uid, count, queue.shard)
+                    break
+            await self.clock.sleep(RELEASE_POLL_S)
+        self.listener.given_back(queue, taken)
 
     async def release(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
         """Makes the messages ready again in their old position, without counting the receive. With an attempt id they

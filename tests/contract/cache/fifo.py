@@ -174,11 +174,12 @@ class FifoRules:
 
     async def test_repeated_attempt_restarts_the_timeout(self, fifo: CacheBench) -> None:
         await fifo.put(1)
-        await fifo.take(request_id="attempt", replay_ms=300_000)
+        first = await fifo.take(request_id="attempt", replay_ms=300_000)
         await fifo.advance(VISIBILITY_MS - 1_000)
 
         again = await fifo.take(request_id="attempt", replay_ms=300_000)
 
+        assert (first.is_replay, again.is_replay, again.is_low) == (False, True, False)
         assert fifo.is_near(again.received[0].hidden_until_ms, fifo.now_ms() + VISIBILITY_MS)
         await fifo.run_out(2_000)
         assert await fifo.numbers() == (0, 1, 0)

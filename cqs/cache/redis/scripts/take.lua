@@ -11,8 +11,9 @@
 -- A take that waits and finds nothing registers its node for notifications in the same step, so no message can slip
 -- between the look and the registration.
 -- Returns {residency (o = the shard's settings are outdated),
--- is_over_limit, is_unfinished, received_ms, received, dead, expired, revealed, and 1 if is_low}: for each received or
--- dead one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items were in front.
+-- is_over_limit, is_unfinished, received_ms, received, dead, expired, revealed, 1 if is_low, 1 if is_replay}: for each
+-- received or dead one address, meta, lease, body; for an expired one the address. Unfinished: too many stale items
+-- were in front.
 
 local DEAD_LEASE_MS, DEAD_BATCH_MAX, EXPIRED_BATCH_MAX = 30000, 100, 1000
 local LOW_WATER, REVEALED_MAX = 1000, 100
@@ -103,7 +104,7 @@ if again then
     hide(s, m, now + visibility)
   end
   close(s)
-  return { s.residency, 0, 0, received_ms, told(again), {}, {}, 0, flag_low(again) }
+  return { s.residency, 0, 0, received_ms, told(again), {}, {}, 0, flag_low(again) or 0, 1 }
 end
 local due = {}
 if s.is_fifo and s.is_ready and s.delayed > 0 then
