@@ -137,6 +137,7 @@ def _engine(
     secret: bytes,
 ) -> Engine:
     now_ms, own = clock.now_ms(), random.Random(rng.getrandbits(64))
+    me = Node(name=name, started_ms=now_ms, beat_ms=now_ms, servers="1 unreachable")
     engine = Engine(
         clock=clock,
         rng=own,
@@ -147,7 +148,7 @@ def _engine(
         waiters=Waiters(),
         receipts=Receipts(secret),
         listener=NullListener(),
-        cluster=build_clustered(coordination, clock, Node(name=name, started_ms=now_ms, beat_ms=now_ms), name),
+        cluster=build_clustered(coordination, clock, me, name),
     )
     engine.coherence.fallback.hints = CountedHints()
     return engine

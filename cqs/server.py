@@ -290,7 +290,9 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
 def _why_not_ready(server: _Server, stop: Shutdown) -> str:
     if stop.requested.is_set():
         return "stopping"
-    return "draining" if server.engine.waiters.is_draining else server.readiness.fatal
+    if server.engine.waiters.is_draining:
+        return "draining"
+    return server.readiness.fatal or server.engine.cluster.membership.exclusion.refusal
 
 
 def _reload(certificate: Certificate) -> None:

@@ -3,6 +3,7 @@
 town = Town()                                       one cache in memory for each data centre
 town = Town("x", "y")                               cache servers in memory, behind each node's router
 a, b = await town.node("a"), await town.node("b")   `town.node("b", "dc2")` names the data centre
+c = await town.node("c", has_redis=False)           with a cache of its own
 await town.beat()                                   every node sends one heartbeat
 await town.pass_ms(5_000)                           with heartbeats and background work
 await town.kill("a")                                a sends no more heartbeats, and its last one expires
@@ -117,22 +118,24 @@ class Town:
         cache, cluster = WatchedCache(router), build_standalone(self.clock, router)
         return {"cache": cache, "wakeups": RoutedWakeups(router), "cluster": cluster, "is_started": False}
 
-    def _connect_memory(self, name: str, datacenter: str, is_cache_shared: bool = True, configured=None) -> dict:
-        now_ms, cache = self.clock.now_ms(), self.cache_of(datacenter)
+    def _connect_memory(
+        self, name: str, datacenter: str, configured=None, has_redis: bool = True, private_cache: str = ""
+    ) -> dict:
+        now_ms, cache = self.clock.now_ms(), self.cache_of(datacenter) if has_redis else self.make_cache()
         lost = self.lost[name] = []
         connector = MemoryConnector(self.servers or {PLACE: cache}, lost)
-        router = Router(connector, self.clock, configured or self.configured)
+        router = Router(connector, self.clock, configured or self.configured) if has_redis else None
+        private_cache = private_cache if has_redis else f"memory {self._lives}"
         cluster = build_clustered(
             MemoryCoordination(self.shared, datacenter or "dc1"),
             self.clock,
-            Node(name=name, started_ms=now_ms, beat_ms=now_ms),
+            Node(name=name, started_ms=now_ms, beat_ms=now_ms, private_cache=private_cache),
             str(self._lives),
             datacenter=datacenter,
             remote_datacenters=[one for one in DATACENTERS if datacenter and one != datacenter],
-            is_cache_shared=is_cache_shared,
             router=router,
         )
-        link = self.links[name] = RoutedCache(router) if self.servers else CacheLink(cache)
+        link = self.links[name] = RoutedCache(router) if self.servers and router else CacheLink(cache)
         return {"cache": cache, "link": link, "cluster": cluster, "scans": StoreScans(deep_scan=self.store.scan)}
 
     async def beat(self, *names: str) -> None:

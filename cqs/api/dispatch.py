@@ -172,6 +172,7 @@ class Dispatcher:
                     if request.method != b"GET" or codec.find_action(request, head) != _UNSIGNED_ACTION:
                         raise
                     caller = _ANONYMOUS
+                self.engine.cluster.membership.check_serving()
                 if self.rate_limiter is not None:
                     self.rate_limiter.check(caller)
                 operation, given = await codec.read(request, head)

@@ -41,8 +41,6 @@ class Cluster:
     maintenance: Leadership
     """The lease of the node that maintains the caches of its data centre."""
     is_standalone: bool = False
-    is_cache_shared: bool = True
-    """All nodes use one cache, as they must."""
     homes: Homes | None = None
     """None = the store has one data centre."""
     remote_datacenters: Sequence[str] = ()
@@ -126,7 +124,6 @@ def build_clustered(
     datacenter: str = "",
     remote_datacenters: Sequence[str] = (),
     global_store: GlobalStore | None = None,
-    is_cache_shared: bool = True,
     router: Router | None = None,
 ) -> Cluster:
     """The cluster of a node with peers. `nonce` distinguishes it from its earlier incarnations. `datacenter` is this
@@ -145,7 +142,6 @@ def build_clustered(
         homes=Homes(coordination, clock, datacenter, me.name) if datacenter else None,
         remote_datacenters=remote_datacenters,
         global_store=global_store,
-        is_cache_shared=is_cache_shared,
         router=router,
         failover=Failover(coordination, clock, router) if router else None,
     )

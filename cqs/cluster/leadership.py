@@ -48,8 +48,9 @@ class Leadership:
         is_ours = await self._coordination.lead(self._name, self._holder, LEASE_MS)
         self._until_s = asked_s + LEASE_MS / 1_000 if is_ours else float("-inf")
 
-    async def resign(self) -> None:
-        """Releases the lease for others, and never takes it again. Raises StoreUnavailable, OutcomeUnknown."""
-        is_held, self._until_s, self._next_s = self.is_held, float("-inf"), float("inf")
+    async def resign(self, *, is_final: bool = True) -> None:
+        """Releases the lease for others; if `is_final`, it is never taken again. Raises StoreUnavailable,
+        OutcomeUnknown."""
+        is_held, self._until_s, self._next_s = self.is_held, float("-inf"), float("inf" if is_final else "-inf")
         if is_held:
             await self._coordination.resign(self._name, self._holder)

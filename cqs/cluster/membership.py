@@ -18,6 +18,7 @@ import msgspec
 from cqs.cache.router import Router
 from cqs.clock import Clock
 from cqs.cluster.clock_skew import ClockSkew
+from cqs.cluster.exclusion import LAPSED, Exclusion
 from cqs.cluster.server_lists import ServerLists
 from cqs.errors import CqsError, ServiceUnavailable
 from cqs.sharding.load import Report
@@ -42,6 +43,7 @@ class Membership:
         self._router = router
         self._has_left = False
         self._missed = 0
+        self.exclusion = Exclusion(clock, LEASE_S, bool(me.private_cache))
         self.me = me
         self.nodes: Sequence[Node] = (me,)
         """The live nodes by name, including this one."""
@@ -70,8 +72,8 @@ class Membership:
         return self._lists is None or self._lists.is_settled
 
     async def send_heartbeat(self) -> None:
-        """Announces this node, and reads the other nodes and the store's clock. Raises StoreUnavailable,
-        OutcomeUnknown."""
+        """Announces this node, and reads the other nodes and the store's clock. Beside a rival that serves it only
+        reads (`cqs.cluster.exclusion`). Raises StoreUnavailable, OutcomeUnknown."""
         if self._has_left:
             return
         try:
@@ -87,6 +89,8 @@ class Membership:
 
     async def _exchange(self) -> None:
         await self._check_clock()
+        if not self.exclusion.is_leased and self._give_way(await self._coordination.nodes()):
+            return
         if self._has_left:
             return
         lists, began_s = self._lists, self._clock.monotonic_s()
@@ -96,6 +100,10 @@ class Membership:
             await lists.read()
         begin_ms = self._clock.now_ms()
         found = await self._coordination.nodes()
+        if self._give_way(found):
+            await self._coordination.beat(self._describe_absence(), 1)
+            return
+        self.exclusion.renew(began_s, self.me.beat_ms)
         self._check_duplicate_names(
             [one for one in found if one.name == self.me.name and one.incarnation != self.me.incarnation]
         )
@@ -103,6 +111,23 @@ class Membership:
         self.clocks.record([(node.name, node.beat_ms) for node in nodes], begin_ms, self._clock.now_ms())
         if lists is not None:
             await lists.follow(self.me, nodes, began_s + LEASE_S)
+
+    def _give_way(self, found: Sequence[Node]) -> bool:
+        """Stands by if a rival serves, which it returns, or may have served."""
+        exclusion = self.exclusion
+        if exclusion.find_rival(self.me, found):
+            self._set_nodes(found)
+            if self._router is not None:
+                self._router.refusal = exclusion.standby
+        elif self.me.is_open and exclusion.is_private and not exclusion.is_leased:
+            exclusion.standby = LAPSED
+        else:
+            return False
+        self.me = msgspec.structs.replace(self.me, is_open=False)
+        return bool(exclusion.rival)
+
+    def _describe_absence(self) -> Node:
+        return msgspec.structs.replace(self.me, is_open=False, servers="", configuration="")
 
     async def refresh(self) -> None:
         """Reads the other nodes, for a caller that judges by them what was written after the last heartbeat. Raises
@@ -159,9 +184,16 @@ class Membership:
 
     def check(self) -> None:
         """Raises ServiceUnavailable on a node with a wrong clock, whose messages would be out of order and expire too
-        early or too late, and on one with another's name, which the others take for dead."""
+        early or too late, and on one with another's name, which the others take for dead; and as
+        `check_serving`."""
+        self.check_serving()
         if self.ahead_ms or self.has_newer_duplicate:
             raise ServiceUnavailable(self.clock_problem() or self.name_problem())
+
+    def check_serving(self) -> None:
+        """Raises ServiceUnavailable while a rival serves, or may."""
+        if refusal := self.exclusion.refusal:
+            raise ServiceUnavailable(refusal)
 
     def start_serving(self) -> None:
         """Announces from the next heartbeat on that this node serves."""
@@ -179,7 +211,7 @@ class Membership:
         """Ends this node's membership at once, so that the others need not wait for its heartbeats to expire. It sends
         no more. Raises StoreUnavailable, OutcomeUnknown."""
         self._has_left = True
-        self.me = msgspec.structs.replace(self.me, is_open=False, servers="", configuration="")
+        self.me = self._describe_absence()
         await self._coordination.beat(self.me, 1)
 
     def is_another_serving(self) -> bool:

@@ -116,9 +116,9 @@ async def remove_server(cluster: Cluster, address: str) -> None:
 
 
 async def _check_changeable(cluster: Cluster) -> Router:
-    if cluster.router is None or cluster.is_standalone or not cluster.is_cache_shared:
+    if cluster.router is None or cluster.is_standalone:
         raise UnsupportedOperation(
-            "Only a cluster on Cassandra and shared Redis servers changes its list while it runs. Change the setting "
+            "Only a cluster on Cassandra and Redis changes its list while it runs. Change the setting "
             "redis, and restart this server."
         )
     await cluster.membership.refresh()

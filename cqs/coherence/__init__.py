@@ -7,6 +7,7 @@
     registry, registry_sync    the queues that this node knows, and their changes on other nodes
     activity, idle             which queues are swept, counted and kept in the cache
     expiry, clock_guard        apply retention to the store; doubt a clock that jumped
+    private_cache              keeps a node from its own cache while another one may serve
     entries, deletion          build cache entries and leases; delete from the store
     local_waiters              this node's waiting receives
 

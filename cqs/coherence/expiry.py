@@ -179,6 +179,8 @@ class Expiry:
     async def _remove(self, known: Queue, addresses: Sequence[int]) -> bool:
         """Goes by the queue as it is stored: another node may just have tagged it, or lengthened its retention.
         Idempotent. False: to be repeated later."""
+        if self.cluster.membership.exclusion.refusal:
+            return False
         await self.registry_sync.read_current(known.key)
         queue = self.registry.of_storage(known.storage_id)
         if queue is None or not (expired := await self._filter_expired(queue, addresses)):

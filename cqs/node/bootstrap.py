@@ -8,6 +8,8 @@ that is left to their first use, and for queues that hold messages to the counts
     bootstrap lease: mine           bootstrap lease: A's, so wait   heartbeat: A serves; use what is there
     drop all ════════════ serves ─► use what is there, once all nodes
                                     use one list of cache servers
+
+A node that has stood by for a rival joins in the same way (`cqs.cluster.exclusion`).
 """
 
 from __future__ import annotations
@@ -32,8 +34,8 @@ _log = structlog.get_logger("cqs.bootstrap")
 
 async def start(engine: Engine) -> None:
     """Loads the queues, makes new addresses higher than every stored one, and sees to the caches. A queue whose cache
-    is unreachable is filled later; no queue's home moves. Raises StoreUnavailable, OutcomeUnknown; CannotStart for a
-    node with peers that does not share its cache."""
+    is unreachable is filled later; no queue's home moves. Raises StoreUnavailable, OutcomeUnknown; CannotStart while a
+    node with another cache serves."""
     engine.addresses.raise_above(await engine.store.highest_address())
     for queue in await _read_queues(engine):
         engine.registry.put(queue)
@@ -59,35 +61,46 @@ async def _read_queues(engine: Engine) -> list[Queue]:
 
 
 async def _join(engine: Engine) -> None:
-    membership, lease = engine.cluster.membership, engine.cluster.bootstrap
-    await _check_cache_is_shared(engine)
+    """Waits out a rival that has just died."""
+    membership, refusals = engine.cluster.membership, 0
     while True:
         await membership.send_heartbeat()
-        if membership.is_settled:
-            if membership.is_another_serving():
-                break
-            await lease.renew()
-            if lease.is_held:
-                await _drop_shards(engine)
-                break
+        if await try_join(engine):
+            return
+        refusals = refusals + 1 if membership.exclusion.rival else 0
+        if refusals > NODE_TTL_MS // POLL_MS:
+            raise CannotStart(
+                f"node {membership.exclusion.rival} serves the same keyspace, but the two share no cache: stop it "
+                "first, or give all nodes the same Redis servers (--redis), or this one another keyspace"
+            )
         await engine.clock.sleep(POLL_MS / 1_000)
+
+
+async def try_join(engine: Engine) -> bool:
+    """Call after a heartbeat. Whether this node serves from now on. Raises StoreUnavailable, OutcomeUnknown."""
+    cluster = engine.cluster
+    membership, lease = cluster.membership, cluster.bootstrap
+    if membership.exclusion.rival or not membership.is_settled:
+        return False
+    if not membership.is_another_serving():
+        await lease.renew()
+        if not lease.is_held:
+            return False
+        await _drop_shards(engine)
     membership.start_serving()
     await membership.send_heartbeat()
-    await lease.resign()
+    await lease.resign(is_final=False)
+    if not (membership.me.is_open and (cluster.router is not None or await _outdate_redis(engine))):
+        return False
+    membership.exclusion.standby = ""
+    return True
 
 
-async def _check_cache_is_shared(engine: Engine) -> None:
-    """A node that does not share its cache must be the only one. Waits out one that has just died."""
-    membership = engine.cluster.membership
-    for _ in range(NODE_TTL_MS // POLL_MS + 1):
-        await membership.send_heartbeat()
-        if engine.cluster.is_cache_shared or not membership.others:
-            return
-        await engine.clock.sleep(POLL_MS / 1_000)
-    raise CannotStart(
-        f"node {membership.others[0].name} serves the same keyspace, but this node does not share its cache: "
-        "give all nodes the same Redis servers (--redis), or this one another keyspace"
-    )
+async def _outdate_redis(engine: Engine) -> bool:
+    """For a node without Redis: a paused node that has Redis must not trust it when it wakes. False: try again."""
+    coordination = engine.cluster.coordination
+    servers = await coordination.read_server_list()
+    return servers is None or await coordination.replace_server_list(servers.renew_terms())
 
 
 async def _drop_shards(engine: Engine) -> None:

@@ -4,6 +4,7 @@
     work         send announcements ──► receive and apply them ──► dirty marks ──► take or renew leadership
 
 An unreachable store is logged once per outage. The node keeps its state meanwhile; its leases expire by themselves.
+A node that stands by only tries to join again (`cqs.cluster.exclusion`).
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import structlog
 
 from cqs.cluster.membership import HEARTBEAT_MS
 from cqs.errors import CqsError
+from cqs.node import bootstrap
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
 
@@ -57,7 +59,14 @@ async def step(engine: Engine) -> None:
 async def beat(engine: Engine) -> None:
     """Raises StoreUnavailable, OutcomeUnknown."""
     cluster, began_s = engine.cluster, engine.clock.monotonic_s()
-    await cluster.membership.send_heartbeat()
+    try:
+        await cluster.membership.send_heartbeat()
+    finally:
+        if cluster.membership.exclusion.refusal:
+            for uid in engine.waiters.queues():
+                engine.waiters.wake_all(uid)
+    if cluster.membership.exclusion.standby and not await bootstrap.try_join(engine):
+        return
     engine.coherence.marks.heartbeat_s = began_s
     if cluster.failover is not None:
         await cluster.failover.step(cluster.membership.me, cluster.membership.nodes)
@@ -67,6 +76,8 @@ async def work(engine: Engine) -> None:
     """Raises StoreUnavailable, OutcomeUnknown."""
     cluster, coherence = engine.cluster, engine.coherence
     await cluster.announcements.flush()
+    if cluster.membership.exclusion.refusal:
+        return
     await coherence.handoff.send()
     await _apply_announcements(engine)
     await coherence.marks.step()

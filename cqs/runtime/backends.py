@@ -31,7 +31,7 @@ from cqs.config import Config, Loaded
 from cqs.config.settings import Backends, Storage
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError, CqsError
-from cqs.runtime.redis_process import PrivateRedis
+from cqs.runtime.redis_process import PrivateRedis, is_private
 from cqs.runtime.sockets import advertised_url
 from cqs.runtime.tls import build_cassandra_context
 from cqs.sharding.server_list import build_configured
@@ -133,22 +133,23 @@ def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, 
     assert isinstance(store, CassandraStore)
     listening, clustering, now_ms = config.listening, config.clustering, clock.now_ms()
     home = store.session.datacenter if len(store.datacenters) > 1 else ""
+    nonce, urls = f"{rng.getrandbits(64):x}", _resolve_urls(config.backends, cache.spawned)
     me = Node(
         name=clustering.node_name or f"{socket.gethostname()}:{listening.port or os.getpid()}",
         url=clustering.node_url or listening.public_url or advertised_url(listening),
         started_ms=now_ms,
         beat_ms=now_ms,
         version=__version__,
+        private_cache=next(filter(is_private, urls), "") if urls else f"memory {nonce}",
     )
     return build_clustered(
         CassandraCoordination(store.session, clock),
         clock,
         me,
-        f"{rng.getrandbits(64):x}",
+        nonce,
         datacenter=home,
         remote_datacenters=[one for one in store.datacenters if home and one != home],
         global_store=CassandraGlobalStore(store, clock) if home else None,
-        is_cache_shared=cache.is_redis and cache.spawned is None,
         router=cache.router,
     )
 

@@ -92,6 +92,8 @@ class Readiness:
         self.fatal = self._membership.name_problem()
         if problem := self.fatal or self._membership.name_trouble():
             found.append(Degradation("name", problem))
+        if problem := self._membership.exclusion.refusal:
+            found.append(make_degradation("standby", problem))
         refusals = self._describe_refusals()
         found += [Degradation(text, text) for text in refusals]
         if problem := self._membership.store_problem:

@@ -24,6 +24,7 @@ PROGRAMS = ("redis-server", "valkey-server")
 START_S_MAX = 10.0
 STOP_S_MAX = 5.0
 RESTART_S = 1.0
+_PREFIX = "cqs-spawn-"
 _log = structlog.get_logger("cqs.redis_process")
 
 
@@ -37,7 +38,7 @@ class PrivateRedis:
             raise CannotStart(
                 "--redis spawn needs redis-server or valkey-server on the PATH: apt-get install redis-server"
             )
-        self._scratch = Scratch("cqs-spawn-")
+        self._scratch = Scratch(_PREFIX)
         socket = self._scratch.path / "redis.sock"
         self.url = f"unix://{quote(str(socket))}"
         self._command = (
@@ -108,6 +109,11 @@ class PrivateRedis:
         while not socket.exists() and self._process.poll() is None and time.monotonic() < end_s:
             time.sleep(0.01)
         return socket.exists()
+
+
+def is_private(url: str) -> bool:
+    """Whether it is the URL of a `PrivateRedis`, which is all that workers know of their parent's."""
+    return url.startswith("unix://") and Path(url).parent.name.startswith(_PREFIX)
 
 
 def find_program() -> str:

@@ -13,6 +13,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.build import Coherence
+from cqs.coherence.private_cache import fence_private
 from cqs.coherence.registry import Registry
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
@@ -93,6 +94,7 @@ class Engine:
     """Built from the fields above; a copy made by `dataclasses.replace` gets a new one."""
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "cache", fence_private(self.cache, self.cluster.membership.exclusion))
         coherence = Coherence(
             clock=self.clock,
             rng=self.rng,

@@ -232,6 +232,7 @@ def _deliver(
     ]
     if deliveries:
         if not received[0].is_pop:
+            engine.coherence.read_path.check_serving()  # The node may have been paused since the take.
             engine.listener.received(queue, received, is_from_store=is_from_store, receiver_id=request.receiver_id)
         engine.metrics.queues.meet(queue).receive_times.observe(perf_counter_ns() - started_ns)
     return Polled(deliveries, is_from_store=is_from_store)

@@ -130,6 +130,13 @@ class ServerList(msgspec.Struct, frozen=True, kw_only=True):
         members_revision = self._members_term if revised._members == self._members else revision
         return msgspec.structs.replace(revised, members_revision=members_revision)
 
+    def renew_terms(self) -> ServerList:
+        """The next revision, in which every shard begins a new term where it is."""
+        revision = self.revision + 1
+        servers = [msgspec.structs.replace(one, term=revision) for one in self.select(ServerState.IN).values()]
+        others = self.select(ServerState.OUT, ServerState.REMOVED).values()
+        return msgspec.structs.replace(self, revision=revision, servers=(*servers, *others))
+
     def reconfigure(self, configured: ServerList) -> ServerList:
         """The next revision, with the configured servers. Added ones stay, unless the version changes."""
         dropped = [server for server in self.servers if not server.is_added or configured.version != self.version]

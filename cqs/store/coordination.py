@@ -58,6 +58,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies the list in its settings; "" = it has none, has left, or is of an older version."""
     run_ids: dict[str, str] = {}
     """Which server it reached last by each name of that list."""
+    private_cache: str = ""
+    """Identifies its cache if only its own workers share it; "" = it uses shared Redis servers, or is older."""
     load: Report | None = None
     """On queues with a layout; None = not measured yet, or by an older version."""
 

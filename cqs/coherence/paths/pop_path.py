@@ -81,6 +81,7 @@ class PopPath:
         """As the read path's, but the store never serves. A node without its lease takes nothing: releasing the
         messages would wake its waiting receives, which would take them again. Neither does a node that has just
         failed to renew it: the lease may end during the delete, and the messages would be lost."""
+        self.cluster.membership.check_serving()
         router = self.cluster.router
         if router is not None and (router.is_store_failing or not router.is_leased):
             return FromStore([])
@@ -155,7 +156,8 @@ class PopPath:
         return (homes is None or await homes.is_here_for_all(shard_of(queue))) and self._is_leased()
 
     def _is_leased(self) -> bool:
-        return self.cluster.router is None or self.cluster.router.is_leased
+        router = self.cluster.router
+        return (router is None or router.is_leased) and not self.cluster.membership.exclusion.refusal
 
     def _is_within(self, began_s: float, span_ms: int) -> bool:
         return self.clock.monotonic_s() - began_s < span_ms / 1_000

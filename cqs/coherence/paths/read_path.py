@@ -83,7 +83,8 @@ class ReadPath:
     async def take(self, queue: Queue, request: TakeRequest, is_cache_only: bool = False) -> Taken | FromStore:
         """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
         expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
-        `is_cache_only`: nothing is taken from the store."""
+        `is_cache_only`: nothing is taken from the store. Raises ServiceUnavailable on a node that may not serve."""
+        self.check_serving()
         shard = shard_of(queue)
         is_usable = shard not in self.dirty
         if is_usable and not (queue.settings.is_fifo and self.marks.is_suspect(shard)):
@@ -115,6 +116,10 @@ class ReadPath:
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
         return FromStore(await self._take_from_store(queue, request))
+
+    def check_serving(self) -> None:
+        """Raises ServiceUnavailable while a node with another cache serves, or may."""
+        self.cluster.membership.check_serving()
 
     async def wait_for_more(self, queue: Queue, taken: Taken) -> bool:
         """After an empty take: whether the window has only run dry, so that the take should be repeated now. A client

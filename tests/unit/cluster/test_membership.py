@@ -10,7 +10,7 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.cluster.leadership import LEASE_MS
 from cqs.cluster.membership import AHEAD_MS_MAX, HEARTBEAT_MS, NODE_TTL_MS
-from cqs.errors import CacheUnavailable, CannotStart, ServiceUnavailable
+from cqs.errors import CacheUnavailable, ServiceUnavailable
 from cqs.node import heartbeat
 from cqs.service.moves import runner as move_runner
 from cqs.service.moves import tasks as move_tasks
@@ -247,19 +247,6 @@ async def test_a_cancel_outlives_a_leader_that_saved_its_progress_over_it_and_di
     assert b.engine.cluster.leadership.is_held
     assert task is not None
     assert (task.status, task.moved) == (MoveStatus.CANCELLING, 1)
-
-
-async def test_a_node_with_a_cache_of_its_own_does_not_start_among_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    town = Town()
-    await town.node("a", is_cache_shared=False)
-
-    async def beating(duration_s: float) -> None:
-        town.clock.advance_ms(round(duration_s * 1_000))
-        await town.nodes["a"].engine.cluster.membership.send_heartbeat()
-
-    monkeypatch.setattr(town.clock, "sleep", beating)
-    with pytest.raises(CannotStart, match="node a serves"):
-        await town.node("b", is_cache_shared=False)
 
 
 async def test_a_cache_server_that_is_away_at_the_start_keeps_no_queue_of_another_one_from_being_dropped() -> None:

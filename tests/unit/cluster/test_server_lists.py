@@ -27,6 +27,7 @@ def is_served(bench, shard):
 
 async def beat_as_older_version(town, text, *, started_ms=0, is_open=True):
     node = Node(name="old", started_ms=started_ms, beat_ms=town.clock.now_ms(), is_open=is_open, servers=text)
+    node = msgspec.structs.replace(node, run_ids={name: str(id(cache)) for name, cache in town.servers.items()})
     await MemoryCoordination(town.shared).beat(node, NODE_TTL_MS)
 
 

@@ -1,0 +1,81 @@
+"""Mutual exclusion of nodes that share no cache. Each would deliver what the other has deleted, so they are *rivals*,
+and only one of them may serve a data centre. A cache is *private* if it is in a node's memory, or a Redis server that
+the node has started.
+
+A heartbeat is written before the others are read, so of two rivals that serve, at least one sees the other. Whoever
+does *stands by*: it refuses calls, and only reads heartbeats until the rival has gone. Then it joins as at its start.
+
+    node A                               store                    node B
+    ──────                               ─────                    ──────
+    heartbeat: no rival ───────────────► A serves                 starts: A serves, so B waits
+    paused; its lease lapses             A's heartbeat expires    heartbeat: no rival; serves, deletes m
+    wakes: no lease, refuses calls
+    reads first: B serves; stands by     B leaves
+    drops its cache, with m; serves
+
+A node with a private cache serves only within LEASE_S from before its last heartbeat. After a lapse it can't tell
+whether a rival came and went, so it always joins anew. Nodes with shared Redis servers need no such lease: theirs on
+the list of servers lapses too, and a rival changes that list (`cqs.cluster.server_lists`).
+
+Older versions never stand by, so beside them it is always this node that does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cqs.clock import Clock
+from cqs.store.coordination import Node
+
+LAPSED = (
+    "This node's heartbeats were interrupted, so another node may have served in its place. It serves again once it "
+    "has reached the store and emptied its cache."
+)
+
+
+class Exclusion:
+    """Whether this node may serve, as far as its rivals are concerned."""
+
+    def __init__(self, clock: Clock, lease_s: float, is_private: bool) -> None:
+        self._clock, self._lease_s, self.is_private = clock, lease_s, is_private
+        self._began: tuple[float, int] | None = None
+        self.rival = ""
+        """The name of a rival that served at the last heartbeat; "" = none did."""
+        self.standby = ""
+        """Why this node must join again before it serves, as a sentence; "" = it need not."""
+
+    @property
+    def is_leased(self) -> bool:
+        """Whether the others still see this node's last heartbeat. The monotonic clock stands still while a machine is
+        suspended, so the wall clock must agree."""
+        if self._began is None:
+            return False
+        began_s, began_ms = self._began
+        return max(self._clock.monotonic_s() - began_s, (self._clock.now_ms() - began_ms) / 1_000) < self._lease_s
+
+    @property
+    def refusal(self) -> str:
+        """Why this node may not serve now, as a sentence; "" = it may."""
+        return self.standby or (LAPSED if self.is_private and not self.is_leased else "")
+
+    def renew(self, began_s: float, began_ms: int) -> None:
+        """A heartbeat that began then, by both clocks, has found no rival."""
+        self._began = began_s, began_ms
+
+    def find_rival(self, me: Node, nodes: Iterable[Node]) -> bool:
+        """Whether one of these is a rival that serves; this node then stands by, without a lease."""
+        others = (node for node in nodes if node.is_open and node.incarnation != me.incarnation)
+        self.rival = next((node.name for node in others if _identify_cache(node) != me.private_cache), "")
+        if self.rival:
+            self._began = None
+            self.standby = (
+                f"Node {self.rival} serves the same keyspace with another cache. This node serves again when that one "
+                "has stopped. To run both, give them the same Redis servers."
+            )
+        return bool(self.rival)
+
+
+def _identify_cache(node: Node) -> str:
+    """As `Node.private_cache`. Older versions announce none: one that tells nothing of any Redis server has its own."""
+    has_redis = node.servers or node.configuration or node.run_ids or node.lost
+    return node.private_cache or ("" if has_redis else node.incarnation)
