@@ -215,6 +215,7 @@ async def serve(
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
         is_interrupted = await stop.interrupts(_fill(engine, loaded))
         readiness = Readiness(config, store, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        engine.metrics.list_troubles = readiness.list_first_texts
         mounted = await mounts.build_mounts(
             engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles
         )

@@ -1,10 +1,10 @@
-"""The overview's alarms, most severe first, each with a link to where the problem can be solved. The rules use only
-sampled data, so checking 10,000 queues takes a few milliseconds."""
+"""The alarms of the overview and of a queue's page, most severe first, each with a link to where the problem can be
+solved. The rules use only sampled data, so checking 10,000 queues takes a few milliseconds."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
 
@@ -12,7 +12,7 @@ from cqs.cache.interface import Counts
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
-from cqs.queue import Queue
+from cqs.queue import Queue, QueueName
 from cqs.service.shards import status as shard_status
 from cqs.store.interface import MoveStatus, StoreHost
 
@@ -61,7 +61,32 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
         if _is_suspect(depth, now_ms, in_flight_max) and depth.name.account == context.account:
             found += _queue_alarms(context, depth)
     found += _failed_moves(context)
+    found += _stalls_and_losses(context, lambda name: name.account == context.account)
     return sorted(found)
+
+
+def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
+    """The alarms of one queue's messages, for its own page."""
+    depth = context.console.engine.metrics.depths.get(queue.uid)
+    found = list(_stalls_and_losses(context, lambda name: name == queue.key))
+    return sorted([*found, *(_queue_alarms(context, depth) if depth else ())])
+
+
+def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
+    """As this node has met them."""
+    engine = context.console.engine
+    here = "" if engine.cluster.is_standalone else " on this node"
+    for name, stalled_s in engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()).items():
+        if is_wanted(name) and (queue := engine.registry.get(name)):
+            text = f"for {duration(round(stalled_s * 1_000))} its receives{here} have got nothing"
+            text = f"{queue.name} is stalled: {text}, although it holds messages that could be delivered."
+            yield Alarm(DANGER, -1e16, text, context.links.queue(queue), "Look")
+    for uid, loss in context.console.recent_events.list_losses().items():
+        if is_wanted(loss.queue) and (queue := engine.registry.get(loss.queue)) and queue.uid == uid:
+            lost = f"{counted(loss.messages, 'message')} reached the end of its retention period{here}"
+            span, ago = (duration(max(1_000, context.now_ms - at_ms)) for at_ms in (loss.first_ms, loss.last_ms))
+            text = f"{queue.name} has lost messages: in the last {span}, {lost}, the latest {ago} ago."
+            yield Alarm(DANGER, -1e15, text, context.links.queue(queue, "settings"), "Change it")
 
 
 def _is_suspect(depth: Depth, now_ms: int, in_flight_max: int) -> bool:

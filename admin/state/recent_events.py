@@ -7,7 +7,8 @@ and what other nodes did, is in the event journal, if that is on.
     send of 3 ──► (at, "sent", queue, (a, b, c), "") ──┐
     receive   ──► (at, "received", queue, (a,), who) ──┴──► ring ──► history of a: sent, received, …
 
-Receivers are recorded separately: the last RECEIVERS_MAX of each queue, with when and how much they received.
+Receivers are recorded separately: the last RECEIVERS_MAX of each queue, with when and how much they received. So are
+losses to retention, which the ring of a busy node would forget within seconds.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from cqs.clock import Clock
 from cqs.event_listener import NullListener
 from cqs.events import EventName
 from cqs.message import Message
-from cqs.queue import Queue
+from cqs.queue import Queue, QueueName
 from cqs.receipt import Receipt
 
 CALLS_MAX = 50_000
@@ -32,6 +33,7 @@ ADDRESSES_MAX = 200_000
 HISTORY_EVENTS_MAX = 16
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
+LOSS_KEPT_MS = 3_600_000
 
 
 class Event(NamedTuple):
@@ -52,6 +54,15 @@ class Receiver(NamedTuple):
     last_ms: int
     messages: int
     calls: int
+
+
+class Loss(NamedTuple):
+    """Messages of a queue that expired on this node, with no pause of LOSS_KEPT_MS between them."""
+
+    queue: QueueName
+    messages: int
+    first_ms: int
+    last_ms: int
 
 
 class _Call(msgspec.Struct, frozen=True, gc=False):
@@ -75,6 +86,8 @@ class RecentEvents(NullListener):
         self._calls_max, self._address_count = calls_max, 0
         self._receivers: OrderedDict[int, dict[str, tuple[int, int, int]]] = OrderedDict()
         """By queue and receiver: the other fields of `Receiver`."""
+        self._losses: OrderedDict[int, Loss] = OrderedDict()
+        """By queue, the latest last."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         self._add(EventName.SENT, queue, tuple([message.address for message in messages]))
@@ -103,6 +116,13 @@ class RecentEvents(NullListener):
 
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._add(EventName.EXPIRED, queue, tuple(addresses))
+        now_ms = self._clock.now_ms()
+        before = self._losses.pop(queue.uid, None)
+        if before is None or now_ms - before.last_ms >= LOSS_KEPT_MS:
+            before = Loss(queue.key, 0, now_ms, now_ms)
+        self._losses[queue.uid] = before._replace(messages=before.messages + len(addresses), last_ms=now_ms)
+        if len(self._losses) > QUEUES_MAX:
+            self._losses.popitem(last=False)
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         self._add(EventName.MOVED, source, tuple([old for old, _ in messages]), other=target.name)
@@ -134,6 +154,11 @@ class RecentEvents(NullListener):
     def receivers(self, queue: Queue) -> list[Receiver]:
         """The receivers of the queue, latest first."""
         return [Receiver(who, *seen) for who, seen in reversed(self._receivers.get(queue.uid, {}).items())]
+
+    def list_losses(self) -> dict[int, Loss]:
+        """By uid, of the queues where messages have expired in the last LOSS_KEPT_MS."""
+        since_ms = self._clock.now_ms() - LOSS_KEPT_MS
+        return {uid: loss for uid, loss in self._losses.items() if loss.last_ms > since_ms}
 
     def _add(
         self,

@@ -36,8 +36,8 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     depths: list[Depth] | None
     """Of the admitted queues, and the rest as one named `_other`; None = another node exports them."""
     watched: dict[d.Metric, float]
-    cache_servers: Mapping[str, int] = {}
-    cache_memory: Mapping[str, float] = {}
+    gauges: Mapping[d.Metric, Mapping[tuple[str, ...], float]] = {}
+    """Those with labels: their series by the labels' values."""
     topics: Sequence[tuple[TopicName, TopicStats]] = ()
 
 
@@ -61,11 +61,10 @@ class NodeCollector(Collector):
         for metric, value in self._snapshot.watched.items():
             family = CounterMetricFamily if metric.kind is d.Kind.COUNTER else GaugeMetricFamily
             yield family(metric.name, metric.documentation, value=value)
-        snapshot = self._snapshot
-        for metric, values in ((d.CACHE_SERVERS, snapshot.cache_servers), (d.CACHE_MEMORY, snapshot.cache_memory)):
+        for metric, series in self._snapshot.gauges.items():
             gauge = GaugeMetricFamily(metric.name, metric.documentation, labels=metric.labels)
-            for label, value in values.items():
-                gauge.add_metric([label], value)
+            for labels, value in series.items():
+                gauge.add_metric(labels, value)
             yield gauge
         build = GaugeMetricFamily(d.BUILD_INFO.name, d.BUILD_INFO.documentation, labels=d.BUILD_INFO.labels)
         build.add_metric(msgspec.structs.astuple(self._metrics.build), 1)

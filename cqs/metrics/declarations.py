@@ -124,6 +124,13 @@ TOPIC_COPIES = _of_topic(
     "first queued, and retried after each failed call but the last.",
     "outcome",
 )
+TOPIC_KEPT = _declare(
+    "cqs_topic_kept_copies",
+    Kind.GAUGE,
+    "Kept copies that wait to be sent again to a subscription of the topic (only topics that have some).",
+    labels=TOPIC_LABELS,
+    scope=Scope.SHARED,
+)
 
 SIZE_BITS = (10, 12, 14, 16, 18, 20)
 MESSAGE_SIZE = _declare(
@@ -174,9 +181,22 @@ SHARD_GAUGES: dict[str, Metric] = {
 }
 """By the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
+QUEUE_STALLED = _declare(
+    "cqs_stalled_seconds",
+    Kind.GAUGE,
+    "How long the queue has held a deliverable message while its receives got nothing from this node (only stalled "
+    "queues).",
+    labels=QUEUE_LABELS,
+)
 QUEUES = _declare("cqs_queues", Kind.GAUGE, "Number of queues.", scope=Scope.SHARED)
 MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tasks.", scope=Scope.SHARED)
 STORE_SIZE = _declare("cqs_store_size_bytes", Kind.GAUGE, "Size of the SQLite files.", scope=Scope.SHARED)
+DISK_SIZE = _declare(
+    "cqs_disk_size_bytes", Kind.GAUGE, "Size of the file system that holds the SQLite files.", scope=Scope.SHARED
+)
+DISK_FREE = _declare(
+    "cqs_disk_free_bytes", Kind.GAUGE, "Space on that file system that the server may still use.", scope=Scope.SHARED
+)
 BACKUP_AGE = _declare(
     "cqs_backup_age_seconds",
     Kind.GAUGE,
@@ -238,6 +258,9 @@ SWEEP_FOUND = _declare(
     "cqs_sweep_found_messages_total",
     Kind.COUNTER,
     "Messages that this node's sweeps found only in the store and restored; should be 0.",
+)
+TROUBLE = _declare(
+    "cqs_trouble", Kind.GAUGE, "1 for each trouble that /ready lists, in its words when it began.", labels=("reason",)
 )
 DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues served from the store until their cache is repaired.")
 STORE_TROUBLE = _declare(

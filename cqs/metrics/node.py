@@ -35,7 +35,9 @@ from cqs.metrics.queues import PLACES, QueueStats, QueueTable
 from cqs.metrics.timed import LayerTimes
 from cqs.metrics.timeseries import NODE_PEAKS, NODE_SUMS, QUEUE_PEAKS, QUEUE_SUMS, Ring
 from cqs.metrics.topics import TopicTable
+from cqs.metrics.unserved import UnservedQueues
 from cqs.store.interface import StoreReport
+from cqs.topic import TopicName
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +67,10 @@ class NodeMetrics:
         self.is_leader = is_leader
         self.store_report: Callable[[], StoreReport] = StoreReport
         """Where the data is, as far as known; called in the loop, queries nobody."""
+        self.list_troubles: Callable[[], Sequence[str]] = tuple
+        """What /ready lists; called in the loop."""
+        self.unserved = UnservedQueues()
+        self.kept_copies: Mapping[TopicName, int] = {}
         self.queues = QueueTable(places, patterns)
         self.depths = Depths()
         self.topics = TopicTable(places)

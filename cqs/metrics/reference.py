@@ -43,14 +43,15 @@ def _is_of_queue(metric: Metric) -> bool:
 _PARTS: tuple[tuple[str, str, Callable[[Metric], bool]], ...] = (
     (
         "Queue traffic",
-        "These metrics have the labels `account` and `queue`. Each node counts its own traffic, so sum over the nodes.",
-        lambda metric: _is_of_queue(metric) and metric.kind is not Kind.GAUGE,
+        "These metrics have the labels `account` and `queue`. Each node reports its own traffic, so sum the counters\n"
+        "over the nodes.",
+        lambda metric: _is_of_queue(metric) and metric.scope is Scope.NODE,
     ),
     (
         "Queue contents",
         "These metrics have the labels `account` and `queue`. In each data centre one node, the leader, exports them.\n"
         "They are 0 except in the queue's home, the data centre that serves it from its cache.",
-        lambda metric: _is_of_queue(metric) and metric.kind is Kind.GAUGE,
+        lambda metric: _is_of_queue(metric) and metric.scope is Scope.SHARED,
     ),
     (
         "Topics",
@@ -62,7 +63,7 @@ _PARTS: tuple[tuple[str, str, Callable[[Metric], bool]], ...] = (
     (
         "Cluster",
         "Only the leader exports these metrics.",
-        lambda metric: not _is_of_queue(metric) and metric.scope is Scope.SHARED,
+        lambda metric: "account" not in metric.labels and metric.scope is Scope.SHARED,
     ),
     (
         "Node",

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from operator import length_hint
 
@@ -31,6 +31,7 @@ from cqs.metrics.depths import Depth, age_s
 from cqs.metrics.node import ring_of
 from cqs.metrics.queues import OTHER
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
+from cqs.node import kept_counts, stalls
 from cqs.queue import Queue, QueueName
 from cqs.service.counts import add_counts
 from cqs.service.engine import Engine
@@ -51,10 +52,11 @@ HEALTH_S_MAX = 5.0
 
 
 async def run(engine: Engine) -> None:
-    """Runs for ever: takes a sample every SAMPLE_S, the first one at once, and measures the event loop's lag in
-    between."""
+    """Runs for ever: takes a sample every SAMPLE_S, the first one at once. In between, it measures the event loop's
+    lag, looks for stalled queues and counts kept copies."""
     async with asyncio.TaskGroup() as group:
-        group.create_task(_measure_lag(engine))
+        for loop in (_measure_lag, stalls.run, kept_counts.run):
+            group.create_task(loop(engine))
         sampler, spread_s = Sampler(engine), 0.0
         while True:
             await sampler.sample(spread_s)
@@ -266,19 +268,32 @@ async def snapshot(engine: Engine) -> Snapshot:
     }
     values |= metrics.watched()
     reported = {metric: value for metric, value in values.items() if is_leader or metric.scope is d.Scope.NODE}
-    servers, topics = _count_cache_servers(engine), metrics.topics.list_all()
     router = engine.cluster.router
-    memory = {name: server.memory_ratio for name, server in router.servers.items()} if router else {}
-    return Snapshot(
-        now_ms=now_ms, depths=depths, watched=reported, cache_servers=servers, cache_memory=memory, topics=topics
-    )
+    gauges: dict[d.Metric, Mapping[tuple[str, ...], float]] = {
+        d.CACHE_SERVERS: _count_cache_servers(engine),
+        d.CACHE_MEMORY: {(name,): server.memory_ratio for name, server in router.servers.items()} if router else {},
+        d.TROUBLE: {(reason,): 1 for reason in metrics.list_troubles()},
+        d.QUEUE_STALLED: _measure_stalls(engine),
+    }
+    if depths is not None:
+        gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
+    return Snapshot(now_ms=now_ms, depths=depths, watched=reported, gauges=gauges, topics=metrics.topics.list_all())
 
 
-def _count_cache_servers(engine: Engine) -> dict[str, int]:
+def _count_cache_servers(engine: Engine) -> dict[tuple[str, ...], int]:
     router = engine.cluster.router
     if router is None:
         return {}
-    return {state.value: len(router.list.select(state)) for state in (ServerState.IN, ServerState.OUT)}
+    return {(state.value,): len(router.list.select(state)) for state in (ServerState.IN, ServerState.OUT)}
+
+
+def _measure_stalls(engine: Engine) -> dict[tuple[str, ...], float]:
+    """Of the queues without series of their own, `_other` has the longest."""
+    found = engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s())
+    return {
+        (key.account, key.name) if engine.metrics.queues.get(key) else ("", OTHER): found[key]
+        for key in sorted(found, key=found.__getitem__)
+    }
 
 
 def _reports_depths(engine: Engine) -> bool:

@@ -68,11 +68,16 @@ class Readiness:
         self._expiry = expiry
         self.fatal = ""
         self._troubles: dict[str, Degradation] = {}
+        self._first_texts: dict[str, str] = {}
 
     @property
     def troubles(self) -> tuple[str, ...]:
         """As sentences."""
         return tuple(one.text for one in self._troubles.values())
+
+    def list_first_texts(self) -> list[str]:
+        """The troubles in the words that were logged when they began, which do not change while they last."""
+        return list(self._first_texts.values())
 
     async def run(self) -> None:
         """Checks for ever."""
@@ -119,6 +124,7 @@ class Readiness:
 
     def _log_changes(self, found: dict[str, Degradation]) -> None:
         before, self._troubles = self._troubles, found
+        self._first_texts = {kind: self._first_texts.get(kind, one.text) for kind, one in found.items()}
         for kind, one in found.items():
             if kind not in before:
                 _log.warning("trouble", reason=one.text)

@@ -7,6 +7,7 @@ import functools
 import math
 import platform
 import random
+import shutil
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -41,7 +42,15 @@ from cqs.ids import Addresses
 from cqs.journal import recorder
 from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
-from cqs.metrics.declarations import BACKUP_AGE, CALLS_SHED, CALLS_WAITING, JOURNAL_MISSING, STORE_SIZE
+from cqs.metrics.declarations import (
+    BACKUP_AGE,
+    CALLS_SHED,
+    CALLS_WAITING,
+    DISK_FREE,
+    DISK_SIZE,
+    JOURNAL_MISSING,
+    STORE_SIZE,
+)
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
 from cqs.receipt import Receipts
@@ -109,7 +118,7 @@ def _journal_options(config: Config) -> JournalOptions:
 
 
 def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
-    """The node's metrics, all zero; with an open SQLite store they include its commits, size and backups."""
+    """The node's metrics, all zero; with an open SQLite store they include its commits, size, disk and backups."""
     wanted = config.monitoring
     metrics = NodeMetrics(
         places=wanted.queue_series,
@@ -126,6 +135,8 @@ def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
         store.executors.commits.observers.append(metrics.commit_done)
         folder = resolve_data_dir(config.storage)
         metrics.watch(STORE_SIZE, lambda: _database_size(folder))
+        metrics.watch(DISK_SIZE, lambda: _measure_disk(folder)[0])
+        metrics.watch(DISK_FREE, lambda: _measure_disk(folder)[1])
         read_ms = store.open_backups().read_last_ms
         metrics.watch(BACKUP_AGE, lambda: (clock.now_ms() - last_ms) / 1_000 if (last_ms := read_ms()) else math.inf)
     return metrics
@@ -154,6 +165,15 @@ def _database_size(folder: Path) -> int:
         with suppress(FileNotFoundError):
             sizes.append(path.stat().st_size)
     return sum(sizes)
+
+
+def _measure_disk(folder: Path) -> tuple[float, float]:
+    """The size and the free space of its file system, in bytes; NaN if the folder is gone."""
+    try:
+        usage = shutil.disk_usage(folder)
+    except OSError:
+        return math.nan, math.nan
+    return usage.total, usage.free
 
 
 async def engine_of(

@@ -47,31 +47,38 @@ async def receive(
     asked_ms = 0 if queue.layout is None else engine.clock.now_ms()
     is_empty = bool(wait_ms) and queue.layout is not None and _is_known_empty(engine, queue)
     permit, size = request.permit, request.count_max * limits.MESSAGE_SIZE_MAX
-    if permit is not None and not is_empty and not permit.try_acquire(size):
-        await permit.wait(size)
-        if not is_still_wanted():
-            return []
-        queue = _get_current(engine, queue)
-    if is_empty:
-        polled = Polled([])
-    elif not wait_ms:
-        polled = await poll(engine, queue, request, is_still_wanted)
-    else:
-        missed = engine.waiters.watch(queue.uid)
-        try:
-            polled = await poll(engine, queue, request, is_still_wanted, will_wait=True)
-        finally:
-            has_missed = engine.waiters.unwatch(queue.uid, missed)
-        is_empty = polled.is_registered and not has_missed and _get_current(engine, queue) == queue
-    deliveries = polled.deliveries
-    if not deliveries and wait_ms:
-        wait_ms = engine.waiters.limit_wait_ms(wait_ms)
-        deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect, is_empty)
-    elif polled.is_over_limit and not queue.settings.is_fifo:
-        raise OverLimit(f"Too many messages in flight; the limit is {engine.tuning.in_flight_max} a queue.")
+    try:
+        if permit is not None and not is_empty and not permit.try_acquire(size):
+            await permit.wait(size)
+            if not is_still_wanted():
+                return []
+            queue = _get_current(engine, queue)
+        if is_empty:
+            polled = Polled([])
+        elif not wait_ms:
+            polled = await poll(engine, queue, request, is_still_wanted)
+        else:
+            missed = engine.waiters.watch(queue.uid)
+            try:
+                polled = await poll(engine, queue, request, is_still_wanted, will_wait=True)
+            finally:
+                has_missed = engine.waiters.unwatch(queue.uid, missed)
+            is_empty = polled.is_registered and not has_missed and _get_current(engine, queue) == queue
+        deliveries = polled.deliveries
+        if not deliveries and wait_ms:
+            wait_ms = engine.waiters.limit_wait_ms(wait_ms)
+            deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect, is_empty)
+        elif polled.is_over_limit and not queue.settings.is_fifo:
+            raise OverLimit(f"Too many messages in flight; the limit is {engine.tuning.in_flight_max} a queue.")
+    except Exception:
+        engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
+        raise
     if not deliveries:
         engine.listener.received_nothing(queue)
-    elif queue.layout is not None and not polled.is_from_store:
+        engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
+        return deliveries
+    engine.metrics.unserved.by_uid.pop(queue.uid, None)
+    if queue.layout is not None and not polled.is_from_store:
         first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
     return deliveries

@@ -33,9 +33,19 @@ groups:
           summary: "{{ $value }} nodes have vanished"
           description: "Fewer nodes send heartbeats than for most of the last two hours."
           runbook: docs/guides/alerts.md#cqsnodesvanished
+      - alert: CqsDegraded
+        expr: >-
+          max by (instance, reason) (cqs_trouble) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is degraded"
+          description: "{{ $labels.reason }}"
+          runbook: docs/guides/alerts.md#cqsdegraded
       - alert: CqsStoreErrors
         expr: >-
-          sum by (instance, call) (rate(cqs_store_errors_total[5m])) > 0
+          sum by (instance, call) (rate(cqs_store_errors_total[5m])) > 0 or on (instance) max by (instance) (cqs_store_out_of_reach) > 0
         for: 2m
         labels:
           severity: critical
@@ -63,6 +73,26 @@ groups:
           summary: "Commits of {{ $labels.instance }} are slow"
           description: "One commit in a hundred takes more than 0.25 s; sends wait for it."
           runbook: docs/guides/alerts.md#cqscommitsslow
+      - alert: CqsDiskSpaceLow
+        expr: >-
+          cqs_disk_free_bytes < 0.1 * cqs_disk_size_bytes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is over 90 % full"
+          description: "When it is full, sends are refused."
+          runbook: docs/guides/alerts.md#cqsdiskspacelow
+      - alert: CqsDiskFillsUp
+        expr: >-
+          cqs_disk_free_bytes < 100 * 1000 * 1000 or (cqs_disk_free_bytes < 0.4 * cqs_disk_size_bytes and predict_linear(cqs_disk_free_bytes[10m], 3600) < 0)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is about to be full"
+          description: "Less than 100 MB is left, or it will be full within an hour at this rate. Sends are then refused."
+          runbook: docs/guides/alerts.md#cqsdiskfillsup
       - alert: CqsBackupOld
         expr: >-
           cqs_backup_age_seconds > 25 * 3600
@@ -75,7 +105,7 @@ groups:
           runbook: docs/guides/alerts.md#cqsbackupold
       - alert: CqsCacheErrors
         expr: >-
-          sum by (instance, call) (rate(cqs_cache_errors_total[1m])) > 0
+          sum by (instance, call) (rate(cqs_cache_errors_total[1m])) > 0 or on (instance) max by (instance) (cqs_cache_servers_in_trouble) > 0
         for: 2m
         labels:
           severity: critical
@@ -163,6 +193,16 @@ groups:
           summary: "{{ $labels.instance }} is running out of file descriptors"
           description: "Each connection uses one; at the limit new clients are refused."
           runbook: docs/guides/alerts.md#cqsfilesnearlimit
+      - alert: CqsQueueStalled
+        expr: >-
+          max by (account, queue) (cqs_stalled_seconds) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.queue }} delivers nothing"
+          description: "It holds messages that could be delivered, and consumers ask for them, but get none."
+          runbook: docs/guides/alerts.md#cqsqueuestalled
       - alert: CqsOldestMessageNearRetention
         expr: >-
           cqs_oldest_message_age_seconds > 0.8 * cqs_retention_seconds
@@ -254,9 +294,10 @@ groups:
           description: "More than ten in ten minutes: a consumer fails for every message, or a bad release is out."
           runbook: docs/guides/alerts.md#cqsdeadlettersgrow
       # The second part finds drops in a topic's first publishes, whose series has no earlier value to compare with.
+      # The third holds while copies are kept, also across a change of the node that reports them.
       - alert: CqsTopicDropsCopies
         expr: >-
-          sum by (account, topic) (increase(cqs_topic_copies_total{outcome=~"kept|dropped"}[15m]) > 0 or (cqs_topic_copies_total{outcome=~"kept|dropped"} > 0 unless last_over_time(cqs_topic_copies_total{outcome=~"kept|dropped"}[1h] offset 15m)))
+          sum by (account, topic) (increase(cqs_topic_copies_total{outcome=~"kept|dropped"}[15m]) > 0 or (cqs_topic_copies_total{outcome=~"kept|dropped"} > 0 unless last_over_time(cqs_topic_copies_total{outcome=~"kept|dropped"}[1h] offset 15m))) or max by (account, topic) (max_over_time(cqs_topic_kept_copies[2m])) > 0
         for: 0m
         labels:
           severity: critical

@@ -187,6 +187,14 @@ class Run:
             for name in self.urls:
                 tasks.create_task(self._ask(name))
 
+    async def ask_once(self, port: int, names: Sequence[str]) -> None:
+        """Polls these queues of one node for 1 s each; deletes what it receives."""
+        client = Client(lambda: [port], self.history, random.Random(self._rng.random()))
+        for name in names:
+            if (messages := await self._receive(client, name, 1)) and name not in POPS:
+                await self._delete(client, name, messages)
+        client.close()
+
     def _client(self, producer: str = "") -> Client:
         rng = random.Random(self._rng.random())
         return Client(self.ports, self.history, rng, tries=self.load.tries, producer=producer)

@@ -13,17 +13,31 @@ from urllib.request import urlopen
 from deploy.cluster.api_node import ApiNode
 from tests.drills.history import Withheld
 
+_FROM_STORE = re.compile(r"^cqs_messages_from_store_total\S* (\S+)", re.MULTILINE)
+_STALLED = re.compile(r'^cqs_stalled_seconds{.*queue="([^"]*)"', re.MULTILINE)
 _BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*')
 
 
 def count_from_store(nodes: Sequence[ApiNode]) -> int:
     """How many messages the nodes have delivered without a cache. They must run."""
-    count = 0.0
-    for node in nodes:
-        with urlopen(f"{node.endpoint}/metrics", timeout=60) as answer:
-            text = answer.read().decode()
-        count += sum(map(float, re.findall(r"^cqs_messages_from_store_total\S* (\S+)", text, re.MULTILINE)))
-    return round(count)
+    texts = map(_scrape, nodes)
+    return round(sum(float(one) for text in texts for one in _FROM_STORE.findall(text)))
+
+
+def list_stalled(node: ApiNode) -> set[str]:
+    """The queues that the node reports as stalled. It must run."""
+    return set(_STALLED.findall(_scrape(node)))
+
+
+def _scrape(node: ApiNode) -> str:
+    with urlopen(f"{node.endpoint}/metrics", timeout=60) as answer:
+        return answer.read().decode()
+
+
+def read_stalls(logs: Iterable[Path]) -> set[str]:
+    """The queues that any node has ever logged as stalled."""
+    lines = (line for log in logs for line in log.read_text(errors="replace").splitlines())
+    return {json.loads(line)["queue"] for line in lines if '"queue_stalled"' in line}
 
 
 def read_bugs(logs: Iterable[Path]) -> list[str]:

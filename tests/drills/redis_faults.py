@@ -6,12 +6,15 @@ import asyncio
 import os
 import random
 import signal
+import time
 
 from tests.drills.faulting import Scale, fault, rounds, slow_readers
+from tests.drills.history import POPS
 from tests.drills.link import End
 from tests.drills.load import Run
 from tests.drills.memory import watched
 from tests.drills.node_faults import standard_queues
+from tests.drills.node_reports import list_stalled
 from tests.drills.place import Place
 from tests.drills.redis_talk import copy_keys, redis_says
 
@@ -20,6 +23,7 @@ AFTER_S = 3.0
 """How long the nodes' memory is watched after Redis continues."""
 FILLED_S = 6.0
 """By then a node that was given an empty server has filled it with the queues and serves from it."""
+STALLED_S_MAX = 150.0
 OLDER_S = 1.0
 """How old a copy is when it replaces its original."""
 
@@ -68,6 +72,30 @@ async def redis_cut(place: Place, run: Run, scale: Scale, rng: random.Random) ->
         await run.probe(place.ports(), has_cache=False)
         for link in place.redis_links:
             link.mend()
+
+
+async def redis_refuses_scripts(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
+    """Redis answers, but its user loses the right to run scripts, until each node reports every queue that needs the
+    cache as stalled. It must report no other, and none once they have delivered again."""
+    assert place.redis is not None
+    await run.reached(0.3)
+    expected = {name for name in run.urls if name in POPS or name.endswith(".fifo")}
+    async with fault(run, "Redis refuses scripts"):
+        await redis_says(place.redis, "ACL", "SETUSER", "default", "-@scripting")
+        await run.probe(place.ports(), has_cache=False)
+        give_up_s = time.monotonic() + STALLED_S_MAX
+        for node in place.nodes:
+            while not (stalled := await asyncio.to_thread(list_stalled, node)) >= expected:
+                if time.monotonic() >= give_up_s:
+                    break
+                await run.ask_once(node.port, sorted(expected))
+            if stalled != expected:
+                run.history.unmet.append(f"reported as stalled: {sorted(stalled)}, not {sorted(expected)}")
+        await redis_says(place.redis, "ACL", "SETUSER", "default", "+@scripting")
+    await run.probe(place.ports())
+    for node in place.nodes:
+        if stalled := await asyncio.to_thread(list_stalled, node):
+            run.history.unmet.append(f"reported as stalled although they deliver: {sorted(stalled)}")
 
 
 async def redis_cut_from_one(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:

@@ -51,6 +51,10 @@ happen within 60 s. Without Redis, FIFO queues and queues read by pops need only
 node must pass the same check from the cache. Outside a fault and the 15 s after it, every send must be acknowledged,
 and at most 1 % of the attempts may fail. No node may log an unexpected error.
 
+**Stalls are reported.** While Redis refuses scripts, each node must report exactly the queues that need it as
+[stalled](../guides/alerts.md#cqsqueuestalled). No queue may be reported in a drill without a fault, or at the end of
+any drill.
+
 **No message is popped twice.** The price is that
 [an interrupted pop can lose its messages](../reference/extensions.md#popmessages). A drill allows that only if a pop
 reached a node and failed, or if a node logged that very message as withheld during a fault or the 5 s after it. It

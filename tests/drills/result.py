@@ -18,7 +18,7 @@ from tests.drills.faulting import LONG, SHORT
 from tests.drills.history import POPS, Call, History
 from tests.drills.load import PROBE_S_MAX, Run
 from tests.drills.memory import GROWN, GROWN_MAX
-from tests.drills.node_reports import count_from_store, read_bugs, read_withheld
+from tests.drills.node_reports import count_from_store, list_stalled, read_bugs, read_stalls, read_withheld
 from tests.drills.place import Kind, Place
 from tests.drills.progress import find_stalls
 from tests.drills.refusals import REFUSED_S_MAX, faulty
@@ -174,7 +174,10 @@ async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages
             reading.cancel()
         if place.ring is not None and not run.outstanding:
             await find_the_rest(place, run, list(run.urls))
+        await demand_no_stall(place, run)
         await place.stop_nodes()
+        if not run.history.faults and (stalled := read_stalls(node.log for node in place.nodes)):
+            run.history.unmet.append(f"reported as stalled without a fault: {sorted(stalled)}")
         run.history.withheld += read_withheld(node.log for node in place.nodes)
         run.history.unmet += read_bugs(node.log for node in place.nodes)
         run.history.left = await place.rows_left(list(run.urls))
@@ -194,6 +197,16 @@ async def demand_full_service(place: Place, run: Run) -> None:
         if await asyncio.to_thread(count_from_store, place.nodes) == before:
             return
     run.history.unmet.append("not true: the cache serves again after the fault")
+
+
+async def demand_no_stall(place: Place, run: Run) -> None:
+    """The queues are empty now. A node that has delivered nothing since a stall learns that by its next check."""
+    give_up_s = time.monotonic() + PROBE_S_MAX
+    while stalled := {name for node in place.nodes for name in await asyncio.to_thread(list_stalled, node)}:
+        if time.monotonic() >= give_up_s:
+            run.history.unmet.append(f"still reported as stalled at the end: {sorted(stalled)}")
+            return
+        await asyncio.sleep(1)
 
 
 async def find_the_rest(place: Place, run: Run, names: list[str]) -> None:

@@ -117,6 +117,7 @@ FACTS = {
     "requests": {"": 4},
     "has commits": True,
     "has a size": True,
+    "has a disk": True,
     "size of messages": len("poisononetwothree"),
     "version": {"": 1},
 }
@@ -135,6 +136,7 @@ def facts(prom: Prometheus) -> dict[str, object]:
         "requests": prom.values('sum(cqs_requests_total{action="SendMessage",code="ok"})'),
         "has commits": prom.values("sum(cqs_commit_jobs_sum)").get("", 0) >= 5,
         "has a size": prom.values("cqs_store_size_bytes").get("", 0) > 4_096,
+        "has a disk": 0 < prom.values("cqs_disk_free_bytes / cqs_disk_size_bytes").get("", 0) < 1,
         "size of messages": prom.values("cqs_message_size_bytes_sum").get("orders"),
         "version": prom.values("cqs_build_info"),
     }

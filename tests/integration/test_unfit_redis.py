@@ -73,3 +73,4 @@ def test_doctor_ready_log_and_metrics_tell_why(tmp_path: Path, start, words: str
     assert ready["status"] == "degraded" and words in trouble
     assert [line["reason"] for line in server.lines if line["event"] == "trouble"] == [trouble]
     assert "cqs_cache_servers_in_trouble 1.0" in metrics
+    assert f'cqs_trouble{{reason="{trouble}"}} 1.0' in metrics

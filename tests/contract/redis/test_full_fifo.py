@@ -9,6 +9,7 @@ import pytest
 import redis
 
 from cqs.errors import ServiceUnavailable
+from cqs.metrics.declarations import CACHE_MEMORY
 from cqs.node.statistics import snapshot
 from cqs.service.delete import delete
 from tests.cluster import Town
@@ -59,7 +60,7 @@ async def test_it_takes_nothing_while_its_redis_has_hardly_any_room(own: RedisPr
         server = node.server_of(queue).link
         await server.report()
 
-        assert list((await snapshot(node.engine)).cache_memory.values()) == [pytest.approx(0.99, abs=0.02)]
+        assert list((await snapshot(node.engine)).gauges[CACHE_MEMORY].values()) == [pytest.approx(0.99, abs=0.02)]
         with pytest.raises(ServiceUnavailable, match="is full"):
             await node.send(queue, "one")
         await node.send(standard, "one")

@@ -33,6 +33,7 @@ def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
 
 
 ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
+NEW = 'account="1", topic="new"'
 CASES = {
     "CqsDown": Case(
         {'up{job="cqs", instance="a"}': "1 0x4 1x5", 'up{job="other", instance="b"}': "0x10"},
@@ -48,9 +49,20 @@ CASES = {
         },
         {80: ['job="shrunk"'], 90: []},
     ),
+    "CqsDegraded": Case(
+        {
+            'cqs_trouble{instance="a", worker="1", reason="lasting"}': "1x60 stale",
+            'cqs_trouble{instance="a", worker="2", reason="lasting"}': "1x60 stale",
+            'cqs_trouble{instance="a", worker="1", reason="brief"}': "_x57 1x3 stale",
+        },
+        {60: ['instance="a", reason="lasting"'], 61: []},
+    ),
     "CqsStoreErrors": Case(
-        {'cqs_store_errors_total{instance="a", call="append"}': "0+1x10 10x10"},
-        {10: ['instance="a", call="append"'], 20: []},
+        {
+            'cqs_store_errors_total{instance="a", call="append"}': "0+1x10 10x60",
+            'cqs_store_out_of_reach{instance="a"}': "1x60 0",
+        },
+        {10: ['instance="a", call="append"'], 60: ['instance="a"'], 61: []},
     ),
     "CqsStoreHostsLost": Case(
         {
@@ -68,9 +80,25 @@ CASES = {
         },
         {30: [], 70: ['instance="failed"', 'instance="never"'], 85: []},
     ),
+    "CqsDiskSpaceLow": Case(
+        {'cqs_disk_free_bytes{instance="a"}': "20e9-1e9x18 20e9", 'cqs_disk_size_bytes{instance="a"}': "100e9x19"},
+        {10: [], 18: ['instance="a"'], 19: []},
+    ),
+    "CqsDiskFillsUp": Case(
+        {
+            'cqs_disk_free_bytes{instance="fast"}': "100e9-2e9x50 33e6x60 50e9",
+            'cqs_disk_free_bytes{instance="slow"}': "30e9-1e8x112",
+            'cqs_disk_size_bytes{instance="fast"}': "100e9x112",
+            'cqs_disk_size_bytes{instance="slow"}': "100e9x112",
+        },
+        {20: [], 35: ['instance="fast"'], 111: ['instance="fast"'], 112: []},
+    ),
     "CqsCacheErrors": Case(
-        {'cqs_cache_errors_total{instance="a", call="take"}': "0+1x10 10x10"},
-        {10: ['instance="a", call="take"'], 15: []},
+        {
+            'cqs_cache_errors_total{instance="a", call="take"}': "0+1x10 10x60",
+            'cqs_cache_servers_in_trouble{instance="a"}': "1x60 0",
+        },
+        {10: ['instance="a", call="take"'], 60: ['instance="a"'], 61: []},
     ),
     "CqsCacheServerOut": Case(
         {
@@ -128,6 +156,13 @@ CASES = {
     "CqsFilesNearLimit": Case(
         {'process_open_fds{instance="a"}': "900x10 700", 'process_max_fds{instance="a"}': "1000x11"},
         {10: ['instance="a"'], 11: []},
+    ),
+    "CqsQueueStalled": Case(
+        {
+            f'cqs_stalled_seconds{{{ORDERS}, instance="a"}}': "30+60x60 stale",
+            f'cqs_stalled_seconds{{{ORDERS}, instance="b"}}': "30+60x60 stale",
+        },
+        {0: [], 1: [ORDERS], 60: [ORDERS], 61: []},
     ),
     "CqsOldestMessageNearRetention": Case(
         {
@@ -191,11 +226,13 @@ CASES = {
         {
             'cqs_topic_copies_total{account="1", topic="often", outcome="dropped", worker="1"}': "0+1x30 30x20",
             'cqs_topic_copies_total{account="1", topic="often", outcome="dropped", worker="2"}': "0+1x30 30x20",
-            'cqs_topic_copies_total{account="1", topic="new", outcome="kept"}': "_x25 1x25",
+            'cqs_topic_copies_total{account="1", topic="new", outcome="kept"}': "_x25 1x99",
+            'cqs_topic_kept_copies{account="1", topic="new", instance="a"}': "_x25 1x34 stale",
+            'cqs_topic_kept_copies{account="1", topic="new", instance="b"}': "_x61 1x29 stale",
             'cqs_topic_copies_total{account="1", topic="mended", outcome="dropped"}': "7x50",
             'cqs_topic_copies_total{account="1", topic="mended", outcome="delivered"}': "0+1x50",
         },
-        {30: ['account="1", topic="often"', 'account="1", topic="new"'], 50: []},
+        {30: ['account="1", topic="often"', NEW], 50: [NEW], 60: [NEW], 90: [NEW], 95: []},
     ),
     "CqsJournalIncomplete": Case(
         {

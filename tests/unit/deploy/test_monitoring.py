@@ -36,7 +36,7 @@ ADDED = {"instance", "job", "le"}
 _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NOT_METRICS = {
     "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
-    "absent", "quantile_over_time", "by", "on", "and", "or", "unless",
+    "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless",
 }  # fmt: skip
 
 

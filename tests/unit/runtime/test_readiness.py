@@ -170,3 +170,12 @@ async def test_messages_held_after_a_jump_of_the_clock_are_a_trouble() -> None:
     await ready.check()
 
     assert (ready.fatal, [one.split(".")[0] for one in ready.troubles]) == ("", ["The clock may be 600 s ahead"])
+
+
+async def test_metrics_keep_the_first_words_of_a_trouble_while_it_lasts(place: Place) -> None:
+    await place.check(a="it is full (101 of 100 MiB)")
+    await place.check(a="it is full (102 of 100 MiB)")
+    assert place.surroundings.list_first_texts() == ["Redis a: it is full (101 of 100 MiB)"]
+
+    await place.check()
+    assert place.surroundings.list_first_texts() == []

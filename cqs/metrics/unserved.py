@@ -1,0 +1,54 @@
+"""The queues whose receives get nothing from this node. `cqs.node.stalls` finds out for which of them that is wrong."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from cqs.queue import Queue, QueueName
+
+
+class Waiting(NamedTuple):
+    """A deliverable message. It is another one once somebody has received it."""
+
+    shard: int
+    address: int
+    receive_number: int
+
+
+@dataclass(slots=True)
+class Unserved:
+    """A queue of which this node has delivered nothing since a receive ended without messages. Times are those of the
+    monotonic clock."""
+
+    name: QueueName
+    asked_s: float
+    """When the last such receive ended."""
+    checked_s: float
+    """When the queue was last checked, or else when the first such receive ended."""
+    is_checked: bool = False
+    waiting: Waiting | None = None
+    """A message that each check since `waiting_s` has found."""
+    waiting_s: float = 0.0
+    is_stalled: bool = False
+    withheld: set[int] = field(default_factory=set)
+    """Addresses that only look deliverable: the messages are damaged, or do not count as sent."""
+
+
+class UnservedQueues:
+    """Belongs to the event loop. A receive that delivers removes its queue from `by_uid`."""
+
+    def __init__(self) -> None:
+        self.by_uid: dict[int, Unserved] = {}
+
+    def record(self, queue: Queue, now_s: float) -> None:
+        """A receive was empty, or failed."""
+        known = self.by_uid.get(queue.uid)
+        if known is None:
+            self.by_uid[queue.uid] = Unserved(queue.key, now_s, now_s)
+        else:
+            known.asked_s = now_s
+
+    def measure_stalls(self, now_s: float) -> dict[QueueName, float]:
+        """The stalled queues, and for how many seconds each has been known to withhold a message."""
+        return {one.name: now_s - one.waiting_s for one in self.by_uid.values() if one.is_stalled}

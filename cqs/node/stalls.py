@@ -1,0 +1,164 @@
+"""Finds stalled queues: they hold a deliverable message, this node is asked for messages, and it delivers none. This is
+the signal for faults that nothing else knows of, so it looks at no cause.
+
+    a receive gets nothing ──► check: m is deliverable ──► a receive gets nothing, ──► check: m still is ──► stalled
+                                                           STALL_S or more later
+
+Since nobody has received m in between, that receive should have got it or another message. So other nodes that are
+merely faster raise no alarm. Any delivery by this node ends a stall.
+
+The store says which messages there are, since the cache may be the broken part. The cache can only excuse: it may know
+of a lease that the store lacks. A check reads a shard's oldest SCANNED_MAX messages, and misses a stall behind them.
+Queues that deliver are never checked, and of those where the cache has nothing ready, only a few in each round.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+import structlog
+
+from cqs.cache.interface import SURVEYED_MAX, Entry, Residency, Sight, State
+from cqs.errors import CacheUnavailable
+from cqs.metrics.unserved import Unserved, Waiting
+from cqs.pool import Pool, tenant_of
+from cqs.queue import Queue, QueueName
+from cqs.service.engine import Engine
+from cqs.sharding.shard import shard_of
+from cqs.util.tasks import report_failure
+
+STALL_S = 30.0
+"""Longer than a receive waits."""
+CHECK_S, RECHECK_S = 10.0, 60.0
+"""The pause between rounds, and after a check that found nothing deliverable."""
+ASKED_S = 300.0
+"""A queue without a receive for so long is no longer being asked."""
+SCANNED_MAX = 1_000
+UNSUSPECTED_MAX = 5
+"""Checks in a round of queues where the cache has nothing ready."""
+PAUSE_FACTOR = 9
+"""After a check it pauses so many times as long as that took, up to CHECK_S."""
+_log = structlog.get_logger("cqs.stalls")
+
+
+async def run(engine: Engine) -> None:
+    """Runs for ever, and logs when a stall begins and ends."""
+    before: set[QueueName] = set()
+    while True:
+        await engine.clock.sleep(CHECK_S)
+        await step(engine)
+        stalled = set(engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()))
+        for name in stalled - before:
+            _log.warning("queue_stalled", account=name.account, queue=name.name)
+        for name in before - stalled:
+            _log.info("queue_stall_over", account=name.account, queue=name.name)
+        before = stalled
+
+
+async def step(engine: Engine) -> None:
+    """One round. A queue whose messages can't be read keeps its verdict."""
+    clock, due, unsuspected = engine.clock, _list_due(engine), 0
+    for start in range(0, len(due), SURVEYED_MAX):
+        batch = due[start : start + SURVEYED_MAX]
+        sights = await _survey(engine, [shard for queue, _ in batch for shard in queue.list_readable()])
+        for queue, unserved in batch:
+            if unserved.waiting is None and all(_is_calm(sights[one.storage_id]) for one in queue.list_readable()):
+                unsuspected += 1
+                if unsuspected > UNSUSPECTED_MAX:
+                    continue
+            began_s = unserved.checked_s = clock.monotonic_s()
+            unserved.is_checked = True
+            try:
+                await _check(engine, queue, unserved)
+            except Exception as error:
+                report_failure(error, queue.name)
+            await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))
+
+
+def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
+    """The longest unchecked first. Forgets queues that are gone, or no longer asked."""
+    by_uid, now_s, due = engine.metrics.unserved.by_uid, engine.clock.monotonic_s(), []
+    for uid, one in list(by_uid.items()):
+        queue = engine.registry.get(one.name)
+        if queue is None or queue.uid != uid or now_s - one.asked_s > ASKED_S:
+            del by_uid[uid]
+        elif one.waiting or now_s - one.checked_s >= (RECHECK_S if one.is_checked else CHECK_S):
+            due.append((queue, one))
+    return sorted(due, key=lambda pair: pair[1].checked_s)
+
+
+async def _survey(engine: Engine, shards: Sequence[Queue]) -> dict[int, Sight | None]:
+    """By storage id; None = the cache does not answer."""
+    sights: Sequence[Sight | None] = [None] * len(shards)
+    with suppress(CacheUnavailable):
+        sights = await engine.coherence.idle.survey(list(map(shard_of, shards)))
+    return {shard.storage_id: sight for shard, sight in zip(shards, sights, strict=True)}
+
+
+def _is_calm(sight: Sight | None) -> bool:
+    return sight is not None and sight.state.residency is Residency.READY and not sight.counts.ready
+
+
+async def _check(engine: Engine, queue: Queue, unserved: Unserved) -> None:
+    """Chooses the newest deliverable message to watch, since the oldest may be about to expire."""
+    asked_s = unserved.asked_s
+    found = [one for shard in queue.list_readable() for one in await _list_deliverable(engine, shard)]
+    unserved.withheld &= {one.address for one in found}
+    waiting = unserved.waiting
+    if waiting is None or waiting not in found:
+        rest = (one for one in found if one.address not in unserved.withheld)
+        unserved.waiting = max(rest, key=lambda one: one.address, default=None)
+        unserved.waiting_s, unserved.is_stalled = engine.clock.monotonic_s(), False
+    elif not unserved.is_stalled and asked_s - unserved.waiting_s >= STALL_S:
+        unserved.is_stalled = await _is_sound(engine, queue.with_shard(waiting.shard), waiting.address)
+        if not unserved.is_stalled:
+            unserved.withheld.add(waiting.address)
+            unserved.waiting = None
+
+
+async def _is_sound(engine: Engine, shard: Queue, address: int) -> bool:
+    if shard.settings.is_fifo and not await engine.scans.filter_confirmed(shard, [address]):
+        return False
+    return bool(await engine.coherence.entries.filter_intact(shard, [address]))
+
+
+async def _list_deliverable(engine: Engine, shard: Queue) -> list[Waiting]:
+    entries = await _read_oldest(engine, shard)
+    in_flight = sum(one.state is State.IN_FLIGHT for one in entries)
+    if entries:
+        with suppress(CacheUnavailable):
+            in_flight = max(in_flight, (await engine.cache.counts(shard_of(shard))).in_flight)
+    if in_flight >= engine.tuning.in_flight_max:
+        return []
+    if shard.settings.is_fifo:
+        heads = {one.group: one for one in sorted(entries, key=lambda one: one.sequence, reverse=True)}
+        entries = list(heads.values())
+    ready = [one for one in entries if one.state is State.READY and not _may_wait(shard.pool, one, in_flight)]
+    return [Waiting(shard.shard, one.address, one.receive_number) for one in ready]
+
+
+async def _read_oldest(engine: Engine, shard: Queue) -> list[Entry]:
+    """Without expired ones. Where the cache hides a message for a time that has not ended, that entry is given."""
+    stored: list[Entry] = []
+    async for page in engine.coherence.entries.scan(shard):
+        stored += page
+        if len(stored) >= SCANNED_MAX:
+            break
+    now_ms = engine.clock.now_ms()
+    stored = [one for one in stored[:SCANNED_MAX] if one.sent_ms > now_ms - shard.settings.retention_ms]
+    cached: Sequence[Entry | None] = [None] * len(stored)
+    with suppress(CacheUnavailable):
+        cached = await engine.cache.lookup(shard_of(shard), [one.address for one in stored])
+    return [
+        known if known and known.state is not State.READY and known.visible_ms > now_ms else one
+        for one, known in zip(stored, cached, strict=True)
+    ]
+
+
+def _may_wait(pool: Pool | None, entry: Entry, in_flight: int) -> bool:
+    """Whether a limit of the pool may hold the message back. Whose messages are in flight is not known."""
+    if pool is None:
+        return False
+    limits = pool.get_limits(tenant_of(entry.group))
+    return bool(limits.is_paused or limits.rate or (in_flight and (limits.concurrency or pool.zone_concurrency)))
