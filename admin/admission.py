@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from cqs.auth.accounts import is_console_locked
 from cqs.errors import AccessDenied
 from cqs.identity import Role, User
 
@@ -22,16 +23,16 @@ from .security.session import COOKIE, FLASH_COOKIE, Session
 
 NOT_HERE = (
     "The console is available only on this machine, as localhost or 127.0.0.1, until a user has a password. "
-    "Set one there under Users, or with `cqs user add`. A container counts as another machine: stop it, run "
-    "`docker run --rm -it -v VOLUME:/var/lib/cqs cqs user add NAME --role administrator --password`, start it again."
+    "Set one there under Users, or with `cqs user add`. A container counts as another machine: run "
+    "`docker exec -it CONTAINER cqs user add NAME --role administrator --password`."
 )
 
 
 async def admit(console: Console, request: web.Request) -> RequestContext:
     """The request's context; `is_logged_in` is False when a login is required. Raises AccessDenied when the console
     may not be used from the client's address, StoreUnavailable."""
-    users = {user.name: user for user in (await console.accounts.identities()).users}
-    is_locked = any(user.password_hash and user.is_enabled for user in users.values())
+    identities = await console.accounts.identities()
+    users, is_locked = {user.name: user for user in identities.users}, is_console_locked(identities)
     if not is_locked and not is_from_this_machine(request):
         raise AccessDenied(NOT_HERE)
     session = console.sessions.read(request.cookies.get(COOKIE, ""))

@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator
 import structlog
 from aiohttp import web
 
+from cqs.changes.notes import collect
 from cqs.errors import (
     AccessDenied,
     CacheUnavailable,
@@ -157,17 +158,19 @@ def _authorize(context: RequestContext, permission: str | None) -> web.StreamRes
 
 async def _run_action(context: RequestContext, route: Action, form: Form) -> web.StreamResponse:
     try:
-        outcome = await route.act(context, form)
+        with collect() as noted:
+            outcome = await route.act(context, form)
     except CqsError as error:
-        if route.is_logged and not isinstance(error, BadInput):
-            await responses.log(context, route.name, LogItem(_path_target(context), error=str(error)))
+        if route.is_logged:
+            failed = [] if isinstance(error, BadInput) else [LogItem(_path_target(context), error=str(error))]
+            await responses.log(context, route.name, *noted, *failed)
         if route.retry is not None:
             return await route.retry(context, form, error)
         return responses.back(context, form, str(error))
     if not isinstance(outcome, ActionResult):
         return outcome
     if route.is_logged:
-        log_items = outcome.log_items or [LogItem(outcome.target or _path_target(context), outcome.detail)]
+        log_items = outcome.log_items or noted or [LogItem(outcome.target or _path_target(context), outcome.detail)]
         await responses.log(context, route.name, *log_items)
     return responses.redirect_after(context, outcome)
 

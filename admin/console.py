@@ -10,6 +10,7 @@ from aiohttp import web
 
 from cqs.auth.accounts import Accounts
 from cqs.cache.interface import ServerReport
+from cqs.changes.log import ChangeLog
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import Node
@@ -19,7 +20,6 @@ from .render.assets import Assets
 from .render.templates import Templates
 from .security.session import Sessions
 from .security.throttle import Throttle
-from .state.change_log import ChangeLog
 from .state.jobs import Jobs
 from .state.journal_search import JournalSearches
 from .state.pending import PendingChanges
@@ -110,18 +110,18 @@ def make_console(
     recent_events: RecentEvents | None = None,
     resources: Resources | None = None,
     pending_changes: PendingChanges | None = None,
+    change_log: ChangeLog | None = None,
 ) -> Console:
     """`secret` is the cluster's, so that every node can read every cookie. `recent_events` must be one of the engine's
     event listeners; otherwise it receives no events."""
     resources = resources or Resources()
-    directory = Path(about.data) / "console" if about.data else None
     return Console(
         engine=engine,
         accounts=accounts,
         about=about,
         sessions=Sessions(secret, engine.clock),
         throttle=Throttle(engine.clock),
-        change_log=ChangeLog(directory),
+        change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),
         jobs=Jobs(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
         pending_changes=pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from aiohttp import web
 
+from cqs.changes.notes import Change
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.identity import Circumstances
 from cqs.queue import Queue, QueueName
@@ -23,17 +24,14 @@ from .state.pending import PendingChange
 QUERY_LENGTH_MAX = 2_000
 
 
-class LogItem(NamedTuple):
-    """One line for the change log. `error` "" = it succeeded."""
-
-    target: str = ""
-    detail: str = ""
-    error: str = ""
+LogItem = Change
+"""One line for the change log."""
 
 
 class ActionResult(NamedTuple):
-    """The result of an action. `path`: where to redirect; `target`, `detail`: for the change log, or `log_items` for
-    several lines in it; `key`: the ID and secret of a new access key, for the next page only."""
+    """The result of an action. `path`: where to redirect; `key`: the ID and secret of a new access key, for the
+    next page only. The change log gets `log_items`; without them, what the service has noted (`cqs.changes.notes`);
+    without that, `target` and `detail`."""
 
     text: str
     path: str

@@ -18,8 +18,7 @@ from urllib.parse import quote
 from aiohttp import web
 
 from cqs.queue import Queue, name_of_arn
-
-from .render.attributes import to_attributes
+from cqs.service.queue_attributes import to_attributes
 
 _BLANK = ("\t", "\r", "\n", "\0")
 _CELL_START = re.compile(r'((?:\A|[;\t\r\n])[\s\0";]*+)(?=([=+\-@\uff1d\uff0b\uff0d\uff20])?)')

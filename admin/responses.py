@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import web
 
+from cqs.changes.log import Actor, Via
 from cqs.errors import AccessDenied, CqsError
 
 from .admission import admit
@@ -13,7 +14,6 @@ from .console import CONSOLE
 from .context import ActionResult, LogItem, RequestContext
 from .forms.parse import Form
 from .security.session import AGE_MS_MAX, COOKIE, FLASH_COOKIE, FLASH_MS_MAX, Flash
-from .state.change_log import ChangeRecord
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 _YEAR = "public, max-age=31536000, immutable"
@@ -79,22 +79,11 @@ def read_back_path(context: RequestContext, form: Form) -> str:
 
 async def log(context: RequestContext, action: str, *log_items: LogItem) -> None:
     """Writes to the change log, one line for each."""
-    await context.console.change_log.add(
-        *(
-            ChangeRecord(
-                at_ms=context.now_ms,
-                who=context.viewer.name,
-                role=context.viewer.role.value,
-                account=context.viewer.account,
-                address=context.address,
-                action=action,
-                target=one.target,
-                detail=one.detail,
-                error=one.error,
-            )
-            for one in log_items
-        )
+    viewer = context.viewer
+    actor = Actor(
+        who=viewer.name, role=viewer.role.value, account=viewer.account, address=context.address, via=Via.CONSOLE
     )
+    await context.console.change_log.write(actor, action, *log_items)
 
 
 def with_cookies(context: RequestContext, response: web.StreamResponse) -> web.StreamResponse:

@@ -26,19 +26,24 @@ ELLIPSIS = "\u2026"
 """A placeholder that the user has to fill in."""
 EXTENSION_ACTIONS = frozenset(
     {
+        "AddKey",
         "AddRedisServer",
+        "AddUser",
         "CancelMessages",
         "ChangeLeases",
         "ChangeMessages",
         "DescribeCluster",
         "DescribeShards",
         "DrainNode",
+        "DropKey",
+        "DropUser",
         "GetMessage",
         "GetNodeStatistics",
         "HealthCheck",
         "ImportMessages",
         "ListRedisServers",
         "ListTenants",
+        "ListUsers",
         "ListZones",
         "PeekKeptCopies",
         "PeekMessages",
@@ -47,8 +52,13 @@ EXTENSION_ACTIONS = frozenset(
         "PurgeZone",
         "RedriveSubscription",
         "RemoveRedisServer",
+        "ResealKeys",
         "ResendMessage",
+        "SetKeyEnabled",
+        "SetPassword",
+        "SetRole",
         "SetTenant",
+        "SetUserEnabled",
     }
 )
 _WORD = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")

@@ -95,6 +95,48 @@ class AccessKey(msgspec.Struct, frozen=True, kw_only=True):
     version: int = 0
 
 
+class Presence(StrEnum):
+    """Whether a user or key is still in the users file."""
+
+    LISTED = "listed"
+    REMOVED = "removed"
+    DISABLED = "disabled"
+    """Removed, and disabled for that."""
+    FOUND_DISABLED = "found_disabled"
+    """Removed, and somebody had disabled it already."""
+
+
+class Declaration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What the users file last said about a user or key (`cqs.auth.users_sync`)."""
+
+    presence: Presence = Presence.LISTED
+    file_ms: int = 0
+    """In a cluster, the time of the file that last changed it."""
+    created_ms: int = 0
+    """Once it is removed: that of the record that it left behind."""
+
+
+class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):
+    account: str
+    role: Role
+    password_hash: str = ""
+    """argon2id, also of a password that the file has in plain text."""
+
+
+class KeyDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):
+    user: str
+    sealed: bytes
+    """The secret, encrypted like that of the key."""
+
+
+class Declarations(msgspec.Struct, frozen=True):
+    """By user name and by key id. A record of its own, so that it outlasts a deletion, and a version that does not know
+    it can't drop it. Never change the dictionaries."""
+
+    users: dict[str, UserDeclaration] = {}
+    keys: dict[str, KeyDeclaration] = {}
+
+
 class Identities(msgspec.Struct, frozen=True, kw_only=True):
     """All accounts, users and keys, as of one moment."""
 
@@ -103,6 +145,7 @@ class Identities(msgspec.Struct, frozen=True, kw_only=True):
     accounts: tuple[Account, ...] = ()
     users: tuple[User, ...] = ()
     keys: tuple[AccessKey, ...] = ()
+    declarations: Declarations = Declarations()
 
 
 class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,6 +169,8 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     user_id: str = ""
     role: Role = Role.OPERATOR
     key_id: str = ""
+    secret_tag: int = 0
+    """Changes with the key's secret, and means nothing outside this process."""
     circumstances: Circumstances = Circumstances()
     """Set only where policies are evaluated."""
     service: str = ""

@@ -23,6 +23,7 @@ import structlog
 import uvloop
 
 from cqs.api.http.server import HttpServer
+from cqs.changes.log import Actor, Via
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
@@ -39,7 +40,18 @@ from cqs.metrics.declarations import (
     UNREAD_BYTES,
 )
 from cqs.node import bootstrap, drain, heartbeat, statistics
-from cqs.runtime import backends, declared_queues, declared_topics, gc_tuning, logs, mounts, open_files, wiring
+from cqs.runtime import (
+    admin_socket,
+    backends,
+    declared_queues,
+    declared_topics,
+    declared_users,
+    gc_tuning,
+    logs,
+    mounts,
+    open_files,
+    wiring,
+)
 from cqs.runtime.banner import Banner, announce
 from cqs.runtime.identities import AuthServices, load_identities
 from cqs.runtime.readiness import Readiness
@@ -74,8 +86,8 @@ def run(loaded: Loaded[Config]) -> int:
         _log.warning("check_settings", reason=warning)
     open_files.raise_limit()
     certificate = load_certificate(config.listening)
-    if certificate is not None:
-        signal.signal(signal.SIGHUP, lambda number, frame: _reload(certificate))
+    if reload := _build_reload(config, certificate):
+        signal.signal(signal.SIGHUP, lambda number, frame: reload())
     sockets = open_sockets(config.listening, is_checked=config.security.auth != "open")
     try:
         if config.clustering.workers > 1:
@@ -105,7 +117,7 @@ def _run_one(
             worker.report_ready(banner)
 
     async def serve_until_signal() -> int:
-        stop = Shutdown(None if certificate is None else partial(_reload, certificate))
+        stop = Shutdown(_build_reload(loaded.config, certificate))
         return await serve(loaded, sockets, certificate, SystemClock(), stop, on_serving, worker)
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
@@ -123,7 +135,7 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
         config.clustering.workers,
         config.bounds.stop_timeout_ms / 1_000,
         lambda banner: announce(banner, config.logging.log_format, workers=config.clustering.workers),
-        reload=partial(_reload, certificate) if certificate is not None else None,
+        reload=_build_reload(config, certificate),
         tick=spawned.restart_if_dead if spawned is not None else None,
     )
     try:
@@ -175,13 +187,14 @@ class _Server:
     webhook_client: WebhookClient
     on_serving: Callable[[Engine, Banner], None]
 
-    def loops(self) -> list[Coroutine[object, object, None]]:
+    def loops(self, stop: Shutdown) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
         config = self.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post)]
+        reload: Loop = partial(declared_users.run, config, self.auth.accounts, self.engine, stop.reload_requested)
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, reload)]
         return [*build_loops(self.engine), *own]
 
 
@@ -209,7 +222,11 @@ async def serve(
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, store, SystemClock())
         lately = mounts.build_console_listeners(config, clock)
-        engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, rpc)
+        engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts)
+        if worker is None or worker.is_first:
+            await declared_users.declare(config, auth.accounts, engine)
+        else:  # As at SIGHUP, which it may have missed: a bad file must not keep a worker from being replaced.
+            stop.reload_requested.set()
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
@@ -226,7 +243,8 @@ async def serve(
         server = _Server(
             loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness, webhook_client, on_serving
         )
-        code = 0 if is_interrupted else await _run(server, stop)
+        async with _take_commands(config, engine, auth):
+            code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
     finally:
         await webhook_client.close()
@@ -242,11 +260,18 @@ async def serve(
     return code
 
 
+def _take_commands(config: Config, engine: Engine, auth: AuthServices) -> contextlib.AbstractAsyncContextManager[None]:
+    """Serves `cqs user` and `cqs key` where they can't open the store, because this server has it to itself."""
+    if config.storage.is_in_memory or not engine.cluster.is_standalone:
+        return contextlib.nullcontext()
+    return admin_socket.listen(backends.resolve_data_dir(config.storage), auth.accounts, engine.change_log)
+
+
 async def _run(server: _Server, stop: Shutdown) -> int:
     """Serves while the loops run; returns 0, or 1 if serving itself failed."""
     try:
         async with asyncio.TaskGroup() as group:
-            loops = [group.create_task(loop) for loop in server.loops()]
+            loops = [group.create_task(loop) for loop in server.loops(stop)]
             await _accept(server, stop)
             for loop in loops:
                 loop.cancel()
@@ -296,8 +321,15 @@ def _why_not_ready(server: _Server, stop: Shutdown) -> str:
     return server.readiness.fatal or server.engine.cluster.membership.exclusion.refusal
 
 
-def _reload(certificate: Certificate) -> None:
+def _build_reload(config: Config, certificate: Certificate | None) -> Callable[[], None] | None:
+    """What SIGHUP does at once; None if there is no file to reload, and it stops the server."""
+    return partial(_reload, certificate) if certificate is not None or config.security.users_file else None
+
+
+def _reload(certificate: Certificate | None) -> None:
     """On SIGHUP. If the files are unusable, logs that, and the server keeps the current certificate."""
+    if certificate is None:
+        return
     try:
         certificate.reload()
     except ConfigError as error:
@@ -308,6 +340,8 @@ def _reload(certificate: Certificate) -> None:
 
 async def _fill(engine: Engine, loaded: Loaded[Config]) -> None:
     await bootstrap.start(engine)
-    await declared_queues.declare(engine, loaded.queues)
-    for warning in await declared_topics.declare(engine, loaded.topics):
+    actor = Actor(who="configuration", account=loaded.config.behaviour.account, via=Via.CONFIG)
+    record = partial(engine.change_log.record, actor, "ApplyConfig")
+    await record(declared_queues.declare(engine, loaded.queues))
+    for warning in await record(declared_topics.declare(engine, loaded.topics)):
         _log.warning("check_settings", reason=warning)

@@ -27,7 +27,7 @@ async def save(context: RequestContext, form: Form) -> ActionResult:
     await queues.change_settings(context.console.engine, queue, {"policy": text}, queue.version)
     offer(context, queue, f"The policy of {queue.name} was changed")
     outcome = "The policy is in effect." if text else "The queue has no policy now."
-    return ActionResult(outcome, context.links.queue(queue, "policy"), target=queue.arn, detail=text)
+    return ActionResult(outcome, context.links.queue(queue, "policy"), target=queue.arn)
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
@@ -37,8 +37,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     label = form.word("label")
     await permissions.add(context.console.engine, queue, label, accounts, actions)
     offer(context, queue, f"{label} was added to the policy of {queue.name}")
-    detail = f"{label}: {', '.join(accounts)} may {', '.join(actions)}"
-    return ActionResult(f"{label} is in effect.", context.links.queue(queue, "policy"), target=queue.arn, detail=detail)
+    return ActionResult(f"{label} is in effect.", context.links.queue(queue, "policy"))
 
 
 async def remove(context: RequestContext, form: Form) -> ActionResult:
@@ -47,4 +46,4 @@ async def remove(context: RequestContext, form: Form) -> ActionResult:
     label = form.text("label")
     await permissions.remove(context.console.engine, queue, label)
     offer(context, queue, f"{label} was removed from the policy of {queue.name}")
-    return ActionResult(f"{label} was removed.", context.links.queue(queue, "policy"), target=queue.arn, detail=label)
+    return ActionResult(f"{label} was removed.", context.links.queue(queue, "policy"))

@@ -6,12 +6,12 @@ from msgspec.structs import replace
 
 from cqs.queue import Queue
 from cqs.service import queue_update, queues, tags
+from cqs.service.queue_attributes import to_attributes
 
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_shown
 from ..forms.parse import Form
 from ..forms.queue import only_changes, read_settings, read_tags, write_editable
-from ..render.attributes import to_attributes
 from .undo import offer
 
 
@@ -41,7 +41,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     details += [f"-tag {key}" for key in gone] + [f"tag {key}={value}" for key, value in new.items()]
     offer(context, queue, f"{queue.name} was changed: {', '.join(details)}", bool(changes) + bool(gone) + bool(new))
     text = "Saved." if details else "Nothing had changed."
-    return ActionResult(text, context.links.queue(queue, "settings"), target=queue.arn, detail=", ".join(details))
+    return ActionResult(text, context.links.queue(queue, "settings"), target=queue.arn)
 
 
 def _read_changes(form: Form, queue: Queue, shown: dict[str, str], now: dict[str, str]) -> dict[str, object]:

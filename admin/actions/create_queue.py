@@ -29,4 +29,4 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     changes = only_changes(Settings(), wanted) | ({"is_fifo": True} if is_fifo else {})
     tags = read_tags(form.text("tags")) | ({POOL_TAG: "true"} if form.is_on("is_pool") else {})
     queue = await queues.create(engine, key, changes, tags)
-    return ActionResult(f"Queue {queue.name} was created.", context.links.queue(queue), target=queue.arn)
+    return ActionResult(f"Queue {queue.name} was created.", context.links.queue(queue))

@@ -9,13 +9,14 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
+from cqs.changes.log import Actor, Via
+
 from ..console import Console
-from ..context import RequestContext
+from ..context import LogItem, RequestContext
 from ..forms.parse import Form
 from ..render.formats import duration
 from ..responses import redirect, set_cookie
 from ..security.session import AGE_MS_MAX, COOKIE
-from ..state.change_log import ChangeRecord
 from ..views import login
 
 _WRONG = "The user name or password is wrong."
@@ -72,14 +73,5 @@ def _locked(wait_ms: int) -> str:
 
 
 async def _log(context: RequestContext, name: str, error: str, role: str = "", account: str = "") -> None:
-    await context.console.change_log.add(
-        ChangeRecord(
-            at_ms=context.now_ms,
-            who=name or "?",
-            role=role,
-            account=account,
-            address=context.address,
-            action="LogIn",
-            error=error,
-        )
-    )
+    actor = Actor(who=name or "?", role=role, account=account, address=context.address, via=Via.CONSOLE)
+    await context.console.change_log.write(actor, "LogIn", LogItem(error=error))

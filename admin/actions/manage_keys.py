@@ -14,7 +14,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     name = (await find_user(context, context.parts["user"])).user.name
     key = await context.console.accounts.add_key(name)
     path = context.links.to(f"/users/{name}")
-    return ActionResult("The key is active.", path, target=name, detail=key.key_id, key=(key.key_id, key.secret))
+    return ActionResult("The key is active.", path, key=(key.key_id, key.secret))
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
@@ -23,18 +23,14 @@ async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
     is_enabled = form.is_on("enabled")
     await context.console.accounts.set_key_enabled(key_id, is_enabled)
     state = "enabled" if is_enabled else "disabled"
-    return ActionResult(
-        f"{key_id} is {state}.", context.links.to(f"/users/{name}"), target=name, detail=f"{key_id} {state}"
-    )
+    return ActionResult(f"{key_id} is {state}.", context.links.to(f"/users/{name}"))
 
 
 async def drop(context: RequestContext, form: Form) -> ActionResult:
     """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     name, key_id = await _own_key(context, form)
     await context.console.accounts.drop_key(key_id)
-    return ActionResult(
-        f"{key_id} was deleted permanently.", context.links.to(f"/users/{name}"), target=name, detail=key_id
-    )
+    return ActionResult(f"{key_id} was deleted permanently.", context.links.to(f"/users/{name}"))
 
 
 async def _own_key(context: RequestContext, form: Form) -> tuple[str, str]:

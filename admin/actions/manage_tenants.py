@@ -27,7 +27,7 @@ async def set_paused(context: RequestContext, form: Form) -> ActionResult:
     is_paused = form.chosen("do", "What to do", ("pause", "resume")) == "pause"
     await tenants.set_limits(context.console.engine, queue, tenant, TenantLimits(is_paused=is_paused))
     what = f"{tenant or UNGROUPED} {'paused' if is_paused else 'resumed'}"
-    return ActionResult(f"Tenant {what}.", read_back_path(context, form), target=queue.arn, detail=f"tenant {what}")
+    return ActionResult(f"Tenant {what}.", read_back_path(context, form), target=queue.arn)
 
 
 async def set_limits(context: RequestContext, form: Form) -> ActionResult:
@@ -43,12 +43,10 @@ async def set_limits(context: RequestContext, form: Form) -> ActionResult:
         kept = pool.tenants.get(tenant, TenantLimits()) if is_reset else TenantLimits()
         changes = msgspec.structs.replace(kept, **edits)
         await tenants.set_limits(context.console.engine, queue, tenant, changes, is_reset=is_reset)
-    details = [f"{field}={'default' if value is None else value}" for field, value in edits.items()]
     return ActionResult(
         "Saved." if edits else "Nothing had changed.",
         context.links.queue(queue, "tenant", tenant=tenant),
         target=queue.arn,
-        detail=f"tenant {tenant or UNGROUPED}: {', '.join(details) or 'no change'}",
     )
 
 

@@ -10,6 +10,7 @@ from cqs.auth.topics import authorize_endpoint
 from cqs.errors import AccessDenied, NotFound
 from cqs.identity import Mode
 from cqs.queue import QueueName, name_of_arn
+from cqs.service.descriptions import name_subscription
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics import rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, urls
@@ -42,7 +43,7 @@ async def create(context: RequestContext, form: Form) -> ActionResult:
     if await topics.find(engine, key) is not None:
         raise BadInput(f"A topic named {name!r} already exists.")
     topic = await topics.create(engine, key, {one: "true" for one, tick in ticks.items() if form.is_on(tick)}, {})
-    return ActionResult(f"Topic {name} was created.", context.links.topic(topic), target=topic.arn)
+    return ActionResult(f"Topic {name} was created.", context.links.topic(topic))
 
 
 async def delete(context: RequestContext, form: Form) -> ActionResult:
@@ -87,8 +88,7 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     stored = await subscriptions.subscribe(engine, topic, new)
     await confirmation.request(engine, topic, stored, context.endpoint)
     text = "The queue was subscribed." if stored.is_queue else "The webhook is pending until its receiver confirms."
-    detail = f"{_name_in_log(stored)} {json.dumps(stored.attributes)}"
-    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
+    return ActionResult(text, context.links.topic(topic), target=topic.arn)
 
 
 async def ask_again(context: RequestContext, form: Form) -> ActionResult:
@@ -101,7 +101,7 @@ async def ask_again(context: RequestContext, form: Form) -> ActionResult:
     urls.check_host(context.console.engine.tuning.webhook_hosts, subscription)
     await confirmation.request(context.console.engine, topic, subscription, context.endpoint)
     text = "The receiver is asked again to confirm."
-    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=_name_in_log(subscription))
+    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=name_subscription(subscription))
 
 
 async def set_filter(context: RequestContext, form: Form) -> ActionResult:
@@ -114,17 +114,15 @@ async def set_filter(context: RequestContext, form: Form) -> ActionResult:
     changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, f"this {what}")}
     await subscriptions.set_attributes(context.console.engine, topic, subscription.id, changes)
     text = f"The {what} was saved." if changes else "Nothing had changed."
-    detail = f"{_name_in_log(subscription)} {json.dumps(changes)}"
-    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
+    return ActionResult(text, context.links.topic(topic), target=topic.arn)
 
 
 async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
     """Ends the subscription `id`. The change log keeps its attributes."""
     topic, subscription = await _find_subscription(context, "Unsubscribe")
     await subscriptions.unsubscribe(context.console.engine, topic, subscription.id)
-    detail = f"{_name_in_log(subscription)} {json.dumps(subscription.attributes)}"
     text = f"The {_name_kind(subscription)} was unsubscribed."
-    return ActionResult(text, context.links.topic(topic), target=topic.arn, detail=detail)
+    return ActionResult(text, context.links.topic(topic), target=topic.arn)
 
 
 async def redrive(context: RequestContext, form: Form) -> ActionResult:
@@ -142,7 +140,7 @@ async def redrive(context: RequestContext, form: Form) -> ActionResult:
     text += f", {len(refusals)} refused again: {refusals[0]}" if refusals else "."
     text += " There may be more: `cqs topic redrive` sends all." if after is not None else ""
     path = context.links.topic(topic, "kept", id=subscription.id)
-    return ActionResult(text, path, target=topic.arn, detail=f"{_name_in_log(subscription)}: {sent} sent")
+    return ActionResult(text, path, target=topic.arn, detail=f"{name_subscription(subscription)}: {sent} sent")
 
 
 async def _find_subscription(context: RequestContext, permission: str) -> tuple[Topic, Subscription]:
@@ -165,11 +163,6 @@ def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[
 
 def _name_kind(subscription: Subscription) -> str:
     return "queue" if subscription.is_queue else "webhook" if subscription.is_webhook else "address"
-
-
-def _name_in_log(subscription: Subscription) -> str:
-    """Not by a URL or an address, since the change log's readers need no permission on the topic."""
-    return subscription.endpoint if subscription.is_queue else f"{subscription.protocol} {subscription.id}"
 
 
 def _check_json(form: Form) -> None:

@@ -24,7 +24,7 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     _check_first(context, role, account, password)
     await context.console.accounts.add_user(name, account, role, password)
     path = context.links.to("/login") if password and not context.is_locked else context.links.to(f"/users/{name}")
-    return ActionResult(f"User {name} was added.", path, target=name, detail=f"{role.value} of {account}")
+    return ActionResult(f"User {name} was added.", path)
 
 
 async def set_password(context: RequestContext, form: Form) -> ActionResult:
@@ -36,7 +36,7 @@ async def set_password(context: RequestContext, form: Form) -> ActionResult:
     _check_first(context, person.user.role, person.user.account, password)
     await context.console.accounts.set_password(person.user.name, password)
     outcome = "has a new password" if password else "can no longer log in"
-    return _done(context, person.user.name, f"{person.user.name} {outcome}.", "password" if password else "no password")
+    return _done(context, person.user.name, f"{person.user.name} {outcome}.", is_new_password=bool(password))
 
 
 async def set_role(context: RequestContext, form: Form) -> ActionResult:
@@ -44,9 +44,9 @@ async def set_role(context: RequestContext, form: Form) -> ActionResult:
     person = await find_user(context, context.parts["user"])
     role = Role(form.chosen("role", "Role", _ROLES))
     if read_edit(form, "role", person.user.role.value, "this user") is None:
-        return _done(context, person.user.name, "Nothing had changed.", "")
+        return _done(context, person.user.name, "Nothing had changed.")
     await context.console.accounts.set_role(person.user.name, role)
-    return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.", role.value)
+    return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.")
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
@@ -55,7 +55,7 @@ async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
     is_enabled = form.is_on("enabled")
     await context.console.accounts.set_user_enabled(person.user.name, is_enabled)
     state = "enabled" if is_enabled else "disabled"
-    return _done(context, person.user.name, f"{person.user.name} is {state}.", state)
+    return _done(context, person.user.name, f"{person.user.name} is {state}.")
 
 
 async def drop(context: RequestContext, form: Form) -> ActionResult:
@@ -66,7 +66,7 @@ async def drop(context: RequestContext, form: Form) -> ActionResult:
     if form.word("typed") != name:
         raise BadInput(f"Nothing was done: type {name!r} to continue.")
     await context.console.accounts.drop_user(name)
-    return ActionResult(f"User {name} was deleted.", context.links.to("/users"), target=name)
+    return ActionResult(f"User {name} was deleted.", context.links.to("/users"))
 
 
 def _check_first(context: RequestContext, role: Role, account: str, password: str) -> None:
@@ -79,7 +79,7 @@ def _check_first(context: RequestContext, role: Role, account: str, password: st
         )
 
 
-def _done(context: RequestContext, name: str, text: str, detail: str) -> ActionResult:
+def _done(context: RequestContext, name: str, text: str, *, is_new_password: bool = False) -> ActionResult:
     is_self = name == context.viewer.user or not context.is_locked
-    path = context.links.to("/login") if is_self and detail == "password" else context.links.to(f"/users/{name}")
-    return ActionResult(text, path, target=name, detail=detail)
+    path = context.links.to("/login") if is_self and is_new_password else context.links.to(f"/users/{name}")
+    return ActionResult(text, path)

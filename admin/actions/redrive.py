@@ -55,7 +55,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
             context.queue_named(one.key, permission)
         handle = await move_tasks.start(context.console.engine, queue.arn, target_arn, rate)
         path = context.links.to("/moves/task", handle=handle)
-        return ActionResult("The move has started.", path, target=queue.arn, detail=f"all to {name or 'their sources'}")
+        return ActionResult("The move has started.", path)
     job = _Redrive(context, queue, target_arn, rate, _NEEDED[which])
     if which == "chosen":
         job.chosen = list(dict.fromkeys(form.all("chosen")))

@@ -21,9 +21,7 @@ async def task(context: RequestContext, form: Form) -> ActionResult:
     context.queue_named(found.source, "CancelMessageMoveTask")
     moved = await move_tasks.cancel(engine, handle)
     path = context.links.to("/moves/task", handle=handle)
-    return ActionResult(
-        f"Stopping. {counted(moved, 'message was', 'messages were')} moved so far.", path, target=found.source_arn
-    )
+    return ActionResult(f"Stopping. {counted(moved, 'message was', 'messages were')} moved so far.", path)
 
 
 async def job(context: RequestContext, form: Form) -> ActionResult:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
+from cqs.changes.log import SCAN_MAX, ChangeQuery
+
 from ..context import RequestContext
 from ..exports import attachment, table
 from ..render.formats import iso
 from ..security.roles import MANAGE
-from ..state.change_log import SCAN_MAX, ChangeQuery
 
 SHOWN_MAX = 100
 EXPORTED_MAX = 50_000
@@ -35,12 +36,9 @@ async def download_csv(context: RequestContext) -> web.StreamResponse:
     """As CSV."""
     context.viewer.check(MANAGE)
     lines, _ = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
-    rows = [
-        (iso(line.at_ms), line.who, line.role, line.address, line.action, line.target, line.detail, line.error)
-        for line in lines
-    ]
-    head = ("time", "who", "role", "address", "action", "target", "detail", "error")
-    return await table("changes.csv", head, rows)
+    columns = ("who", "role", "address", "action", "target", "detail", "error", "via", "account", "key_id")
+    rows = [(iso(line.at_ms), *(getattr(line, name) for name in columns)) for line in lines]
+    return await table("changes.csv", ("time", *columns), rows)
 
 
 async def download_jsonl(context: RequestContext) -> web.StreamResponse:

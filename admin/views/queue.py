@@ -12,6 +12,7 @@ from cqs.errors import CacheUnavailable
 from cqs.node import statistics
 from cqs.queue import Queue
 from cqs.service import counts
+from cqs.service.queue_attributes import to_attributes
 from cqs.service.shards import pages as shard_pages
 from cqs.sharding.shard import shard_of
 
@@ -19,7 +20,6 @@ from ..context import RequestContext
 from ..queries.home import read_home_status
 from ..queries.shards import read_shards
 from ..queries.topics import list_feeding
-from ..render.attributes import to_attributes
 from ..render.charts import RANGE_NAMES, parse_range
 from ..snippets import queue_url, snippets
 from .queues import build_rows

@@ -6,13 +6,13 @@ from aiohttp import web
 
 from cqs.errors import CqsError
 from cqs.queue import Queue
+from cqs.service.queue_attributes import to_attributes
 from cqs.service.queue_rules import WIRE_NAMES
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
 from ..forms.queue import write_editable
-from ..render.attributes import to_attributes
 from ..snippets import queue_url, snippets
 from .new_queue import form_parts
 

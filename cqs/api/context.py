@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from typing import TypeVar
 
 import msgspec
 
@@ -14,6 +15,7 @@ from cqs.api.auth.authenticator import Proxies
 from cqs.api.producers import name_producer
 from cqs.api.request import Client, Head, Request
 from cqs.api.urls import BaseUrls
+from cqs.changes.log import Actor, Via
 from cqs.errors import AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists
 from cqs.identity import Caller, Mode
 from cqs.queue import Queue, QueueName
@@ -27,6 +29,7 @@ _CREATING = frozenset(
     {"GetQueueUrl", "GetQueueAttributes", "SetQueueAttributes", "SendMessage", "SendMessageBatch", "ReceiveMessage"}
 )
 _ACCOUNT = re.compile(r"[0-9]{12}")
+T = TypeVar("T")
 
 _SCOPE = re.compile(rb"Credential=[^/,\s]*/[0-9]{8}/([a-z0-9-]{1,32})/")
 
@@ -91,8 +94,22 @@ class Context(msgspec.Struct, gc=False):
             with suppress(AccessDenied, InvalidParameterValue, QueueDeletedRecently, QueueNameExists):
                 planned = Queue(account=name.account, name=name.name, region=region, uid=0, created_ms=0, modified_ms=0)
                 self.access.authorize(self.caller, "CreateQueue", planned)
-                return await queues.create(self.engine, name, changes, {}, self.read_region())
+                creating = queues.create(self.engine, name, changes, {}, self.read_region())
+                return await self.record("CreateQueue", creating)
         return await self.engine.coherence.registry_sync.find(name)
+
+    async def record(self, action: str, work: Awaitable[T]) -> T:
+        """Awaits the work, and writes what it changes to the change log, as the caller's."""
+        caller = self.caller
+        actor = Actor(
+            who=caller.user or "anonymous",
+            role=caller.role.value if caller.user else "",
+            account=caller.account,
+            address=self.proxies.source_ip(self.request, self.head) or "",
+            key_id=caller.key_id,
+            via=Via.API,
+        )
+        return await self.engine.change_log.record(actor, action, work)
 
     def confirm(self, queue: Queue) -> None:
         """Returns when a call that has waited may continue. Raises what a new call by the same caller would raise

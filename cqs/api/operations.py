@@ -17,6 +17,7 @@ from cqs.api.actions import (
     cluster,
     elasticmq,
     extensions,
+    identities,
     imports,
     localstack,
     messages,
@@ -30,6 +31,7 @@ from cqs.api.actions import (
     tags,
 )
 from cqs.api.actions.sns import kept, publishing, subscriptions, topics
+from cqs.api.recording import with_recording
 from cqs.shapes.shape import Shape
 
 TARGET_PREFIX = "AmazonSQS."
@@ -48,15 +50,19 @@ class Operation(msgspec.Struct, frozen=True):
     """Whether it may be called at a queue's own URL."""
 
 
+def name_action(act: Act) -> str:
+    return "".join(word.capitalize() for word in act.__name__.split("_"))
+
+
 def define(act: Act, *, is_on_queue: bool = True) -> Operation:
     """Derives name, input and output from the function's signature. The decoder reads `5.0` and `"5"` as 5."""
     hints = get_type_hints(act)
     output = hints["return"]
     return Operation(
-        name="".join(word.capitalize() for word in act.__name__.split("_")),
+        name=name_action(act),
         input=hints["request"],
         output=None if output is type(None) else output,
-        act=act,
+        act=with_recording(name_action(act), act),
         decoder=msgspec.json.Decoder(hints["request"], strict=False),
         is_on_queue=is_on_queue,
     )
@@ -147,6 +153,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(redis_servers.list_redis_servers, is_on_queue=False),
     define(redis_servers.add_redis_server, is_on_queue=False),
     define(redis_servers.remove_redis_server, is_on_queue=False),
+    *(define(identities.for_requests(act), is_on_queue=False) for act in identities.ALL),
     define(extensions.list_queues, is_on_queue=False),
 )
 EXTENDED: Mapping[bytes, Operation] = {

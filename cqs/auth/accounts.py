@@ -2,21 +2,23 @@
 
 Every change is a compare-and-set: it reads the record, modifies it and writes it only if nobody else has changed it
 since; after a lost race it starts over. When the call returns, the change is in force on this node (`Credentials` are
-refreshed), and within seconds on the others. No change may remove the last administrator who can log in.
+refreshed), and within seconds on the others. No change may remove the last administrator who can log in. Changes are
+noted for the change log.
 """
 
 from __future__ import annotations
 
 import secrets
 from base64 import b32encode
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 import msgspec
 
 from cqs.auth.credentials import Credentials
-from cqs.auth.encryption import Cipher
+from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
+from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity
 from cqs.identity import (
@@ -31,12 +33,17 @@ from cqs.identity import (
     Role,
     User,
 )
-from cqs.store.identity import IdentityStore
+from cqs.store.identity import IdentityStore, Record
 
 
 def is_administrating(user: User) -> bool:
     """Whether the user can log in and manage others."""
     return user.role is Role.ADMINISTRATOR and user.is_enabled and bool(user.password_hash)
+
+
+def is_console_locked(identities: Identities) -> bool:
+    """Whether the console asks for a login, which it does once anybody can log in."""
+    return any(user.password_hash and user.is_enabled for user in identities.users)
 
 
 def check_not_last(identities: Identities, user: User, home: str) -> None:
@@ -65,6 +72,22 @@ def without_session(user: User, sid: str, until_ms: int, now_ms: int) -> User:
         return user
     kept = (*(one for one in user.ended if one.until_ms > now_ms), EndedSession(sid, until_ms))
     return without_sessions(user) if len(kept) > ENDED_SESSIONS_MAX else msgspec.structs.replace(user, ended=kept)
+
+
+def describe_user(before: User | None, after: User) -> Change:
+    """What a write changes, for the change log; nothing if it only ends sessions."""
+    old = {"account": before.account, "role": before.role} if before else {}
+    parts = [*([] if before else ["created"]), *compare(old, {"account": after.account, "role": after.role})]
+    if after.password_hash != (before.password_hash if before else ""):
+        parts.append("new password" if after.password_hash else "no password")
+    if before and after.is_enabled != before.is_enabled:
+        parts.append("enabled" if after.is_enabled else "disabled")
+    return Change(after.name, join(parts))
+
+
+def describe_key(key: AccessKey, detail: str) -> Change:
+    """For the change log."""
+    return Change(key.user, f"key {key.key_id}: {detail}")
 
 
 KEYS_PER_USER_MAX = 10
@@ -97,20 +120,61 @@ class Accounts:
         """`home`: the server's own account, whose administrators manage all others."""
         self.home = home
         self._store = store
-        self._cipher = cipher
-        self._passwords = passwords
-        self._clock = clock
+        self.cipher = cipher
+        self.passwords = passwords
+        self.clock = clock
         self._credentials = credentials
 
     async def identities(self) -> Identities:
         """All accounts, users and keys, read from the store now."""
         return await self._store.identities()
 
-    async def add_account(self, account_id: str, name: str = "") -> Account:
-        """Returns the account. Creates it if it does not exist; an existing one is not changed."""
+    def build_account(self, account_id: str, name: str = "") -> Account:
+        """A checked account, not stored yet."""
         if not ACCOUNT_ID.fullmatch(account_id):
             raise IdentityError(f"{account_id!r} is not an account id: it must be twelve digits.")
-        account = Account(account_id=account_id, name=name, created_ms=self._clock.now_ms())
+        return Account(account_id=account_id, name=name, created_ms=self.clock.now_ms())
+
+    def build_user(self, name: str, account_id: str, role: Role, password_hash: str) -> User:
+        """A checked user, not stored yet."""
+        if not USER_NAME.fullmatch(name):
+            raise IdentityError(f"{name!r} is not a valid user name: use 1 to 64 letters, digits and + = , . @ _ -")
+        return User(
+            name=name,
+            account=self.build_account(account_id).account_id,
+            role=role,
+            user_id="AIDA" + _letters(17),
+            password_hash=password_hash,
+            created_ms=self.clock.now_ms(),
+        )
+
+    def build_key(self, name: str, key_id: str, secret: str) -> AccessKey:
+        """A checked key of this user, not stored yet."""
+        if not KEY_ID.fullmatch(key_id):
+            raise IdentityError(f"{key_id!r} is not a valid key id: use 1 to 128 letters, digits and underscores.")
+        if not SECRET_LENGTH_MIN <= len(secret) <= SECRET_LENGTH_MAX:
+            raise IdentityError(f"A secret must have {SECRET_LENGTH_MIN} to {SECRET_LENGTH_MAX} characters.")
+        if not is_unicode(secret):
+            raise IdentityError("A secret must be valid UTF-8.")
+        sealed = self.cipher.encrypt(secret.encode(), key_id)
+        return AccessKey(key_id=key_id, user=name, sealed=sealed, created_ms=self.clock.now_ms())
+
+    def read_secret(self, key_id: str, sealed: bytes) -> str | None:
+        """None if no master key decrypts it."""
+        try:
+            return self.cipher.decrypt(sealed, key_id).decode()
+        except DecryptionFailed:
+            return None
+
+    async def save_all(self, version: int, records: Sequence[Record], changes: Sequence[Change] = ()) -> bool:
+        """As the store's. The caller has checked the records, and `changes` describe them."""
+        is_saved = await note_write(self._store.save_all(version, records), *changes)
+        await self._credentials.refresh()
+        return is_saved
+
+    async def add_account(self, account_id: str, name: str = "") -> Account:
+        """Returns the account. Creates it if it does not exist; an existing one is not changed."""
+        account = self.build_account(account_id, name)
         if await self._store.save_account(account):
             return account
         known = [one for one in (await self._store.identities()).accounts if one.account_id == account_id]
@@ -120,26 +184,17 @@ class Accounts:
         self, name: str, account_id: str, role: Role, password: str = "", password_hash: str = ""
     ) -> User:
         """Creates a user, and its account if that does not exist. A user without a password can't log in."""
-        if not USER_NAME.fullmatch(name):
-            raise IdentityError(f"{name!r} is not a valid user name: use 1 to 64 letters, digits and + = , . @ _ -")
         kept = check_hash(password_hash) if password_hash else ""
-        user = User(
-            name=name,
-            account=account_id,
-            role=role,
-            user_id="AIDA" + _letters(17),
-            password_hash=await self._passwords.hash(password) if password else kept,
-            created_ms=self._clock.now_ms(),
-        )
+        user = self.build_user(name, account_id, role, await self.passwords.hash(password) if password else kept)
         await self.add_account(account_id)
-        if not await self._store.save_user(user):
+        if not await note_write(self._store.save_user(user), describe_user(None, user)):
             raise IdentityError(f"There is a user {name!r} already.")
         await self._credentials.refresh()
         return user
 
     async def set_password(self, name: str, password: str) -> None:
         """An empty `password` removes it: the user can't log in any more."""
-        kept = await self._passwords.hash(password) if password else ""
+        kept = await self.passwords.hash(password) if password else ""
         await self._change_user(name, lambda user: without_sessions(user, password_hash=kept))
 
     async def set_role(self, name: str, role: Role) -> None:
@@ -151,7 +206,7 @@ class Accounts:
 
     async def end_session(self, name: str, sid: str, until_ms: int) -> None:
         """Ends the console session permanently, on every node and across restarts. Idempotent."""
-        now_ms = self._clock.now_ms()
+        now_ms = self.clock.now_ms()
         await self._change_user(name, lambda user: without_session(user, sid, until_ms, now_ms))
 
     async def end_sessions(self, name: str) -> None:
@@ -165,18 +220,21 @@ class Accounts:
         check_not_last(identities, user, self.home)
         if is_administrating(user):
             await self.set_user_enabled(name, False)
-        if not await self._store.drop_user(name):
+        if not await note_write(self._store.drop_user(name), Change(name, "deleted, with its keys")):
             raise NoSuchIdentity(f"There is no user {name!r}.")
         await self._credentials.refresh()
 
     async def user_with_password(self, name: str, password: str) -> User | None:
         """The user, if it is enabled and the password is right, else None. An unknown name takes as long as a wrong
         password."""
-        known = [user for user in (await self._store.identities()).users if user.name == name and user.is_enabled]
+        identities = await self._store.identities()
+        known = [user for user in identities.users if user.name == name and user.is_enabled]
         user = known[0] if known else None
-        if not await self._passwords.is_right(user.password_hash if user else "", password) or user is None:
+        if not await self.passwords.is_right(user.password_hash if user else "", password) or user is None:
             return None
-        if self._passwords.is_outdated(user.password_hash):
+        declared = identities.declarations.users.get(name)
+        is_declared = declared is not None and declared.password_hash == user.password_hash
+        if self.passwords.is_outdated(user.password_hash) and not is_declared:  # Or it would differ from the file's.
             with suppress(CqsError):
                 await self._renew_hash(user, password)
         return user
@@ -184,7 +242,7 @@ class Accounts:
     async def _renew_hash(self, user: User, password: str) -> None:
         """Hashes the same password with today's cost parameters. Does nothing if the password has been changed
         meanwhile."""
-        kept = await self._passwords.hash(password)
+        kept = await self.passwords.hash(password)
 
         def change(present: User) -> User:
             is_same = present.password_hash == user.password_hash
@@ -199,39 +257,47 @@ class Accounts:
         if sum(key.user == name for key in identities.keys) >= KEYS_PER_USER_MAX:
             raise IdentityError(f"{name!r} has {KEYS_PER_USER_MAX} access keys already: delete one first.")
         new = NewKey(key_id or "AKIA" + _letters(16), secret or secrets.token_urlsafe(30))
-        if not KEY_ID.fullmatch(new.key_id):
-            raise IdentityError(f"{new.key_id!r} is not a valid key id: use 1 to 128 letters, digits and underscores.")
-        if not SECRET_LENGTH_MIN <= len(new.secret) <= SECRET_LENGTH_MAX:
-            raise IdentityError(f"A secret must have {SECRET_LENGTH_MIN} to {SECRET_LENGTH_MAX} characters.")
-        if not is_unicode(new.secret):
-            raise IdentityError("A secret must be valid UTF-8.")
-        sealed = self._cipher.encrypt(new.secret.encode(), new.key_id)
-        key = AccessKey(key_id=new.key_id, user=name, sealed=sealed, created_ms=self._clock.now_ms())
-        if not await self._store.save_key(key):
+        key = self.build_key(name, new.key_id, new.secret)
+        if not await note_write(self._store.save_key(key), describe_key(key, "created")):
             raise IdentityError(f"There is a key {new.key_id!r} already, or no user {name!r} any more.")
         await self._credentials.refresh()
         return new
 
     async def set_key_enabled(self, key_id: str, is_enabled: bool) -> None:
-        await self._change_key(key_id, lambda key: msgspec.structs.replace(key, is_enabled=is_enabled))
+        detail = "enabled" if is_enabled else "disabled"
+        await self._change_key(key_id, lambda key: msgspec.structs.replace(key, is_enabled=is_enabled), detail)
 
     async def drop_key(self, key_id: str) -> None:
         """Removes the key permanently."""
-        if not await self._store.drop_key(key_id):
+        key = _find_key(await self._store.identities(), key_id)
+        if not await note_write(self._store.drop_key(key_id), describe_key(key, "deleted")):
             raise NoSuchIdentity(f"There is no access key {key_id!r}.")
         await self._credentials.refresh()
 
     async def reencrypt(self) -> int:
         """Re-encrypts under the first master key every secret that an older one encrypted, so that the older ones can
         be removed. Returns how many."""
-        outdated = [key for key in (await self._store.identities()).keys if not self._cipher.is_current(key.sealed)]
+        outdated = [key for key in (await self._store.identities()).keys if not self.cipher.is_current(key.sealed)]
         for key in outdated:
-            await self._change_key(key.key_id, self._reencrypted)
+            await self._change_key(key.key_id, self._reencrypted, "resealed")
+        await self._reencrypt_declarations()
         return len(outdated)
 
+    async def _reencrypt_declarations(self) -> None:
+        for _ in range(_TRIES_MAX):
+            identities = await self._store.identities()
+            keys = dict(identities.declarations.keys)
+            for key_id, one in keys.items():
+                if not self.cipher.is_current(one.sealed) and (secret := self.read_secret(key_id, one.sealed)):
+                    keys[key_id] = msgspec.structs.replace(one, sealed=self.cipher.encrypt(secret.encode(), key_id))
+            changed = msgspec.structs.replace(identities.declarations, keys=keys)
+            if changed == identities.declarations or await self.save_all(identities.version, [changed]):
+                return
+        raise IdentityError("Access keys are being changed by others: try again.")
+
     def _reencrypted(self, key: AccessKey) -> AccessKey:
-        secret = self._cipher.decrypt(key.sealed, key.key_id)
-        return msgspec.structs.replace(key, sealed=self._cipher.encrypt(secret, key.key_id))
+        secret = self.cipher.decrypt(key.sealed, key.key_id)
+        return msgspec.structs.replace(key, sealed=self.cipher.encrypt(secret, key.key_id))
 
     async def _change_user(self, name: str, change: Callable[[User], User]) -> None:
         for _ in range(_TRIES_MAX):
@@ -240,7 +306,8 @@ class Accounts:
             changed = change(user)
             if not is_administrating(changed):
                 check_not_last(identities, user, self.home)
-            if await self._store.save_user(msgspec.structs.replace(changed, version=user.version + 1)):
+            write = self._store.save_user(msgspec.structs.replace(changed, version=user.version + 1))
+            if await note_write(write, describe_user(user, changed)):
                 await self._credentials.refresh()
                 if is_administrating(user) and not is_administrating(changed):
                     await self._check_again(user)
@@ -257,13 +324,12 @@ class Accounts:
             await self._change_user(before.name, lambda user: msgspec.structs.replace(user, **was))
             raise
 
-    async def _change_key(self, key_id: str, change: Callable[[AccessKey], AccessKey]) -> None:
+    async def _change_key(self, key_id: str, change: Callable[[AccessKey], AccessKey], detail: str) -> None:
         for _ in range(_TRIES_MAX):
-            known = [key for key in (await self._store.identities()).keys if key.key_id == key_id]
-            if not known:
-                raise NoSuchIdentity(f"There is no access key {key_id!r}.")
-            changed = change(known[0])
-            if await self._store.save_key(msgspec.structs.replace(changed, version=known[0].version + 1)):
+            key = _find_key(await self._store.identities(), key_id)
+            changed = change(key)
+            write = self._store.save_key(msgspec.structs.replace(changed, version=key.version + 1))
+            if await note_write(write, *([describe_key(key, detail)] if changed != key else [])):
                 await self._credentials.refresh()
                 return
         raise IdentityError(f"Access key {key_id!r} is being changed by others: try again.")
@@ -274,6 +340,13 @@ def _find_user(identities: Identities, name: str) -> User:
         if user.name == name:
             return user
     raise NoSuchIdentity(f"There is no user {name!r}.")
+
+
+def _find_key(identities: Identities, key_id: str) -> AccessKey:
+    for key in identities.keys:
+        if key.key_id == key_id:
+            return key
+    raise NoSuchIdentity(f"There is no access key {key_id!r}.")
 
 
 def _letters(count: int) -> str:

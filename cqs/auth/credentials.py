@@ -147,5 +147,12 @@ class Credentials:
                 "This server can't decrypt the secret of this access key. Its operator should check the "
                 "setting master_key."
             ) from error
-        caller = Caller(account=user.account, user=user.name, user_id=user.user_id, role=user.role, key_id=key.key_id)
+        caller = Caller(
+            account=user.account,
+            user=user.name,
+            user_id=user.user_id,
+            role=user.role,
+            key_id=key.key_id,
+            secret_tag=hash(secret),
+        )
         return Credential(key_id=key.key_id, secret=secret, caller=caller)

@@ -1,4 +1,4 @@
-"""Users and keys that a file declares, created before the server accepts requests.
+"""Reads the file that declares users and keys.
 
     [[user]]
     name = "alice"
@@ -7,22 +7,18 @@
     password_hash = "$argon2id$v=19$m=65536…"   # or password = "…"; neither: no console
     keys = [{ id = "AKIA…", secret = "…" }]
 
-Missing users and keys are created. Existing ones are left unchanged, whatever the file says: a key that somebody
-disabled must not be re-enabled by a restart. When several nodes start with the same file at the same time, one of them
-creates each entry and the others find it there.
+`cqs.auth.users_sync` applies it to the store.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from functools import partial
+from collections import Counter
 from pathlib import Path
 
 import msgspec
 
-from cqs.auth.accounts import Accounts
-from cqs.errors import ConfigError, IdentityError, UnreadableText
-from cqs.identity import Identities, Role
+from cqs.errors import ConfigError, UnreadableText
+from cqs.identity import Role
 from cqs.util.private_file import is_private
 from cqs.util.text import decode_text
 from cqs.util.toml import parse_toml
@@ -66,16 +62,27 @@ def read_file(path: Path) -> Declared:
     return read(text, f"users_file: {path}")
 
 
+def read_change_time(path: Path) -> int:
+    """When the file, or the link to it, last changed on this machine, in ms; 0 if it can't be found. Unlike the time of
+    modification, that is new for a backup that was moved back."""
+    try:
+        return max(path.stat().st_ctime_ns, path.lstat().st_ctime_ns) // 1_000_000
+    except OSError:
+        return 0
+
+
 def read(text: bytes, origin: str) -> Declared:
     """Parses the text of such a file. Raises ConfigError."""
     try:
-        return msgspec.convert(parse_toml(decode_text(text, origin)), Declared)
+        declared = msgspec.convert(parse_toml(decode_text(text, origin)), Declared)
     except UnreadableText as error:
         raise ConfigError(str(error)) from error
     except msgspec.ValidationError as error:
         raise ConfigError(f"{origin}: {error}{_advise(str(error))}") from error
     except ValueError as error:
         raise ConfigError(f"{origin}: {error}") from error
+    _check_unique(declared, origin)
+    return declared
 
 
 def _advise(mistake: str) -> str:
@@ -90,57 +97,9 @@ def _advise(mistake: str) -> str:
     return "; write [[user]], in double brackets" if mistake.endswith("`$.user`") else ""
 
 
-async def declare(accounts: Accounts, declared: Declared, origin: str) -> None:
-    """Creates what is missing. Raises ConfigError, and what the store raises."""
-    identities = await accounts.identities()
-    for place, one in enumerate(declared.user):
-        try:
-            if any(one.name == before.name for before in declared.user[:place]):
-                raise IdentityError("it is declared twice.")
-            await _make_user(accounts, one, identities)
-            for key in one.keys:
-                await _make_key(accounts, one, key, identities)
-        except IdentityError as error:
-            raise ConfigError(f"{origin}: user {one.name!r}: {error}") from error
-
-
-async def _make_user(accounts: Accounts, one: DeclaredUser, identities: Identities) -> None:
-    made = (one.name, one.account or accounts.home, one.role, one.password, one.password_hash)
-    account = await _find_or_create(
-        accounts, identities, partial(_account_of, one.name), partial(accounts.add_user, *made)
-    )
-    if account and one.account and account != one.account:
-        raise IdentityError(f"it belongs to account {account}, not {one.account}.")
-
-
-async def _make_key(accounts: Accounts, one: DeclaredUser, key: DeclaredKey, identities: Identities) -> None:
-    made = (one.name, key.id, key.secret)
-    owner = await _find_or_create(accounts, identities, partial(_owner_of, key.id), partial(accounts.add_key, *made))
-    if owner and owner != one.name:
-        raise IdentityError(f"access key {key.id!r} is {owner!r}'s.")
-
-
-async def _find_or_create(
-    accounts: Accounts,
-    identities: Identities,
-    of: Callable[[Identities], str | None],
-    make: Callable[[], Awaitable[object]],
-) -> str | None:
-    """The owner of an existing entry, even one created a moment ago; None: it was created now. Raises IdentityError."""
-    holder = of(identities)
-    if holder is None:
-        try:
-            await make()
-        except IdentityError:
-            holder = of(await accounts.identities())
-            if holder is None:
-                raise
-    return holder
-
-
-def _account_of(name: str, identities: Identities) -> str | None:
-    return next((user.account for user in identities.users if user.name == name), None)
-
-
-def _owner_of(key_id: str, identities: Identities) -> str | None:
-    return next((key.user for key in identities.keys if key.key_id == key_id), None)
+def _check_unique(declared: Declared, origin: str) -> None:
+    names = [f"user {one.name!r}" for one in declared.user]
+    names += [f"access key {key.id!r}" for one in declared.user for key in one.keys]
+    for name, count in Counter(names).items():
+        if count > 1:
+            raise ConfigError(f"{origin}: {name}: it is declared twice.")

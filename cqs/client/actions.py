@@ -21,6 +21,7 @@ from cqs.shapes import (
     batches,
     cluster,
     extensions,
+    identities,
     kept,
     move_tasks,
     permissions,
@@ -278,6 +279,16 @@ class Actions(BatchCaller):
     list_redis_servers = _derive(redis_servers.ListRedisServersRequest, redis_servers.RedisServersResult)
     add_redis_server = _derive(redis_servers.AddRedisServerRequest, redis_servers.RedisServersResult)
     remove_redis_server = _derive(redis_servers.RemoveRedisServerRequest, redis_servers.RedisServersResult)
+    list_users = _derive(identities.ListUsersRequest, identities.ListUsersResult)
+    add_user = _derive(identities.AddUserRequest, identities.UserResult)
+    set_password = _derive(identities.SetPasswordRequest, identities.UserResult)
+    set_role = _derive(identities.SetRoleRequest, identities.UserResult)
+    set_user_enabled = _derive(identities.SetUserEnabledRequest, identities.UserResult)
+    drop_user = _derive(identities.DropUserRequest, Output)
+    add_key = _derive(identities.AddKeyRequest, identities.AddKeyResult)
+    set_key_enabled = _derive(identities.SetKeyEnabledRequest, identities.UserResult)
+    drop_key = _derive(identities.DropKeyRequest, Output)
+    reseal_keys = _derive(identities.ResealKeysRequest, identities.ResealKeysResult)
     change_leases = _derive(pools.ChangeLeasesRequest, pools.ChangeLeasesResult)
     cancel_messages = _derive(pools.CancelMessagesRequest, pools.CancelMessagesResult)
     list_tenants = _derive(pools.ListTenantsRequest, pools.ListTenantsResult)

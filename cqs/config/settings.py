@@ -320,7 +320,14 @@ class Security:
     users_file: str = setting(
         "",
         values.path("file", "the path of a TOML file"),
-        "TOML file of users and access keys; missing users are created at startup. Must be readable by its owner only.",
+        "TOML file of users and access keys; edits take effect at startup and on SIGHUP. Must be readable by its owner "
+        "only.",
+    )
+    users_file_removed: str = setting(
+        "keep",
+        values.choice("keep", "disable"),
+        "What happens to a user or key that has left users_file. keep: it goes on working, and the log and "
+        "`cqs doctor` name it. disable: it is disabled.",
     )
     trusted_proxies: tuple[Network, ...] = setting(
         (),

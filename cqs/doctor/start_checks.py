@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from cqs.api.http.responses import SERVER
+from cqs.changes.notes import collect
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.config.settings import Backends, Listening
@@ -20,7 +21,7 @@ from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.identity import Identities
 from cqs.node import bootstrap
 from cqs.queue import Queue
-from cqs.runtime import backends, declared_queues, declared_topics, identities, sockets, wiring
+from cqs.runtime import backends, declared_queues, declared_topics, declared_users, identities, sockets, wiring
 from cqs.runtime.supervisor import check_workers
 from cqs.store.memory import MemoryStore
 
@@ -38,7 +39,7 @@ async def check_start(loaded: Loaded[Config], stored: Stored | None, clock: Cloc
         _refusal(lambda: wiring.build_journal(config, clock)),
     ]
     users = stored.identities if stored is not None else Identities(version=0)
-    found += [_access_keys(config, users), await _late_refusal(identities.validate_users_file(config, users, clock))]
+    found += [_access_keys(config, users), *await _check_users_file(config, users, clock)]
     if config.notifications.webhook_ca:
         found.append(_refusal(lambda: wiring.build_webhook_client(config)))
     if stored is not None:
@@ -98,6 +99,18 @@ def _access_keys(config: Config, stored: Identities) -> Finding | None:
     say = warning if config.security.auth == "open" else error
     to_do = "restore the master key, which a backup of the store does not contain"
     return say("access keys", problem, to_do) if problem else None
+
+
+async def _check_users_file(config: Config, stored: Identities, clock: Clock) -> list[Finding]:
+    """What the file would change, unless no server has stored a user yet; and what would differ even then."""
+    try:
+        with collect() as changes:
+            differences = await declared_users.apply(config, identities.copy_accounts(config, stored, clock))
+    except CqsError as refused:
+        return [_to_finding(refused)]
+    to_do = "send SIGHUP to the server, or restart it"
+    pending = [f"an edit is not in effect yet: user {one.target}: {one.detail}" for one in changes if stored.version]
+    return [warning("users_file", *one) for one in (*((text, to_do) for text in pending), *differences)]
 
 
 async def _try_tracing(config: Config) -> None:

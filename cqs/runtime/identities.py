@@ -1,6 +1,6 @@
 """The identities of a running server: accounts, users and keys in the chosen store.
 
-    open ─► master key ─► keys read, each one decrypted ─► users of the users file ─► serving, a refresh each second
+    open ─► master key ─► keys read, each one decrypted ─► serving, a refresh each second
 
 The master key that encrypts secrets comes from the configuration, or is a file in the data folder created at the first
 start; in memory it lives only as long as what it encrypts. All nodes of a cluster must have the same one.
@@ -9,22 +9,19 @@ start; in memory it lives only as long as what it encrypts. All nodes of a clust
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 import structlog
 
-from cqs.auth import users_file
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
 from cqs.auth.encryption import KEY_BYTES, Cipher, parse_master_key, read_or_make_master_key
 from cqs.auth.passwords import Passwords
-from cqs.auth.users_file import Declared
 from cqs.clock import Clock
 from cqs.config import Config
-from cqs.config.values import with_home
 from cqs.errors import ConfigError
 from cqs.identity import Identities
 from cqs.runtime.backends import build_store, resolve_data_dir
@@ -49,8 +46,7 @@ class AuthServices:
 
 
 async def load_identities(config: Config, store: Store, clock: Clock) -> AuthServices:
-    """Loads the identities of the open store and creates those that the users file declares. Raises ConfigError,
-    StoreUnavailable."""
+    """Loads the identities of the open store. Raises ConfigError, StoreUnavailable."""
     identities = await _open_identity_store(store)
     problem = find_key_problem(config, await identities.identities())
     if problem and config.security.auth != "open":
@@ -59,10 +55,6 @@ async def load_identities(config: Config, store: Store, clock: Clock) -> AuthSer
     await services.credentials.refresh()
     if problem:
         _log.warning("access_keys_undecryptable", reason=problem)
-    declared = _read_users_file(config)
-    await users_file.declare(services.accounts, declared, f"users_file: {config.security.users_file}")
-    if config.security.auth != "open" and not (await services.accounts.identities()).keys:
-        _log.warning("no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`")
     return services
 
 
@@ -91,11 +83,13 @@ def _named(key_ids: list[str]) -> str:
     return f"access key {', '.join(key_ids[:3])}{' and others' if len(key_ids) > 3 else ''}"
 
 
-async def validate_users_file(config: Config, stored: Identities, clock: Clock) -> None:
-    """Creates the users of the users file in memory, beside the stored ones, to validate it. Raises ConfigError."""
-    here = replace(config, storage=replace(config.storage, is_in_memory=True))
-    accounts = _build_services(here, MemoryIdentities(stored), clock).accounts
-    await users_file.declare(accounts, _read_users_file(config), f"users_file: {config.security.users_file}")
+def copy_accounts(config: Config, stored: Identities, clock: Clock) -> Accounts:
+    """Accounts on a copy in memory, to try changes on. Creates no master key, and does without one that is unusable."""
+    keys = [os.urandom(KEY_BYTES)]
+    with suppress(ConfigError):
+        if config.security.master_key or os.path.exists(_master_key_file(config)):
+            keys = _master_keys(config)
+    return _build_services(config, MemoryIdentities(stored), clock, keys).accounts
 
 
 @asynccontextmanager
@@ -104,7 +98,7 @@ async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]
     ConfigError, CannotStart, DataInUse, StoreUnavailable."""
     if config.storage.is_in_memory:
         raise ConfigError(
-            "in_memory: the users of a server in memory can't be changed by a command; declare them in users_file"
+            "in_memory: a server in memory has no data to open; give --endpoint, or declare its users in users_file"
         )
     if config.backends.cassandra:
         store = build_store(config, clock)
@@ -124,16 +118,13 @@ async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]
         await file.close()
 
 
-def _build_services(config: Config, identities: IdentityStore, clock: Clock) -> AuthServices:
-    cipher = Cipher(_master_keys(config))
+def _build_services(
+    config: Config, identities: IdentityStore, clock: Clock, master_keys: Sequence[bytes] = ()
+) -> AuthServices:
+    cipher = Cipher(master_keys or _master_keys(config))
     credentials = Credentials(identities, cipher, clock)
     accounts = Accounts(identities, cipher, Passwords(), clock, credentials, config.behaviour.account)
     return AuthServices(accounts, credentials)
-
-
-def _read_users_file(config: Config) -> Declared:
-    path = config.security.users_file
-    return users_file.read_file(with_home(path)) if path else Declared()
 
 
 async def _open_identity_store(store: Store) -> IdentityStore:

@@ -23,14 +23,15 @@ class Shutdown:
     first therefore count as the same request."""
 
     def __init__(self, reload: Callable[[], None] | None = None) -> None:
-        """`reload`: SIGHUP calls this instead, even under `nohup`."""
+        """`reload`: SIGHUP calls this instead, and sets `reload_requested`, even under `nohup`."""
         self.requested = asyncio.Event()
+        self.reload_requested = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._requested_s = 0.0
         for number in stop_signals():
             self._loop.add_signal_handler(number, self._on_signal, number)
         if reload is not None:
-            self._loop.add_signal_handler(signal.SIGHUP, reload)
+            self._loop.add_signal_handler(signal.SIGHUP, self._on_reload, reload)
 
     async def interrupts(self, work: Coroutine[object, object, None]) -> bool:
         """Runs the work unless told to stop first; then it is cancelled, and the result is True."""
@@ -44,6 +45,10 @@ class Shutdown:
             return True
         task.result()
         return False
+
+    def _on_reload(self, reload: Callable[[], None]) -> None:
+        reload()
+        self.reload_requested.set()
 
     def _on_signal(self, number: int) -> None:
         now_s = self._loop.time()

@@ -2,7 +2,7 @@
 
     parent    opens the sockets, never accepts ─ fork ─► worker 1 … N    all accept from the same sockets
               SIGTERM, Ctrl-C ─► to all of them, then waits               SIGUSR1 to the parent: "I serve"
-              SIGHUP ─► reloads the certificate, as do all of them; without one it acts like SIGTERM
+              SIGHUP ─► all reload the certificate and the users file; without either it acts like SIGTERM
               one exits ─► another in its place, at once after a clean exit, else with backoff
 
 A worker that stops resets no connections: those not yet accepted wait in the parent's sockets, and another worker
@@ -37,12 +37,14 @@ from cqs.util.scratch import Scratch
 @dataclass(frozen=True, slots=True)
 class Worker:
     """What a worker process knows about itself. `number` counts from 1. `folder` is shared by all workers and exists as
-    long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid."""
+    long as their parent; `ready` is the write end of a pipe to the parent, `parent` its pid. `is_first`: no
+    other has served yet."""
 
     number: int
     folder: Path
     ready: int
     parent: int
+    is_first: bool = True
 
     def settings(self, loaded: Loaded[Config]) -> Loaded[Config]:
         """The server's settings with this worker's own names for its journal and its node."""
@@ -181,7 +183,8 @@ class Supervisor:
             return
         if pid == 0:
             os.close(reading)
-            os._exit(self._run_worker(Worker(slot.number, self._scratch.path, writing, self._parent)))
+            worker = Worker(slot.number, self._scratch.path, writing, self._parent, is_first=self._banner is None)
+            os._exit(self._run_worker(worker))
         os.close(writing)
         slot.pid, slot.ready, slot.due_s, slot.began_s = pid, reading, None, time.monotonic()
 

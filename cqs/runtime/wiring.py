@@ -24,9 +24,11 @@ from cqs.api.dispatch import Dispatcher, RateLimiter
 from cqs.api.http.limits import HttpLimits
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
+from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
+from cqs.changes.log import FOLDER, ChangeLog
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
@@ -186,6 +188,7 @@ async def engine_of(
     listeners: Sequence[EventListener] = (),
     tracing: Tracing | None = None,
     fellows: WorkerRpc | None = None,
+    accounts: Accounts | None = None,
 ) -> Engine:
     """The engine over an open store and cache; calls to both are timed. `listeners` are added to those of metrics and
     journal. With `tracing`, calls to both are also spans."""
@@ -214,6 +217,8 @@ async def engine_of(
         cluster=cluster,
         scans=scans,
         workers=fellows or SingleWorker(),
+        change_log=ChangeLog(None if config.storage.is_in_memory else resolve_data_dir(config.storage) / FOLDER, clock),
+        accounts=accounts,
         tuning=tuning,
     )
 

@@ -6,9 +6,11 @@ import random
 from dataclasses import dataclass, field
 
 from cqs import limits
+from cqs.auth.accounts import Accounts
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import LocalWakeups, Wakeups
+from cqs.changes.log import ChangeLog
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
@@ -83,6 +85,9 @@ class Engine:
     workers: WorkerRpc = field(default_factory=SingleWorker)
     """The other worker processes of this server."""
     background: Background = field(default_factory=Background)
+    change_log: ChangeLog = field(default_factory=ChangeLog)
+    accounts: Accounts | None = None
+    """None = users and keys can't be managed through the API."""
     moves: MoveTable = field(default_factory=MoveTable)
     metrics: NodeMetrics = field(default_factory=NodeMetrics)
     """Its listener receives events only if it is, or is part of, `listener`."""

@@ -13,16 +13,18 @@ So each change is a function of the newest queue, called again after a lost race
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
 import msgspec
 
+from cqs.changes.notes import note_write
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import delivery_update
 from cqs.service.datacenters.change_log import write_logged
+from cqs.service.descriptions import describe_queue
 from cqs.service.engine import Engine
 from cqs.service.pools import update as pool_update
 from cqs.service.shards import layout_update
@@ -56,7 +58,7 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
         await layout_update.prepare(engine, current, saved)
         await engine.coherence.registry_sync.announce_changing(current)
         is_purge = saved.generation != current.generation
-        if await write_logged(engine, current, saved, partial(_save, engine, saved), is_destructive=is_purge):
+        if await _write(engine, current, saved, partial(_save, engine, saved), is_destructive=is_purge):
             engine.registry.put(saved)
             if is_purge:
                 # From now on a delete here looks only in the new generation. Without this, a node that has yet to
@@ -94,7 +96,7 @@ async def create(engine: Engine, queue: Queue) -> Queue:
                 raise
         return present.uid == queue.uid
 
-    await write_logged(engine, None, queue, write)
+    await _write(engine, None, queue, write)
     assert present is not None
     return present
 
@@ -104,7 +106,20 @@ async def drop(engine: Engine, queue: Queue) -> bool:
     accept messages that are gone after the next start. Raises StoreUnavailable, OutcomeUnknown."""
     newest = engine.registry.get_newest(queue)
     await engine.coherence.registry_sync.announce_changing(newest)
-    return await write_logged(engine, newest, None, partial(_drop, engine, queue), is_destructive=True)
+    return await _write(engine, newest, None, partial(_drop, engine, queue), is_destructive=True)
+
+
+async def _write(
+    engine: Engine,
+    before: Queue | None,
+    after: Queue | None,
+    write: Callable[[], Awaitable[bool]],
+    *,
+    is_destructive: bool = False,
+) -> bool:
+    """As `write_logged`, and notes the change for the change log."""
+    change = describe_queue(before, after)
+    return await note_write(write_logged(engine, before, after, write, is_destructive=is_destructive), change)
 
 
 async def _drop(engine: Engine, queue: Queue) -> bool:

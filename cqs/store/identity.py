@@ -8,9 +8,12 @@ store, calls raise `StoreUnavailable` or `OutcomeUnknown`; the effects of calls 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Protocol
 
-from cqs.identity import AccessKey, Account, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, User
+
+Record = Account | User | AccessKey | Declarations
 
 
 class IdentityStore(Protocol):
@@ -31,11 +34,27 @@ class IdentityStore(Protocol):
     async def save_key(self, key: AccessKey) -> bool:
         """False when the condition does not hold or the user does not exist."""
 
+    async def save_all(self, version: int, records: Sequence[Record]) -> bool:
+        """Writes these, at least one, in one step. The only condition is that `identities_version` is still `version`;
+        False otherwise."""
+
     async def drop_user(self, name: str) -> bool:
         """Removes the user and all their keys in one step; False when there is no such user."""
 
     async def drop_key(self, key_id: str) -> bool:
         """False when there is no such key."""
+
+
+def locate(record: Record) -> tuple[str, str, str]:
+    """The kind, name and owner of its row."""
+    match record:
+        case Account():
+            return "account", record.account_id, ""
+        case User():
+            return "user", record.name, record.account
+        case AccessKey():
+            return "key", record.key_id, record.user
+    return "declarations", "users_file", ""
 
 
 def may_replace(new: Account | User | AccessKey, old: Account | User | AccessKey | None) -> bool:
@@ -56,6 +75,7 @@ class MemoryIdentities:
         self._accounts = {account.account_id: account for account in initial.accounts}
         self._users = {user.name: user for user in initial.users}
         self._keys = {key.key_id: key for key in initial.keys}
+        self._declarations = initial.declarations
 
     async def identities_version(self) -> int:
         return self._version
@@ -66,6 +86,7 @@ class MemoryIdentities:
             accounts=tuple(sorted(self._accounts.values(), key=lambda account: account.account_id)),
             users=tuple(sorted(self._users.values(), key=lambda user: user.name)),
             keys=tuple(sorted(self._keys.values(), key=lambda key: key.key_id)),
+            declarations=self._declarations,
         )
 
     async def save_account(self, account: Account) -> bool:
@@ -86,6 +107,22 @@ class MemoryIdentities:
         if key.user not in self._users or not may_replace(key, self._keys.get(key.key_id)):
             return False
         self._keys[key.key_id] = key
+        self._version += 1
+        return True
+
+    async def save_all(self, version: int, records: Sequence[Record]) -> bool:
+        if version != self._version:
+            return False
+        for record in records:
+            match record:
+                case Account():
+                    self._accounts[record.account_id] = record
+                case User():
+                    self._users[record.name] = record
+                case AccessKey():
+                    self._keys[record.key_id] = record
+                case Declarations():
+                    self._declarations = record
         self._version += 1
         return True
 

@@ -28,6 +28,7 @@ from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher
 from cqs.auth.passwords import Passwords
+from cqs.changes.log import FOLDER, ChangeLog
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.runtime.mounts import FormUpload
 from cqs.store.identity import MemoryIdentities
@@ -162,6 +163,7 @@ async def make_desk(
         told,
         resources=_resources(),
         pending_changes=pending_changes or PendingChanges(engine.clock, 0),
+        change_log=ChangeLog(Path(told.data, FOLDER) if told.data else None, engine.clock),
     )
     server = TestServer(make_application(console, FormUpload))
     client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))

@@ -10,7 +10,7 @@ from multidict import CIMultiDict
 
 from cqs.admin.console import About
 from cqs.admin.security.headers import POLICY
-from cqs.admin.state.change_log import ChangeQuery
+from cqs.changes.log import ChangeQuery
 from cqs.identity import Role
 from cqs.util.net import Network
 from tests.console.desk import PASSWORD, Desk, make_desk

@@ -9,12 +9,13 @@ import json
 import os
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from cqs.admin.state import change_log
-from cqs.admin.state.change_log import ChangeLog, ChangeQuery, ChangeRecord
 from cqs.admin.state.pending import PendingChanges
+from cqs.changes import log as change_log
+from cqs.changes.log import ChangeLog, ChangeQuery, ChangeRecord
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.identity import Role
 from cqs.queue import QueueName
@@ -50,6 +51,30 @@ async def test_what_was_done_and_what_failed_is_written_down(desk: Desk) -> None
     assert page.words.count("PurgeQueue") == 1, "what was only typed wrongly is no change"
     assert "SetQueuePolicy" in page.words
     assert "failed" in page.words
+
+
+async def test_the_console_records_what_changed_as_the_api_does(desk: Desk) -> None:
+    await desk.post("/users/add", {"name": "ann", "role": "operator"})
+    await desk.post("/users/ann/enabled")
+    await desk.bench.create("orders")
+    await desk.post(f"{ORDERS}/policy/add", label="all", accounts=OTHER, actions="*")
+
+    queue = desk.bench.engine.registry.find(QueueName(ACCOUNT, "orders"))
+    lines, _ = await desk.console.change_log.find(ChangeQuery(), 10)
+    assert [(one.via, one.target, one.detail) for one in lines[::-1]] == [
+        ("console", "ann", f"created, account={ACCOUNT}, role=operator"),
+        ("console", "ann", "disabled"),
+        ("console", queue.arn, f"Policy={queue.settings.policy}"),
+    ]
+
+
+async def test_concurrent_lines_share_a_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    log, append = ChangeLog(tmp_path), Mock(wraps=change_log._append)
+    monkeypatch.setattr(change_log, "_append", append)
+
+    await asyncio.gather(*(log.add(line(number)) for number in range(50)))
+
+    assert (append.call_count, len((await log.find(ChangeQuery(), 100))[0])) == (2, 50)
 
 
 async def test_the_log_survives_a_restart(desk: Desk) -> None:
@@ -155,13 +180,13 @@ async def test_a_line_for_which_the_disk_has_no_room_is_told(
     write = os.write
     replace_in(
         monkeypatch,
-        "cqs.admin.state.change_log",
+        "cqs.changes.log",
         "os.write",
         lambda descriptor, content: write(descriptor, content[:10]),
     )
     await log.add(line(1))
 
-    assert "console_action_not_written" in capsys.readouterr().out
+    assert "change_not_written" in capsys.readouterr().out
 
 
 async def test_many_lines_at_once_turn_the_file_as_one_by_one_do(

@@ -123,7 +123,7 @@ async def test_settings_and_tags_are_changed_and_written_down(desk: Desk) -> Non
     assert changed.settings.visibility_ms == 60_000
     assert changed.tags == {"kept": "2", "new": "3"}
     log = await desk.get("/changes")
-    assert "VisibilityTimeout=60, -tag old, tag new=3" in log.words
+    assert all(part in log.words for part in ("VisibilityTimeout=60 (was 30)", "-tag old (was ", "tag new=3"))
 
 
 async def test_saving_what_is_so_already_writes_nothing(desk: Desk) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from cqs.admin.security.session import AGE_MS_MAX, IDLE_MS_MAX, TOUCH_MS, Flash, Sessions
-from cqs.admin.state.change_log import ChangeQuery
 from cqs.auth.accounts import ENDED_SESSIONS_MAX
+from cqs.changes.log import ChangeQuery
 from cqs.identity import Role, User
 from cqs.testing.clock import ManualClock
 from tests.console.desk import PASSWORD, Desk

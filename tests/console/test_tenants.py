@@ -185,7 +185,7 @@ async def test_a_paused_tenant_gets_nothing_until_it_is_resumed(pool: Desk) -> N
     assert sorted(await pool.bench.bodies(jobs(pool))) == ["loose", "other"]
     assert "Tenant acme resumed." in (await pool.post(path, do="resume", back=back)).words
     assert await pool.bench.bodies(jobs(pool)) == ["second"]
-    assert "tenant acme paused" in (await pool.get("/changes")).words
+    assert "tenant acme: is_paused=True" in (await pool.get("/changes")).words
 
 
 async def test_an_emptied_limit_returns_to_the_default_and_the_others_stay(pool: Desk) -> None:
@@ -196,7 +196,7 @@ async def test_an_emptied_limit_returns_to_the_default_and_the_others_stay(pool:
     await pool.post(ACME, weight="3", concurrency="1000", rate="")
 
     assert limits_of(pool, "acme") == (3, 1_000, 0, True)
-    assert "tenant acme: rate=default" in (await pool.get("/changes")).words
+    assert "tenant acme: -rate (was " in (await pool.get("/changes")).words
 
 
 async def test_saving_keeps_what_others_changed_and_refuses_a_conflict(pool: Desk) -> None:

@@ -96,8 +96,8 @@ def test_certificate_is_changed_on_sighup_while_connections_live(server: Served,
         (folder / "key.pem").write_text("-----BEGIN PRIVATE KEY-----\nnonsense\n-----END PRIVATE KEY-----\n")
         server.process.send_signal(signal.SIGHUP)
         assert server.process.stdout is not None
-        lines = [json.loads(server.process.stdout.readline()) for _ in range(2)]
-        assert [line["event"] for line in lines] == ["certificate_reloaded", "certificate_not_reloaded"]
+        events = (line["event"] for line in map(json.loads, server.process.stdout) if line["event"] != "changed")
+        assert [next(events), next(events)] == ["certificate_reloaded", "certificate_not_reloaded"]
         assert serial_now() == new and is_answered(living)
 
 

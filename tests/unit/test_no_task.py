@@ -15,6 +15,7 @@ IN_TASKS = {
     "consumer/consumer.py",
     "consumer/source.py",
     "cache/redis/connection.py",
+    "runtime/admin_socket.py",
     "server.py",
     "service/moves/runner.py",
     "service/webhooks/assignment.py",

@@ -12,6 +12,7 @@ from cqs.api.actions.messages import system_attributes
 from cqs.api.actions.node_statistics import node_statistics
 from cqs.api.context import Context
 from cqs.cache.interface import State
+from cqs.changes.notes import note
 from cqs.errors import InvalidParameterValue, MissingParameter
 from cqs.message import format_sequence
 from cqs.node import drain, statistics
@@ -38,6 +39,7 @@ from cqs.shapes.extensions import (
     ResendMessageResult,
 )
 from cqs.shapes.queues import ListQueuesResult
+from cqs.util.plural import counted
 
 _STATES = ", ".join(state.value for state in State)
 _CURSOR = re.compile(r"[0-9a-f]{1,400}")
@@ -126,6 +128,8 @@ async def change_messages(context: Context, request: ChangeMessagesRequest) -> C
     if what is by_id.Change.HIDE:
         hide_ms = _hide_ms(request.visibility_timeout)
     missed = await by_id.change(context.engine, queue, wanted, what, context.caller.sender_id, hide_ms)
+    if changed := sorted({*wanted} - {*missed}):
+        note(queue.arn, f"{what} {counted(len(changed), 'message')}: {', '.join(changed)}")
     return ChangeMessagesResult(changed=len(wanted) - len(missed), missed=missed)
 
 
@@ -137,7 +141,10 @@ async def health_check(context: Context, request: HealthCheckRequest) -> HealthC
 
 async def drain_node(context: Context, request: DrainNodeRequest) -> DrainNodeResult:
     """Drains the node that is asked, or puts it back into service. Idempotent."""
+    was_draining = context.engine.waiters.is_draining
     done = await (drain.drain if request.draining else drain.resume)(context.engine)
+    if request.draining != was_draining:
+        note("this node", "draining" if request.draining else "back in service")
     return DrainNodeResult(draining=request.draining, answered_receives=done.answered, workers=done.workers)
 
 

@@ -8,6 +8,7 @@ from typing import TypeVar
 from cqs import ids, limits
 from cqs.api.actions import parameters
 from cqs.api.context import Context
+from cqs.changes.notes import note
 from cqs.errors import (
     InvalidParameterValue,
     MissingParameter,
@@ -23,6 +24,7 @@ from cqs.service.pools import cancel, leases, tenants, zones
 from cqs.service.pools import rules as pool_rules
 from cqs.shapes import pools as shapes
 from cqs.shapes.batches import BatchResultErrorEntry
+from cqs.util.plural import counted
 
 ENTRIES_MAX = 100
 _LOST = "The message is gone, or has been received again"
@@ -126,6 +128,9 @@ async def purge_zone(context: Context, request: shapes.PurgeZoneRequest) -> shap
     if (request.zone is None) == (request.tenant is None):
         raise InvalidParameterValue("The request must contain either Zone or Tenant.")
     count, has_more = await zones.purge(context.engine, queue, Selection(tenant=request.tenant, zone=request.zone))
+    if count:
+        what = f"tenant {request.tenant}" if request.zone is None else f"zone {request.zone}"
+        note(queue.arn, f"{what}: {counted(count, 'message')} deleted")
     return shapes.PurgeZoneResult(purged=count, has_more=has_more)
 
 

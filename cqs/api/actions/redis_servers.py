@@ -4,6 +4,7 @@ account; the rules and their errors are those of `cqs.cluster.server_changes`.""
 from __future__ import annotations
 
 from cqs.api.context import Context
+from cqs.changes.notes import note
 from cqs.cluster import server_changes
 from cqs.shapes.redis_servers import (
     AddRedisServerRequest,
@@ -12,6 +13,7 @@ from cqs.shapes.redis_servers import (
     RedisServersResult,
     RemoveRedisServerRequest,
 )
+from cqs.topic import mask_password
 
 
 async def list_redis_servers(context: Context, request: ListRedisServersRequest) -> RedisServersResult:
@@ -20,11 +22,13 @@ async def list_redis_servers(context: Context, request: ListRedisServersRequest)
 
 async def add_redis_server(context: Context, request: AddRedisServerRequest) -> RedisServersResult:
     await server_changes.add_server(context.engine.cluster, request.address)
+    note(mask_password(request.address), "added")
     return await _describe_servers(context)
 
 
 async def remove_redis_server(context: Context, request: RemoveRedisServerRequest) -> RedisServersResult:
     await server_changes.remove_server(context.engine.cluster, request.address)
+    note(mask_password(request.address), "removed")
     return await _describe_servers(context)
 
 

@@ -133,7 +133,11 @@ class SignedAccess:
 
     def renewed(self, caller: Caller) -> Caller:
         present = self._verifier.present(caller.key_id).caller
-        if present.user_id != caller.user_id:
+        if (present.user_id, present.account, present.secret_tag) != (
+            caller.user_id,
+            caller.account,
+            caller.secret_tag,
+        ):
             raise InvalidClientTokenId
         return caller if present.role is caller.role else msgspec.structs.replace(caller, role=present.role)
 

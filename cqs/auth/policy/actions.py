@@ -12,8 +12,12 @@ PERMISSION_OF_BATCH = {
 }
 COMBINED = {"PopMessages": ("ReceiveMessage", "DeleteMessage")}
 """Actions without a permission of their own, and those that they need."""
-ADMINISTRATOR_ONLY = frozenset({"AddRedisServer", "ListRedisServers", "RemoveRedisServer"})
+_ON_SERVER = frozenset({"AddRedisServer", "ListRedisServers", "RemoveRedisServer", "ResealKeys"})
 """Whoever adds a Redis server makes the nodes send it their password and their messages."""
+ADMINISTRATOR_ONLY = _ON_SERVER | {
+    *("ListUsers", "AddUser", "SetPassword", "SetRole", "SetUserEnabled", "DropUser"),
+    *("AddKey", "SetKeyEnabled", "DropKey"),
+}
 OWNER_ONLY = ADMINISTRATOR_ONLY | frozenset(
     {
         "AddPermission",
@@ -46,7 +50,7 @@ OWNER_ONLY = ADMINISTRATOR_ONLY | frozenset(
     }
 )
 """Can't be granted to other accounts by any policy (on SQS, and actions on the server)."""
-SERVER_ACTIONS = ADMINISTRATOR_ONLY | {"DrainNode"}
+SERVER_ACTIONS = _ON_SERVER | {"DrainNode"}
 """Only for users of the server's own account."""
 GRANTABLE = frozenset(
     {

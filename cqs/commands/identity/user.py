@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import click
 
-from cqs.commands.identity.identity_command import IdentitySession, cells, confirmed_password, identity_command, moment
+from cqs.commands.identity.identity_command import (
+    WHERE,
+    IdentitySession,
+    cells,
+    confirmed_password,
+    identity_command,
+    moment,
+)
 from cqs.commands.server_command import confirmed
-from cqs.errors import NoSuchIdentity
-from cqs.identity import Identities, Role, User
+from cqs.identity import Role
+from cqs.shapes import identities as shapes
+from cqs.shapes.shape import Output, Shape
 
 
 class _RoleName(click.Choice[str]):
@@ -23,13 +31,9 @@ class _RoleName(click.Choice[str]):
 _ROLES = _RoleName()
 
 
-@click.group()
+@click.group(help=f"Users, who log in to the console and whose access keys sign requests.\n\n{WHERE}")
 def command() -> None:
-    """Users, who log in to the console and whose access keys sign requests.
-
-    With SQLite, these commands work only while no server uses the data directory; the users of a running server are
-    changed in its console. With Cassandra they work at any time.
-    """
+    pass
 
 
 @identity_command(command, "add", "Create a user. Without a password it can't log in to the console.", is_first=True)
@@ -38,42 +42,37 @@ def command() -> None:
 @click.option("--role", type=_ROLES, default="operator", show_default=True)
 @click.option("--password", "is_asked", is_flag=True, help="Ask for a password.")
 @click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read a password from standard input.")
-async def add(
+def add(
     session: IdentitySession, name: str, account: str | None, role: str, is_asked: bool, is_from_input: bool
 ) -> None:
     password = confirmed_password(is_from_input) if is_asked or is_from_input else ""
-    owner = account or session.config.behaviour.account
-    await session.accounts.add_user(name, owner, Role(role), password)
-    await _show(session, name)
+    _change(session, shapes.AddUserRequest(user_name=name, role=role, account=account or "", password=password))
 
 
 @identity_command(command, "list", "List users.")
-async def list_users(session: IdentitySession) -> None:
-    everybody = await session.accounts.identities()
-    shown = [_shown(user, everybody) for user in everybody.users]
+def list_users(session: IdentitySession) -> None:
+    shown = [_shown(user) for user in session.call(shapes.ListUsersRequest(), shapes.ListUsersResult).users]
     session.show(shown, list(shown[0]) if shown else ["user"], map(cells, shown))
 
 
 @identity_command(command, "disable", "Disable a user: no login, and none of its keys works.")
 @click.argument("name")
-async def disable(session: IdentitySession, name: str) -> None:
-    await session.accounts.set_user_enabled(name, False)
-    await _show(session, name)
+def disable(session: IdentitySession, name: str) -> None:
+    _change(session, shapes.SetUserEnabledRequest(user_name=name, enabled=False))
 
 
 @identity_command(command, "enable", "Enable a disabled user.")
 @click.argument("name")
-async def enable(session: IdentitySession, name: str) -> None:
-    await session.accounts.set_user_enabled(name, True)
-    await _show(session, name)
+def enable(session: IdentitySession, name: str) -> None:
+    _change(session, shapes.SetUserEnabledRequest(user_name=name, enabled=True))
 
 
 @identity_command(command, "delete", "Delete a user and its keys. Queues stay; they belong to the account.")
 @click.argument("name")
 @click.option("--yes", is_flag=True, help="Confirm.")
-async def delete(session: IdentitySession, name: str, yes: bool) -> None:
+def delete(session: IdentitySession, name: str, yes: bool) -> None:
     confirmed(yes, f"deleting {name} and its keys")
-    await session.accounts.drop_user(name)
+    session.call(shapes.DropUserRequest(user_name=name), Output)
     session.report({"user": name, "deleted": True}, f"{name} is gone, and its keys.")
 
 
@@ -81,37 +80,31 @@ async def delete(session: IdentitySession, name: str, yes: bool) -> None:
 @click.argument("name")
 @click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read it from standard input.")
 @click.option("--remove", is_flag=True, help="Remove the password: no login, but access keys keep working.")
-async def passwd(session: IdentitySession, name: str, is_from_input: bool, remove: bool) -> None:
-    await session.accounts.set_password(name, "" if remove else confirmed_password(is_from_input))
-    await _show(session, name)
+def passwd(session: IdentitySession, name: str, is_from_input: bool, remove: bool) -> None:
+    password = "" if remove else confirmed_password(is_from_input)
+    _change(session, shapes.SetPasswordRequest(user_name=name, password=password))
 
 
 @identity_command(command, "role", "Change the role of a user.")
 @click.argument("name")
 @click.argument("role", type=_ROLES)
-async def change_role(session: IdentitySession, name: str, role: str) -> None:
-    await session.accounts.set_role(name, Role(role))
-    await _show(session, name)
+def change_role(session: IdentitySession, name: str, role: str) -> None:
+    _change(session, shapes.SetRoleRequest(user_name=name, role=role))
 
 
-async def _show(session: IdentitySession, name: str) -> None:
-    everybody = await session.accounts.identities()
-    for user in everybody.users:
-        if user.name == name:
-            shown = _shown(user, everybody)
-            session.show(shown, list(shown), [cells(shown)])
-            return
-    raise NoSuchIdentity(f"There is no user {name!r}.")
+def _change(session: IdentitySession, request: Shape) -> None:
+    shown = _shown(session.call(request, shapes.UserResult).user)
+    session.show(shown, list(shown), [cells(shown)])
 
 
-def _shown(user: User, everybody: Identities) -> dict[str, object]:
+def _shown(user: shapes.UserEntry) -> dict[str, object]:
     return {
-        "user": user.name,
+        "user": user.user_name,
         "account": user.account,
-        "role": user.role.value,
-        "enabled": user.is_enabled,
-        "password": bool(user.password_hash),
-        "keys": [key.key_id for key in everybody.keys if key.user == user.name],
-        "created": moment(user.created_ms),
+        "role": user.role,
+        "enabled": user.enabled,
+        "password": user.has_password,
+        "keys": [key.key_id for key in user.keys],
+        "created": moment(user.created_at),
         "id": user.user_id,
     }

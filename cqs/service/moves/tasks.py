@@ -37,6 +37,7 @@ import msgspec
 
 from cqs import limits
 from cqs.cache.interface import Residency
+from cqs.changes.notes import note
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,
@@ -109,6 +110,7 @@ async def start(engine: Engine, source_arn: str, target_arn: str, rate_max: int)
             task = _newest(engine, task)
             await _save_new(engine, task)
             engine.moves.put(task)
+    note(source.arn, f"all to {target_arn or 'their sources'}")
     await engine.cluster.announcements.publish(Announcement(STARTED, task.handle))
     return task.handle
 
@@ -166,6 +168,7 @@ async def cancel(engine: Engine, handle: str) -> int:
     task = msgspec.structs.replace(task, status=MoveStatus.CANCELLING)
     engine.moves.put(task)
     await engine.store.save_move_task(task)
+    note(task.source_arn, f"cancelled after {task.moved} of {task.to_move}")
     await engine.cluster.announcements.publish(Announcement(CANCELLED, handle))
     return task.moved
 

@@ -21,9 +21,11 @@ from functools import cached_property
 from cachetools import LRUCache
 from msgspec.structs import replace
 
+from cqs.changes.notes import note_write
 from cqs.errors import StoreUnavailable
 from cqs.filters import documents, parser
 from cqs.filters.index import PatternIndex
+from cqs.service.descriptions import describe_topic
 from cqs.store.interface import TopicCatalog
 from cqs.topic import Notification, Subscription, Topic, TopicName
 from cqs.util.locks import KeyedLocks
@@ -123,7 +125,7 @@ class TopicRegistry:
                     return old
                 new = new and replace(new, version=self._rng.randrange(1, 1 << 63))
                 self._cached.pop(key, None)  # If the write fails, nobody knows what the store has.
-                if await self._store.replace_topic(old, new):
+                if await note_write(self._store.replace_topic(old, new), describe_topic(old, new)):
                     if new is not None:
                         self._cached[key] = CompiledTopic(new)
                     return new

@@ -12,17 +12,17 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.identity import AccessKey, Account, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, User
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.definitions import Definitions
-from cqs.store.identity import may_replace
+from cqs.store.identity import Record, locate, may_replace
 
 REALM = "cluster"
 ATTEMPTS_MAX = 20
-Record = Account | User | AccessKey
+_Versioned = Account | User | AccessKey
 Plan = Callable[[], Awaitable[Sequence[Write] | None]]
 _encode = msgspec.json.Encoder().encode
 
@@ -35,6 +35,7 @@ class CassandraIdentities:
         self._accounts = Definitions(Account)
         self._users = Definitions(User)
         self._keys = Definitions(AccessKey)
+        self._declarations = Definitions(Declarations)
 
     async def identities_version(self) -> int:
         rows = await self._session.read(cql.IDENTITIES_VERSION, (REALM,))
@@ -44,12 +45,14 @@ class CassandraIdentities:
         for _ in range(ATTEMPTS_MAX):
             version = await self.identities_version()
             accounts, users, keys = [await self._read_all(kind) for kind in ("account", "user", "key")]
+            declarations = self._declarations.all(_named(await self._read_all("declarations")))
             if version == await self.identities_version():
                 return Identities(
                     version=version,
                     accounts=tuple(self._accounts.all(_named(accounts))),
                     users=tuple(self._users.all(_named(users))),
                     keys=tuple(self._keys.all(_named(keys))),
+                    declarations=declarations[0] if declarations else Declarations(),
                 )
         raise StoreUnavailable("Users and access keys could not be read, because others kept changing them. Try again.")
 
@@ -70,6 +73,18 @@ class CassandraIdentities:
     async def save_key(self, key: AccessKey) -> bool:
         return await self._save("key", key.key_id, key.user, key)
 
+    async def save_all(self, version: int, records: Sequence[Record]) -> bool:
+        async def plan() -> Sequence[Write] | None:
+            if await self.identities_version() != version:
+                return None
+            return [Write(cql.SAVE_IDENTITY, (REALM, *locate(one), _encode(one).decode())) for one in records]
+
+        async def is_done() -> bool:
+            now = await self.identities()
+            return records[-1] in (now.declarations, *now.accounts, *now.users, *now.keys)
+
+        return await self._change(plan, is_done)
+
     async def drop_user(self, name: str) -> bool:
         async def plan() -> Sequence[Write] | None:
             if await self._find("user", name) is None:
@@ -87,7 +102,7 @@ class CassandraIdentities:
 
         return await self._change(plan, lambda: self._is("key", key_id, None))
 
-    async def _save(self, kind: str, name: str, owner: str, record: Record) -> bool:
+    async def _save(self, kind: str, name: str, owner: str, record: _Versioned) -> bool:
         async def plan() -> Sequence[Write] | None:
             owner_kind = {"user": "account", "key": "user"}.get(kind)
             if owner_kind is not None and await self._find(owner_kind, owner) is None:
@@ -98,10 +113,10 @@ class CassandraIdentities:
 
         return await self._change(plan, lambda: self._is(kind, name, record))
 
-    async def _is(self, kind: str, name: str, record: Record | None) -> bool:
+    async def _is(self, kind: str, name: str, record: _Versioned | None) -> bool:
         return await self._find(kind, name) == record
 
-    async def _find(self, kind: str, name: str) -> Record | None:
+    async def _find(self, kind: str, name: str) -> _Versioned | None:
         rows = whole(await self._session.read(cql.FIND_IDENTITY, (REALM, kind, name)))
         if not rows:
             return None

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Protocol
@@ -16,10 +17,10 @@ from typing import Protocol
 import msgspec
 
 from cqs.errors import StoreUnavailable
-from cqs.identity import AccessKey, Account, Identities, User
+from cqs.identity import AccessKey, Account, Declarations, Identities, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
-from cqs.store.identity import may_replace
+from cqs.store.identity import Record, locate, may_replace
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
@@ -36,6 +37,7 @@ _encode = msgspec.json.Encoder().encode
 _accounts = Definitions(Account)
 _users = Definitions(User)
 _keys = Definitions(AccessKey)
+_declarations = Definitions(Declarations)
 
 
 class HasThreads(Protocol):
@@ -72,6 +74,9 @@ class SqliteIdentities:
 
     async def save_key(self, key: AccessKey) -> bool:
         return await self._store.executors.write(partial(_save, kind="key", name=key.key_id, record=key))
+
+    async def save_all(self, version: int, records: Sequence[Record]) -> bool:
+        return await self._store.executors.write(partial(_save_all, version=version, records=records))
 
     async def drop_user(self, name: str) -> bool:
         return await self._store.executors.write(partial(_drop, kind="user", name=name))
@@ -134,11 +139,13 @@ def _identities(db: sqlite3.Connection) -> Identities:
         version = _version(db)
     finally:
         db.execute("ROLLBACK")
+    declarations = _declarations.all([(name, text) for kind, name, text in rows if kind == "declarations"])
     return Identities(
         version=version,
         accounts=tuple(_accounts.all([(name, text) for kind, name, text in rows if kind == "account"])),
         users=tuple(_users.all([(name, text) for kind, name, text in rows if kind == "user"])),
         keys=tuple(_keys.all([(name, text) for kind, name, text in rows if kind == "key"])),
+        declarations=declarations[0] if declarations else Declarations(),
     )
 
 
@@ -156,18 +163,20 @@ def _make_tables(connection: sqlite3.Connection) -> None:
 
 
 def _save(db: sqlite3.Connection, *, kind: str, name: str, record: Account | User | AccessKey) -> bool:
-    owner = ""
-    if isinstance(record, User):
-        owner = record.account
-        if _find(db, "account", owner) is None:
-            return False
-    elif isinstance(record, AccessKey):
-        owner = record.user
-        if _find(db, "user", owner) is None:
-            return False
+    if isinstance(record, User) and _find(db, "account", record.account) is None:
+        return False
+    if isinstance(record, AccessKey) and _find(db, "user", record.user) is None:
+        return False
     if not may_replace(record, _find(db, kind, name)):
         return False
-    db.execute("INSERT OR REPLACE INTO identities VALUES (?, ?, ?, ?)", (kind, name, owner, _encode(record).decode()))
+    return _save_all(db, version=_version(db), records=[record])
+
+
+def _save_all(db: sqlite3.Connection, *, version: int, records: Sequence[Record]) -> bool:
+    if _version(db) != version:
+        return False
+    rows = [(*locate(record), _encode(record).decode()) for record in records]
+    db.executemany("INSERT OR REPLACE INTO identities VALUES (?, ?, ?, ?)", rows)
     _count(db)
     return True
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from cqs.api.auth.access import Access
@@ -55,6 +55,7 @@ class SignedWorld:
 async def make_signed_world(mode: Mode = Mode.ENFORCED, tuning: Tuning | None = None, **parts: Any) -> SignedWorld:
     bench = await make_bench(tuning=tuning)
     auth = make_auth_node(clock=bench.clock)
+    bench = replace(bench, engine=replace(bench.engine, accounts=auth.accounts))
     for name, (account, role) in USERS.items():
         await auth.accounts.add_user(name, account, role)
         await auth.accounts.add_key(name, f"AKIA{name.upper()}", f"secret of {name}")

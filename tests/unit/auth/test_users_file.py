@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.auth import users_file
+from cqs.auth import users_file, users_sync
 from cqs.errors import ConfigError
 from cqs.identity import Role
 from tests.unit.auth.auth_node import OURS, make_auth_node
@@ -26,9 +26,13 @@ role = "read_only"
 """.encode()
 
 
+async def declare(accounts, declared, origin):
+    await users_sync.apply(accounts, users_sync.UsersFile(declared, origin))
+
+
 async def test_declared_users_and_keys_are_made() -> None:
     auth = make_auth_node()
-    await users_file.declare(auth.accounts, users_file.read(USERS_FILE, "boot.toml"), "boot.toml")
+    await declare(auth.accounts, users_file.read(USERS_FILE, "boot.toml"), "boot.toml")
 
     alice, probe = (await auth.accounts.identities()).users
     assert (alice.account, alice.role, probe.account, probe.role) == (
@@ -42,12 +46,12 @@ async def test_declared_users_and_keys_are_made() -> None:
 async def test_declaring_again_changes_nothing_and_brings_no_disabled_key_back() -> None:
     auth = make_auth_node()
     declared = users_file.read(USERS_FILE, "boot.toml")
-    await users_file.declare(auth.accounts, declared, "boot.toml")
+    await declare(auth.accounts, declared, "boot.toml")
     await auth.accounts.set_key_enabled("AKIAALICE", False)
     await auth.accounts.set_role("probe", Role.OPERATOR)
     before = await auth.accounts.identities()
 
-    await users_file.declare(auth.accounts, declared, "boot.toml")
+    await declare(auth.accounts, declared, "boot.toml")
 
     assert await auth.accounts.identities() == before
     assert auth.credentials.find("AKIAALICE") is None
@@ -58,7 +62,7 @@ async def test_nodes_that_start_at_the_same_time_make_the_same_users_once() -> N
     others = [make_auth_node(auth.store) for _ in range(3)]
     declared = users_file.read(USERS_FILE, "boot.toml")
 
-    await asyncio.gather(*(users_file.declare(one.accounts, declared, "boot.toml") for one in (auth, *others)))
+    await asyncio.gather(*(declare(one.accounts, declared, "boot.toml") for one in (auth, *others)))
 
     everybody = await auth.accounts.identities()
     assert [user.name for user in everybody.users] == ["alice", "probe"]
@@ -68,11 +72,11 @@ async def test_nodes_that_start_at_the_same_time_make_the_same_users_once() -> N
 async def test_declared_user_of_no_account_is_of_the_servers_own() -> None:
     auth = make_auth_node()
     auth.accounts.home = OURS
-    await users_file.declare(auth.accounts, users_file.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
+    await declare(auth.accounts, users_file.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
 
     assert [user.account for user in (await auth.accounts.identities()).users] == [OURS]
     auth.accounts.home = "222233334444"
-    await users_file.declare(auth.accounts, users_file.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
+    await declare(auth.accounts, users_file.read(b"[[user]]\nname = 'a'", "boot.toml"), "boot.toml")
 
 
 @pytest.mark.parametrize(
@@ -107,15 +111,21 @@ def test_mistake_in_the_file_is_named(text: str, reason: str) -> None:
         ("[[user]]\nname = 'a'\naccount = '1'", "twelve digits"),
         ("[[user]]\nname = 'alice'\naccount = '222233334444'", f"it belongs to account {OURS}"),
         ("[[user]]\nname = 'a'\n[[user]]\nname = 'a'", "boot.toml: user 'a': it is declared twice."),
+        ("[[user]]\nname = 'b'\nkeys = [{id = 'A', secret = ''}]", "1 to 128 characters"),
+        (
+            "[[user]]\nname = 'b'\nkeys = [{id = 'A', secret = 's'}, {id = 'A', secret = 't'}]",
+            "'A': it is declared twice",
+        ),
         ("[[user]]\nname = 'b'\nkeys = [{id = 'AKIAALICE', secret = 's'}]", "access key 'AKIAALICE' is 'alice''s"),
     ],
 )
 async def test_user_that_can_not_be_made_is_named(text: str, reason: str) -> None:
     auth = make_auth_node()
-    await users_file.declare(auth.accounts, users_file.read(USERS_FILE, "boot.toml"), "boot.toml")
+    await auth.accounts.add_user("alice", OURS, Role.OPERATOR)
+    await auth.accounts.add_key("alice", "AKIAALICE")
 
     with pytest.raises(ConfigError) as error:
-        await users_file.declare(auth.accounts, users_file.read(text.encode(), "boot.toml"), "boot.toml")
+        await declare(auth.accounts, users_file.read(text.encode(), "boot.toml"), "boot.toml")
     assert reason in str(error.value)
 
 

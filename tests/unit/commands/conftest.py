@@ -1,4 +1,5 @@
 import pytest
+import structlog
 
 from cqs.commands import retrying
 
@@ -10,3 +11,9 @@ def pauses(monkeypatch):
     monkeypatch.setattr(retrying, "sleep", asked.append)
     monkeypatch.setattr(retrying, "monotonic", lambda: sum(asked))
     return asked
+
+
+@pytest.fixture(autouse=True)
+def _keep_changes_out_of_the_output(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A server in this process would log them to the standard output of the command under test."""
+    monkeypatch.setattr("cqs.changes.log._log", structlog.wrap_logger(structlog.ReturnLogger()))

@@ -13,6 +13,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from cqs.cli import cli
+from cqs.client import Client
 from cqs.clock import SystemClock
 from cqs.commands.identity import identity_command
 from cqs.config import load
@@ -173,6 +174,29 @@ def test_what_is_refused_says_why(run: Run, told: Callable[..., Any]) -> None:
         ("user", "disable", "alice"): "last administrator",
     }.items():
         assert reason in str(run(*words).exception) and isinstance(run(*words).exception, IdentityError)
+
+
+@pytest.mark.parametrize("words", [("key", "add", "ann"), ("user", "passwd", "ann", "--stdin")])
+def test_no_secret_is_sent_to_another_machine_over_plain_http(run: Run, monkeypatch, words: tuple[str, ...]) -> None:
+    monkeypatch.setattr(Client, "call", lambda *_, **__: pytest.fail("it was sent"))
+
+    result = run(*words, "--endpoint", "http://cqs.invalid:9324", given=PASSWORD)
+
+    assert "plain HTTP" in str(result.exception)
+
+
+def test_endpoint_is_refused_together_with_a_data_directory(run: Run, folder: Path) -> None:
+    assert run("key", "list", "--endpoint", "http://cqs.invalid", "--data-dir", str(folder)).exit_code == 2
+
+
+def test_change_log_that_root_creates_belongs_to_the_owner_of_the_data(told: Callable[..., Any], folder: Path) -> None:
+    folder.mkdir()
+    owner = os.geteuid() or 4711
+    os.chown(folder, owner, -1)
+    told("user", "add", "alice", SUDO_USER="ann")
+
+    log = folder / "console" / "actions.jsonl"
+    assert (log.stat().st_uid, log.parent.stat().st_uid, json.loads(log.read_text())["who"]) == (owner, owner, "ann")
 
 
 def test_users_of_a_server_in_memory_are_its_own(run: Run) -> None:

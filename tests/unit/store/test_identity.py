@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.identity import AccessKey, Account, EndedSession, Identities, Role, User
+from cqs.identity import AccessKey, Account, Declarations, EndedSession, Identities, KeyDeclaration, Role, User
 from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.store.sqlite.identity import SqliteIdentities
 from cqs.store.sqlite.store import SqliteStore
@@ -58,6 +58,23 @@ async def test_what_was_saved_is_read_back_whole(store: IdentityStore) -> None:
     await with_alice(store)
 
     assert await store.identities() == Identities(version=3, accounts=(ACCOUNT,), users=(ALICE,), keys=(KEY,))
+
+
+async def test_many_records_are_saved_in_one_step_unless_anything_has_changed(store: IdentityStore) -> None:
+    keys = tuple(msgspec.structs.replace(KEY, key_id=f"AKIA{number:04}") for number in range(1_000))
+    declarations = Declarations(keys={key.key_id: KeyDeclaration(user="alice", sealed=key.sealed) for key in keys})
+
+    assert await store.save_all(0, [ACCOUNT, ALICE, *keys, declarations])
+    assert not await store.save_all(0, [Declarations()])
+    assert await store.identities() == Identities(
+        version=1, accounts=(ACCOUNT,), users=(ALICE,), keys=keys, declarations=declarations
+    )
+    assert await store.save_all(
+        1, [msgspec.structs.replace(ALICE, name="bob"), msgspec.structs.replace(keys[0], user="bob")]
+    )
+    assert await store.drop_user("alice")
+    after = await store.identities()
+    assert ([key.user for key in after.keys], after.declarations) == (["bob"], declarations)
 
 
 async def test_records_come_in_the_order_of_their_names(store: IdentityStore) -> None:

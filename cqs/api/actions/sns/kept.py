@@ -9,7 +9,9 @@ from cqs import ids
 from cqs.api.actions.extensions import parse_token
 from cqs.api.actions.message_attributes import to_wire
 from cqs.api.context import Context
+from cqs.changes.notes import note
 from cqs.errors import InvalidParameter, InvalidParameterValue, ResourceNotFound
+from cqs.service.descriptions import name_subscription
 from cqs.service.peek import COUNT_DEFAULT
 from cqs.service.topics import rules, topics
 from cqs.service.topics.recovery import Recovery
@@ -43,6 +45,8 @@ async def redrive_subscription(
     sent, refusals, after, skipped = await recovery.redrive(
         parse_token(request.next_token), is_dead_letters=request.dead_letters
     )
+    if sent:
+        note(recovery.topic.arn, f"{name_subscription(recovery.subscription)}: {sent} sent")
     return shapes.RedriveSubscriptionResult(
         sent=sent,
         refused=len(refusals),
@@ -53,7 +57,9 @@ async def redrive_subscription(
 
 
 async def purge_kept_copies(context: Context, request: shapes.PurgeKeptCopiesRequest) -> None:
-    await (await _find(context, request.subscription_arn)).purge()
+    recovery = await _find(context, request.subscription_arn)
+    await recovery.purge()
+    note(recovery.topic.arn, f"{name_subscription(recovery.subscription)}: kept copies purged")
 
 
 async def _find(context: Context, arn: str) -> Recovery:

@@ -1,4 +1,4 @@
-"""The change log: who changed what in the console, when, from where, and with which result.
+"""The change log: who changed what, when, from where, and with which result.
 
 A file of JSON lines in the data directory rather than a table of the store, so that it can be read when the store
 can't, be shipped by any log collector, and be kept apart from what it records. A line is written and synced before the
@@ -8,7 +8,7 @@ response is sent. The file is rotated at FILE_BYTES_MAX; FILES_MAX of them are k
     actions-1.jsonl      the previous one … actions-7.jsonl the oldest
 
 Each node of a cluster keeps its own, which its workers share. Without a data directory, the last LINES_MAX lines are
-kept in memory.
+kept in memory. Every line also goes to the server's log.
 """
 
 from __future__ import annotations
@@ -17,34 +17,61 @@ import asyncio
 import errno
 import os
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import suppress
+from enum import StrEnum
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 import structlog
+from structlog.typing import FilteringBoundLogger
 
+from cqs.changes.notes import Change, collect
+from cqs.clock import Clock, SystemClock
 from cqs.util import system
 from cqs.util.files import held
 
+FOLDER = "console"
+"""In the data directory."""
 FILE_BYTES_MAX = 8_000_000
 FILES_MAX = 8
 LINES_MAX = 2_000
 TEXT_MAX = 4_000
 SCAN_MAX = 200_000
 
-_log = structlog.get_logger("cqs.console")
+_log = structlog.get_logger("cqs.changes")
+T = TypeVar("T")
 
 
-class ChangeRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One change, or an attempted one."""
+class Via(StrEnum):
+    """How a change reached the server."""
 
-    at_ms: int
+    CONSOLE = "console"
+    API = "api"
+    COMMAND = "command"
+    """`cqs user` or `cqs key`, by somebody who has the server's data."""
+    USERS_FILE = "users_file"
+    CONFIG = "config"
+
+
+class Actor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Who makes a change."""
+
     who: str
     role: str = ""
     account: str = ""
     """The account of the user who did it."""
     address: str = ""
+    key_id: str = ""
+    via: str = ""
+    """A `Via`; "" in the lines of versions that recorded only the console."""
+
+
+class ChangeRecord(Actor, frozen=True, kw_only=True, omit_defaults=True):
+    """One change, or an attempted one."""
+
+    at_ms: int
     action: str
     target: str = ""
     """What was changed: a queue's ARN, a user's name …"""
@@ -53,9 +80,8 @@ class ChangeRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """"" = it was done."""
 
     def matches(self, words: list[str]) -> bool:
-        text = (
-            f"{self.who} {self.role} {self.address} {self.action} {self.target} {self.detail} {self.error}".casefold()
-        )
+        actor = f"{self.who} {self.role} {self.address} {self.key_id} {self.via}"
+        text = f"{actor} {self.action} {self.target} {self.detail} {self.error}".casefold()
         return all(word in text for word in words)
 
     def is_of(self, account: str) -> bool:
@@ -92,8 +118,14 @@ class ChangeQuery(msgspec.Struct, frozen=True, kw_only=True):
 class ChangeLog:
     """Belongs to one event loop; files are accessed in threads, one access at a time."""
 
-    def __init__(self, directory: Path | None = None) -> None:
+    def __init__(
+        self, directory: Path | None = None, clock: Clock | None = None, log: FilteringBoundLogger | None = None
+    ) -> None:
+        """`log` takes the place of the server's log."""
         self._directory = directory
+        self._clock = clock or SystemClock()
+        self._log = log or _log
+        self._unwritten: list[bytes] = []
         self._recent: deque[ChangeRecord] = deque(maxlen=LINES_MAX)
         self._lock = asyncio.Lock()
 
@@ -102,19 +134,40 @@ class ChangeLog:
         """The directory, "" for memory."""
         return str(self._directory or "")
 
+    async def record(self, actor: Actor, action: str, work: Awaitable[T]) -> T:
+        """Awaits the work, and writes the changes that it notes, also if it then fails."""
+
+        async def run() -> T:
+            with collect() as changes:
+                try:
+                    return await work
+                finally:
+                    await self.write(actor, action, *changes)
+
+        return await asyncio.ensure_future(run())  # A request may have no task, and so no context of its own.
+
+    async def write(self, actor: Actor, action: str, *changes: Change) -> None:
+        """As `add`, one line for each change."""
+        common = {**msgspec.structs.asdict(actor), "at_ms": self._clock.now_ms(), "action": action}
+        await self.add(*(ChangeRecord(**common, **change._asdict()) for change in changes))
+
     async def add(self, *lines: ChangeRecord) -> None:
-        """Durable when it returns. Never raises: a full disk must not keep an administrator from freeing space."""
+        """Durable when it returns; concurrent calls share a sync. Never raises: a full disk must not keep an
+        administrator from freeing space."""
         kept = [_cut(line) for line in lines]
         for line in kept:
             self._recent.appendleft(line)
-            _log.info("console_action", **msgspec.to_builtins(line))
-        if self._directory is None:
+            self._log.info("changed", **msgspec.to_builtins(line))
+        if self._directory is None or not kept:
             return
+        self._unwritten += [msgspec.json.encode(line) + b"\n" for line in kept]
         async with self._lock:
+            taken, self._unwritten = self._unwritten, []
             try:
-                await asyncio.to_thread(_append, self._directory, [msgspec.json.encode(line) + b"\n" for line in kept])
+                if taken:
+                    await asyncio.to_thread(_append, self._directory, taken)
             except OSError as error:
-                _log.error("console_action_not_written", reason=str(error))
+                self._log.error("change_not_written", reason=str(error))
 
     async def find(self, query: ChangeQuery, limit: int) -> tuple[list[ChangeRecord], bool]:
         """The newest matching lines, newest first, and whether there are more. Scans at most SCAN_MAX lines."""
@@ -137,6 +190,16 @@ def _append(directory: Path, lines: Sequence[bytes]) -> None:
             lines = lines[_append_some(directory, lines) :]
             if lines:
                 _rotate(directory)
+        _hand_over(directory)
+
+
+def _hand_over(directory: Path) -> None:
+    """What a command creates under `sudo` must stay writable for the owner of the data directory."""
+    owner = directory.parent.stat()
+    if os.geteuid() == 0 and owner.st_uid != 0:
+        for path in (directory, _file(directory, 0)):
+            with suppress(OSError):
+                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
 def _append_some(directory: Path, lines: Sequence[bytes]) -> int:

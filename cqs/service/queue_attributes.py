@@ -1,4 +1,4 @@
-"""Formats a queue's settings as SQS attributes (the API's names and text values), for snippets and exports."""
+"""Formats a queue's settings as SQS attributes (the API's names and text values), for people to read."""
 
 from __future__ import annotations
 

@@ -1,0 +1,192 @@
+"""The actions on users and access keys.
+
+They work for an `Administrator`, who comes from a signed request (`for_requests`), or is whoever has the server's data
+(`cqs.runtime.admin_socket`). As in the console, an administrator of the server's own account manages all accounts, and
+any other only their own. The actions raise what `Accounts` raises, and AccessDenied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import wraps
+from typing import Any
+
+from cqs.api.context import Context
+from cqs.auth.accounts import Accounts, is_console_locked
+from cqs.errors import (
+    AccessDenied,
+    IdentityError,
+    InvalidParameterValue,
+    NoSuchIdentity,
+    ResourceNotFound,
+    UnsupportedOperation,
+)
+from cqs.identity import Mode, Role
+from cqs.shapes import identities as shapes
+from cqs.shapes.shape import Shape
+from cqs.util.net import parse_address
+
+
+@dataclass(frozen=True, slots=True)
+class Administrator:
+    accounts: Accounts
+    account: str
+
+    def manages(self, account: str) -> bool:
+        return self.account in (account, self.accounts.home)
+
+
+async def list_users(admin: Administrator, request: shapes.ListUsersRequest) -> shapes.ListUsersResult:
+    users = [await _find_user(admin, request.user_name)] if request.user_name else await _list_users(admin)
+    return shapes.ListUsersResult(users=users)
+
+
+async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shapes.UserResult:
+    account = request.account or admin.account
+    if not admin.manages(account):
+        raise AccessDenied(f"You may add users only to your own account ({admin.account}).")
+    await _check_password(admin, request.password)
+    await admin.accounts.add_user(request.user_name, account, _parse_role(request.role), request.password)
+    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+
+
+async def set_password(admin: Administrator, request: shapes.SetPasswordRequest) -> shapes.UserResult:
+    await _find_user(admin, request.user_name)
+    await _check_password(admin, request.password)
+    await admin.accounts.set_password(request.user_name, request.password)
+    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+
+
+async def set_role(admin: Administrator, request: shapes.SetRoleRequest) -> shapes.UserResult:
+    await _find_user(admin, request.user_name)
+    await admin.accounts.set_role(request.user_name, _parse_role(request.role))
+    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+
+
+async def set_user_enabled(admin: Administrator, request: shapes.SetUserEnabledRequest) -> shapes.UserResult:
+    await _find_user(admin, request.user_name)
+    await admin.accounts.set_user_enabled(request.user_name, request.enabled)
+    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+
+
+async def drop_user(admin: Administrator, request: shapes.DropUserRequest) -> None:
+    await _find_user(admin, request.user_name)
+    await admin.accounts.drop_user(request.user_name)
+
+
+async def add_key(admin: Administrator, request: shapes.AddKeyRequest) -> shapes.AddKeyResult:
+    await _find_user(admin, request.user_name)
+    new = await admin.accounts.add_key(request.user_name, request.key_id, request.secret)
+    return shapes.AddKeyResult(key_id=new.key_id, secret=new.secret, user=await _find_user(admin, request.user_name))
+
+
+async def set_key_enabled(admin: Administrator, request: shapes.SetKeyEnabledRequest) -> shapes.UserResult:
+    await _find_owner(admin, request.key_id)
+    await admin.accounts.set_key_enabled(request.key_id, request.enabled)
+    return shapes.UserResult(user=await _find_owner(admin, request.key_id))
+
+
+async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> None:
+    await _find_owner(admin, request.key_id)
+    await admin.accounts.drop_key(request.key_id)
+
+
+async def reseal_keys(admin: Administrator, request: shapes.ResealKeysRequest) -> shapes.ResealKeysResult:
+    """Dispatch admits only the server's own account."""
+    count = await admin.accounts.reencrypt()
+    return shapes.ResealKeysResult(resealed=count, total=len((await admin.accounts.identities()).keys))
+
+
+Act = Callable[[Administrator, Any], Awaitable[Shape | None]]
+ALL: tuple[Act, ...] = (
+    *(list_users, add_user, set_password, set_role, set_user_enabled, drop_user),
+    *(add_key, set_key_enabled, drop_key, reseal_keys),
+)
+
+
+def for_requests(act: Act) -> Callable[[Context, Shape], Awaitable[Shape | None]]:
+    """The action for callers of the API, of whom dispatch admits only administrators."""
+
+    @wraps(act)
+    async def serve(context: Context, request: Shape) -> Shape | None:
+        accounts = context.engine.accounts
+        if context.access.mode is Mode.OPEN or accounts is None:
+            raise UnsupportedOperation(
+                "With auth = open no caller proves to be an administrator. Manage users and keys in the console, or "
+                "with `cqs user` and `cqs key` on the server's machine."
+            )
+        if shapes.carries_secret(request) and not _is_private(context):
+            raise AccessDenied(
+                f"{context.action} carries a secret, so it needs HTTPS or a call from the server's own machine. A "
+                "proxy that ends TLS must be listed in the setting trusted_proxies."
+            )
+        try:
+            return await act(Administrator(accounts, context.caller.account), request)
+        except NoSuchIdentity as error:
+            raise ResourceNotFound(str(error)) from error
+        except IdentityError as error:
+            raise InvalidParameterValue(str(error)) from error
+
+    return serve
+
+
+def _is_private(context: Context) -> bool:
+    """Whether the call came over TLS, or never left this machine."""
+    request, head = context.request, context.head
+    is_secure = context.proxies.is_secure(request, head)
+    if is_secure is not None:
+        return is_secure
+    peer = parse_address(request.peer)
+    is_forwarded = any(name == b"forwarded" or name.startswith(b"x-forwarded-") for name in head)
+    return request.is_secure or (peer is not None and peer.is_loopback and not is_forwarded)
+
+
+async def _check_password(admin: Administrator, password: str) -> None:
+    """The first password opens the console to the network, and closes it to whoever has none."""
+    if password and not admin.manages(admin.accounts.home) and not is_console_locked(await admin.accounts.identities()):
+        raise AccessDenied("Only an administrator of the server's own account may set the first console password.")
+
+
+def _parse_role(name: str) -> Role:
+    try:
+        return Role(name)
+    except ValueError as error:
+        raise IdentityError(f"{name[:64]!r} is not a role: use one of {', '.join(Role)}.") from error
+
+
+async def _find_user(admin: Administrator, name: str) -> shapes.UserEntry:
+    """Another account's user appears not to exist."""
+    for user in await _list_users(admin):
+        if user.user_name == name:
+            return user
+    raise NoSuchIdentity(f"There is no user {name[:64]!r}.")
+
+
+async def _find_owner(admin: Administrator, key_id: str) -> shapes.UserEntry:
+    for user in await _list_users(admin):
+        if any(key.key_id == key_id for key in user.keys):
+            return user
+    raise NoSuchIdentity(f"There is no access key {key_id[:128]!r}.")
+
+
+async def _list_users(admin: Administrator) -> list[shapes.UserEntry]:
+    everybody = await admin.accounts.identities()
+    keys: dict[str, list[shapes.KeyEntry]] = {}
+    for key in everybody.keys:
+        entry = shapes.KeyEntry(key_id=key.key_id, enabled=key.is_enabled, created_at=key.created_ms)
+        keys.setdefault(key.user, []).append(entry)
+    return [
+        shapes.UserEntry(
+            user_name=user.name,
+            user_id=user.user_id,
+            account=user.account,
+            role=user.role.value,
+            enabled=user.is_enabled,
+            has_password=bool(user.password_hash),
+            created_at=user.created_ms,
+            keys=keys.get(user.name, []),
+        )
+        for user in everybody.users
+        if admin.manages(user.account)
+    ]

@@ -1,0 +1,157 @@
+"""Where `cqs user` and `cqs key` act: the first of these.
+
+    --endpoint                                  that server, with an administrator's access key
+    data that the settings name, or that is     the store; or the server that holds it (`cqs.runtime.admin_socket`)
+    in the default directory
+    an endpoint in the environment              that server
+
+The environment comes last, since it usually points a machine's clients at a server, with a key that manages nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import getpass
+import logging
+import os
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeVar
+from urllib.parse import urlsplit
+
+import click
+import msgspec
+import structlog
+
+from cqs.auth.encryption import Cipher, parse_master_key
+from cqs.changes.log import FOLDER, ChangeLog
+from cqs.client import CallFailed
+from cqs.client.options import find_endpoint
+from cqs.clock import SystemClock
+from cqs.commands.endpoint import client_of
+from cqs.commands.options import load_settings
+from cqs.config import Config
+from cqs.errors import CannotStart, CqsError, DataInUse, NoSuchIdentity
+from cqs.runtime.sockets import local_url
+from cqs.shapes.identities import ListUsersRequest, carries_secret
+from cqs.shapes.shape import Output, Shape
+from cqs.store.sqlite.schema import FILE_NAME
+from cqs.util.net import parse_address
+
+T = TypeVar("T")
+_REFUSED = 403
+
+
+class Target(Protocol):
+    def __call__(self, request: Shape, result: type[T]) -> T:
+        """Performs the action whose input this is. Raises NoSuchIdentity, or another CqsError that says why not."""
+
+
+def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_create: bool) -> Target:
+    """`flags`: those that give settings. `may_create`: a missing data directory is no error. Raises ConfigError,
+    CannotStart, click.UsageError."""
+    from cqs.runtime.backends import resolve_data_dir
+
+    if endpoint:
+        if any(flags.values()):
+            raise click.UsageError("--endpoint names a server; leave out --data-dir, --config and --master-key-file")
+        return _Endpoint(endpoint)
+    loaded = load_settings(flags)
+    config, folder = loaded.config, resolve_data_dir(loaded.config.storage)
+    is_elsewhere = bool(config.backends.cassandra) or config.storage.is_in_memory
+    is_present = is_elsewhere or (folder / FILE_NAME).exists()
+    is_named = is_elsewhere or any(flags.values()) or loaded.origins["data_dir"] != "default"
+    if not is_named and (endpoint := find_endpoint(os.environ)):
+        if not is_present and (not may_create or _checks_signatures(_Endpoint(endpoint))):
+            return _Endpoint(endpoint)
+        click.echo(f"cqs: using the data in {folder}; for the server at {endpoint}, give --endpoint", err=True)
+    if not (is_present or may_create):
+        raise CannotStart(
+            f"There is no data of a server in {folder}: give its data directory by --data-dir or CQS_DATA_DIR, or its "
+            "URL by --endpoint, or create the first user with `cqs user add`."
+        )
+    return _Data(config)
+
+
+@dataclass(frozen=True)
+class _Endpoint:
+    url: str
+
+    def __call__(self, request: Shape, result: type[T]) -> T:
+        with client_of(self.url) as client:
+            if carries_secret(request) and not _is_private(self.url):
+                raise CqsError(
+                    f"{self.url} is plain HTTP, where others could read the secret, so nothing was sent. Use HTTPS, or "
+                    "run the command on the server's machine, without --endpoint."
+                )
+            try:
+                return msgspec.convert(client.call(_name_action(request), **msgspec.to_builtins(request)), result)
+            except CallFailed as error:
+                if error.is_not_found:
+                    raise NoSuchIdentity(str(error)) from error
+                if error.is_unknown_action:
+                    raise error.hinted(
+                        "the server runs with --strict, or an older version; run the command on its machine, without "
+                        "--endpoint"
+                    ) from error
+                raise
+
+
+def _checks_signatures(server: _Endpoint) -> bool:
+    """If not, `cqs user add` is meant for a server that is yet to be started."""
+    try:
+        server(ListUsersRequest(), Output)
+    except CallFailed as error:
+        return error.status == _REFUSED
+    return True
+
+
+def _is_private(url: str) -> bool:
+    parts = urlsplit(url)
+    address = parse_address(parts.hostname or "")
+    return parts.scheme == "https" or parts.hostname == "localhost" or (address is not None and address.is_loopback)
+
+
+@dataclass(frozen=True)
+class _Data:
+    config: Config
+
+    def __call__(self, request: Shape, result: type[T]) -> T:
+        return msgspec.convert(asyncio.run(self._perform(request)), result)
+
+    async def _perform(self, request: Shape) -> dict[str, Any]:
+        from cqs.runtime import admin_socket
+        from cqs.runtime.backends import resolve_data_dir
+        from cqs.runtime.identities import open_accounts
+
+        config, clock, folder = self.config, SystemClock(), resolve_data_dir(self.config.storage)
+        first_key = config.security.master_key.partition(",")[0]
+        sample = Cipher([parse_master_key(first_key)]).encrypt(b"", "") if first_key else b""
+        call = admin_socket.Call(_name_system_user(), _name_action(request), msgspec.to_builtins(request), sample)
+        errors_only = structlog.make_filtering_bound_logger(logging.ERROR)
+        log = structlog.wrap_logger(structlog.PrintLogger(sys.stderr), wrapper_class=errors_only)
+        try:
+            async with open_accounts(config, clock) as accounts:
+                return await admin_socket.perform(accounts, ChangeLog(folder / FOLDER, clock, log), call)
+        except DataInUse as error:
+            answer = admin_socket.ask(folder, call)
+            if answer is None:
+                raise CannotStart(
+                    f"a server (pid {error.owner}) uses {error.path}, but takes no commands: it is starting, stopping "
+                    "or of an older version. Try again, or change users and keys in its console (/ADMIN where it "
+                    f"listens, {local_url(config.listening)} by these settings)"
+                ) from error
+            return answer
+
+
+def _name_action(request: Shape) -> str:
+    return type(request).__name__.removesuffix("Request")
+
+
+def _name_system_user() -> str:
+    """For the change log; under `sudo`, the one who called it."""
+    with suppress(KeyError, OSError):  # A container's user may have no name.
+        return os.environ.get("SUDO_USER") or getpass.getuser()
+    return f"uid {os.getuid()}"

@@ -1,0 +1,67 @@
+"""Applies the users file before the server accepts requests, and again at each SIGHUP. The rules are those of
+`cqs.auth.users_sync`."""
+
+from __future__ import annotations
+
+import asyncio
+
+import structlog
+
+from cqs.auth import users_file, users_sync
+from cqs.auth.accounts import Accounts
+from cqs.auth.users_sync import Difference, UsersFile
+from cqs.changes.log import Actor, Via
+from cqs.changes.notes import Change
+from cqs.config import Config
+from cqs.config.values import with_home
+from cqs.errors import ConfigError, CqsError
+from cqs.service.engine import Engine
+
+RETRY_S = 5.0
+_ACTION = "ApplyUsersFile"
+_log = structlog.get_logger("cqs.identities")
+
+
+async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) -> list[Difference]:
+    """Does nothing without a users file. `is_shared`: other nodes have the same store. Raises as `users_sync.apply`."""
+    security = config.security
+    if not security.users_file:
+        return []
+    path = with_home(security.users_file)
+    changed_ms = users_file.read_change_time(path)  # First, or a file that is replaced now would pass for newer.
+    declared = await asyncio.to_thread(users_file.read_file, path)
+    is_disabling = security.users_file_removed == "disable"
+    file = UsersFile(declared, f"users_file: {path}", changed_ms, is_shared, is_disabling)
+    return await users_sync.apply(accounts, file)
+
+
+async def declare(config: Config, accounts: Accounts, engine: Engine) -> None:
+    """As `apply`, and logs what it changes and what still differs."""
+    applying = apply(config, accounts, is_shared=not engine.cluster.is_standalone)
+    for one in await engine.change_log.record(_build_actor(accounts), _ACTION, applying):
+        _log.warning("users_file_differs", reason=one.text, hint=one.to_do)
+    if config.security.auth != "open" and not (await accounts.identities()).keys:
+        _log.warning("no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`")
+
+
+async def run(config: Config, accounts: Accounts, engine: Engine, requested: asyncio.Event) -> None:
+    """Reloads the file, if there is one, whenever that is requested. A bad file is reported and changes nothing; a
+    store that fails is tried again."""
+    while config.security.users_file:
+        await requested.wait()
+        requested.clear()
+        try:
+            await declare(config, accounts, engine)
+        except ConfigError as error:
+            await engine.change_log.write(_build_actor(accounts), _ACTION, Change(error=str(error)))
+            _log.error("users_file_not_reloaded", reason=str(error))
+        except CqsError as error:
+            _log.error("users_file_not_reloaded", reason=str(error), next_s=RETRY_S)
+            await asyncio.sleep(RETRY_S)
+            requested.set()
+        else:
+            _log.info("users_file_reloaded")
+
+
+def _build_actor(accounts: Accounts) -> Actor:
+    return Actor(who="users file", account=accounts.home, via=Via.USERS_FILE)

@@ -1,0 +1,80 @@
+"""What a write changes of a queue or a topic, in words for the change log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import msgspec
+
+from cqs.changes.notes import Change, compare, join
+from cqs.pool import TenantLimits
+from cqs.queue import Queue, Settings
+from cqs.service.queue_attributes import to_attributes
+from cqs.topic import INTERNAL_ACCOUNTS, Subscription, Topic
+
+_ALL = frozenset(Settings.__struct_fields__)
+
+
+def describe_queue(before: Queue | None, after: Queue | None) -> Change:
+    """None stands for no queue. The queues that topics keep for themselves have no description."""
+    queue = after or before
+    assert queue is not None
+    if queue.account in INTERNAL_ACCOUNTS:
+        return Change()
+    return Change(queue.arn, join(_compare_queues(before, after)))
+
+
+def _compare_queues(before: Queue | None, after: Queue | None) -> Iterator[str]:
+    if after is None:
+        yield "deleted"
+    elif before is None:
+        yield "created"
+        yield from compare({}, to_attributes(after.settings))
+        yield from compare({}, after.tags, "tag ")
+    else:
+        if after.generation != before.generation:
+            yield "purged"
+        yield from compare(to_attributes(before.settings, _ALL), to_attributes(after.settings, _ALL))
+        yield from compare(before.tags, after.tags, "tag ")
+        old, new = (queue.pool.tenants if queue.pool else {} for queue in (before, after))
+        for tenant in {**old, **new}:
+            if old.get(tenant) != new.get(tenant):
+                was, now = (msgspec.to_builtins(each.get(tenant, TenantLimits())) for each in (old, new))
+                yield f"tenant {tenant or '(none)'}: {join(compare(was, now))}"
+
+
+def describe_topic(before: Topic | None, after: Topic | None) -> Change:
+    """With its subscriptions. None stands for no topic."""
+    topic = after or before
+    assert topic is not None
+    return Change(topic.arn, join(_compare_topics(before, after)))
+
+
+def _compare_topics(before: Topic | None, after: Topic | None) -> Iterator[str]:
+    if after is None:
+        yield "deleted"
+        return
+    if before is None:
+        yield "created"
+    yield from compare(before.attributes if before else {}, after.attributes)
+    yield from compare(before.tags if before else {}, after.tags, "tag ")
+    old, new = ({one.id: one for one in topic.subscriptions} if topic else {} for topic in (before, after))
+    for key, one in {**old, **new}.items():
+        if old.get(key) != new.get(key):
+            yield f"{name_subscription(one)}: {join(_compare_subscriptions(old.get(key), new.get(key)))}"
+
+
+def _compare_subscriptions(before: Subscription | None, after: Subscription | None) -> Iterator[str]:
+    if before is None or after is None:
+        yield "subscribed" if before is None else "unsubscribed"
+    else:
+        if before.is_pending and not after.is_pending:
+            yield "confirmed"
+        if before.password != after.password:
+            yield "new password"
+    yield from compare(before.attributes if before else {}, after.attributes if after else {})
+
+
+def name_subscription(subscription: Subscription) -> str:
+    """Not by a URL or an address: they may hold secrets, and the log's readers need no permission on the topic."""
+    return subscription.endpoint if subscription.is_queue else f"{subscription.protocol} {subscription.id}"

@@ -1,0 +1,109 @@
+"""Input and output of the extension actions on users and access keys (docs/reference/extensions.md)."""
+
+from __future__ import annotations
+
+from cqs.shapes.shape import Output, Shape
+
+
+class ListUsersRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """`user_name` "" = all."""
+
+    user_name: str = ""
+
+
+class AddUserRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """`account` "" = the caller's; `password` "" = the user can't log in to the console."""
+
+    user_name: str
+    role: str = "operator"
+    account: str = ""
+    password: str = ""
+
+
+class SetPasswordRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """`password` "" removes it."""
+
+    user_name: str
+    password: str
+
+
+class SetRoleRequest(Shape, frozen=True, kw_only=True, gc=False):
+    user_name: str
+    role: str
+
+
+class SetUserEnabledRequest(Shape, frozen=True, kw_only=True, gc=False):
+    user_name: str
+    enabled: bool
+
+
+class DropUserRequest(Shape, frozen=True, kw_only=True, gc=False):
+    user_name: str
+
+
+class AddKeyRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """An omitted id or secret is generated."""
+
+    user_name: str
+    key_id: str = ""
+    secret: str = ""
+
+
+class SetKeyEnabledRequest(Shape, frozen=True, kw_only=True, gc=False):
+    key_id: str
+    enabled: bool
+
+
+class DropKeyRequest(Shape, frozen=True, kw_only=True, gc=False):
+    key_id: str
+
+
+class ResealKeysRequest(Shape, frozen=True, kw_only=True, gc=False):
+    pass
+
+
+class KeyEntry(Output, frozen=True, kw_only=True, gc=False):
+    key_id: str
+    enabled: bool
+    created_at: int
+
+
+class UserEntry(Output, frozen=True, kw_only=True, gc=False):
+    user_name: str
+    user_id: str
+    account: str
+    role: str
+    enabled: bool
+    has_password: bool
+    created_at: int
+    keys: list[KeyEntry]
+
+
+class ListUsersResult(Output, frozen=True, kw_only=True, gc=False):
+    users: list[UserEntry]
+
+
+class UserResult(Output, frozen=True, kw_only=True, gc=False):
+    """The user after the change."""
+
+    user: UserEntry
+
+
+class AddKeyResult(Output, frozen=True, kw_only=True, gc=False):
+    key_id: str
+    secret: str
+    user: UserEntry
+
+
+class ResealKeysResult(Output, frozen=True, kw_only=True, gc=False):
+    """`resealed` of `total` keys were not encrypted with the first master key before."""
+
+    resealed: int
+    total: int
+
+
+def carries_secret(request: Shape) -> bool:
+    """Whether a password or a key's secret is in the request, or will be in its response."""
+    if isinstance(request, AddUserRequest | SetPasswordRequest):
+        return bool(request.password)
+    return isinstance(request, AddKeyRequest)

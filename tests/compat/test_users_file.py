@@ -1,0 +1,93 @@
+"""The users file across an upgrade, and beside a release that remembers nothing of it."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+import msgspec
+import pytest
+
+from cqs.auth.encryption import Cipher
+from cqs.identity import Declarations, Presence, Role
+from tests.compat.server import HERE, Rejected, Server, create_keyspace, export, wait_until
+from tests.needs import needs
+from tests.processes import children_of
+from tests.redis_server import RedisProcess
+
+RELEASE = "f086ad4"
+
+
+def write_file(path, secret):
+    path.write_text(f'[[user]]\nname = "shop"\nkeys = [{{ id = "AKIASHOP", secret = "{secret}" }}]\n')
+    path.chmod(0o600)
+    return {"users_file": path, "auth": "signed"}
+
+
+def accepts(server, secret):
+    try:
+        server.call("ListQueues", key=("AKIASHOP", secret))
+    except Rejected:
+        return False
+    return True
+
+
+def test_what_the_file_last_said_stays_readable():
+    said = msgspec.json.decode((HERE / "declarations" / "1.json").read_bytes(), type=Declarations)
+
+    shop, key = said.users["shop"], said.keys["AKIASHOP"]
+    assert (shop.account, shop.role, shop.presence) == ("111122223333", Role.OPERATOR, Presence.LISTED)
+    assert shop.password_hash.startswith("$argon2id$") and shop.file_ms
+    assert (said.users["gone"].presence, bool(said.users["gone"].created_ms)) == (Presence.DISABLED, True)
+    assert (key.user, Cipher([bytes(range(32))]).decrypt(key.sealed, "AKIASHOP")) == ("shop", b"first secret")
+
+
+@pytest.mark.extended
+def test_upgrade_applies_an_ignored_secret_and_keeps_a_changed_role_and_the_release_still_opens_the_data(tmp_path):
+    (tmp_path / "source").mkdir()
+    settings = write_file(tmp_path / "users.toml", "first")
+    old, new = Server(tmp_path, settings, export(RELEASE, tmp_path / "source")), Server(tmp_path, settings)
+    with old:
+        pass
+    old.run("user", "role", "shop", "read_only")
+    write_file(tmp_path / "users.toml", "second")
+    with old:
+        assert accepts(old, "first")
+        told = new.run("doctor")
+    assert "key AKIASHOP: new secret" in told and "has the role read_only" in told and "All is well" not in told
+
+    for server in (new, old, new):
+        with server:
+            assert (accepts(server, "first"), accepts(server, "second")) == (False, True)
+        assert "read_only" in server.run("user", "list")
+
+
+@pytest.mark.extended
+@needs("java", "mvn", "redis-server")
+def test_rolling_change_reaches_all_nodes_and_no_older_file_undoes_it(tmp_path, cassandra_ring):
+    (tmp_path / "source").mkdir()
+    source, file = export(RELEASE, tmp_path / "source"), tmp_path / "a.toml"
+    with RedisProcess() as cache:
+        common = create_keyspace(cassandra_ring, source, tmp_path) | {"redis": cache.url}
+        old = Server(tmp_path / "old", common | write_file(tmp_path / "old.toml", "first"), source)
+        a = Server(tmp_path / "a", common | write_file(file, "first") | {"workers": 2})
+        b = Server(tmp_path / "b", common | write_file(tmp_path / "b.toml", "first"))
+        with old, a:
+            write_file(file, "second")
+            os.kill(a._node.pid, signal.SIGHUP)
+            wait_until(lambda: a.log.read_text().count("users_file_reloaded") >= 2 and accepts(old, "second"))
+            with b:
+                assert "changed by a newer users file" in b.log.read_text()
+                assert "changed by a newer users file" in b.run("doctor")
+                wait_until(lambda: all(accepts(one, "second") and not accepts(one, "first") for one in (a, b, old)))
+            assert a.log.read_text().count("key AKIASHOP: new secret") == 1
+
+            file.write_text("[[user")
+            for worker in children_of(a._node.pid):
+                os.kill(worker, signal.SIGKILL)
+            wait_until(lambda: a.log.read_text().count("users_file_not_reloaded") == 2)
+            assert accepts(a, "second")
+
+            b.run("key", "disable", "AKIASHOP")
+            wait_until(lambda: not any(accepts(one, "second") for one in (a, old)))
+            assert "SetKeyEnabled" in (tmp_path / "b" / "data" / "console" / "actions.jsonl").read_text()

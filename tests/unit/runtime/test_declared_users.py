@@ -1,0 +1,36 @@
+"""Reloading the users file."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import AsyncMock
+
+from cqs.config import load
+from cqs.errors import StoreUnavailable
+from cqs.runtime import declared_users
+from tests.engine import make_bench
+from tests.unit.auth.auth_node import make_auth_node
+
+
+async def test_reload_that_the_store_refuses_is_tried_again(tmp_path, monkeypatch):
+    file = tmp_path / "users.toml"
+    file.write_text('[[user]]\nname = "shop"\n')
+    file.chmod(0o600)
+    config, node, requested = load({"users_file": str(file)}, {}).config, make_auth_node(), asyncio.Event()
+    save_all, saved = node.store.save_all, asyncio.Event()
+
+    async def fail_once(version, records):
+        if failing.await_count == 1:
+            raise StoreUnavailable("away")
+        saved.set()
+        return await save_all(version, records)
+
+    failing = node.store.save_all = AsyncMock(side_effect=fail_once)
+    monkeypatch.setattr(declared_users, "RETRY_S", 0)
+    running = asyncio.create_task(declared_users.run(config, node.accounts, (await make_bench()).engine, requested))
+    requested.set()
+    await saved.wait()
+    running.cancel()
+    await asyncio.wait([running])
+
+    assert [user.name for user in (await node.accounts.identities()).users] == ["shop"]
