@@ -96,7 +96,7 @@ def test_certificate_is_changed_on_sighup_while_connections_live(server: Served,
         (folder / "key.pem").write_text("-----BEGIN PRIVATE KEY-----\nnonsense\n-----END PRIVATE KEY-----\n")
         server.process.send_signal(signal.SIGHUP)
         assert server.process.stdout is not None
-        events = (line["event"] for line in map(json.loads, server.process.stdout) if line["event"] != "changed")
+        events = (line["event"] for line in map(json.loads, server.process.stdout) if "certificate" in line["event"])
         assert [next(events), next(events)] == ["certificate_reloaded", "certificate_not_reloaded"]
         assert serial_now() == new and is_answered(living)
 
