@@ -35,18 +35,18 @@ async def show(context: RequestContext) -> web.StreamResponse:
 async def download_csv(context: RequestContext) -> web.StreamResponse:
     """As CSV."""
     context.viewer.check(MANAGE)
-    lines, _ = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
+    lines, is_more = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
     columns = ("who", "role", "address", "action", "target", "detail", "error", "via", "account", "key_id")
     rows = [(iso(line.at_ms), *(getattr(line, name) for name in columns)) for line in lines]
-    return await table("changes.csv", ("time", *columns), rows)
+    return await table(f"changes{'-partial' if is_more else ''}.csv", ("time", *columns), rows)
 
 
 async def download_jsonl(context: RequestContext) -> web.StreamResponse:
     """As JSON lines, oldest first."""
     context.viewer.check(MANAGE)
-    lines, _ = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
+    lines, is_more = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
     content = b"".join(msgspec.json.encode(line) + b"\n" for line in reversed(lines))
-    return attachment(content, "changes.jsonl", "application/jsonl")
+    return attachment(content, f"changes{'-partial' if is_more else ''}.jsonl", "application/jsonl")
 
 
 def _read_query(context: RequestContext) -> ChangeQuery:

@@ -116,10 +116,10 @@ def _snippets(context: RequestContext, queue: Queue) -> Snippets:
     )
 
 
-async def list_dead_letters(context: RequestContext, queue: Queue) -> list[DeadLetter]:
-    """The dead letters that match the URL, among those that the page scans."""
-    scanned, _ = await _scan(context, queue)
-    return _matching(context, scanned)
+async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], bool]:
+    """The dead letters that match the URL, among those that the page scans; and whether it leaves some unscanned."""
+    scanned, is_more = await _scan(context, queue)
+    return _matching(context, scanned), is_more
 
 
 def text_filter(text: str) -> Filter:

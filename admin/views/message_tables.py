@@ -44,13 +44,14 @@ async def download_dead_letters_csv(context: RequestContext) -> web.StreamRespon
     """The matching dead letters among those that the page scans, with what it shows about each."""
     queue = context.queue("PeekMessages")
     rows = []
-    for letter in await list_dead_letters(context, queue):
+    letters, is_more = await list_dead_letters(context, queue)
+    for letter in letters:
         message, kind = letter.found.message, letter.kind
         times = (iso(letter.arrived_ms), iso(message.sent_ms))
         fields = (message.message_id, kind.source, letter.why, kind.shape, kind.error)
         rows.append((*fields, *times, message.body, *_describe_job(message)))
         await asyncio.sleep(0)
-    return await table(f"{queue.name}-letters.csv", _LETTER_HEAD, rows)
+    return await table(f"{queue.name}-letters{'-partial' if is_more else ''}.csv", _LETTER_HEAD, rows)
 
 
 async def _found(context: RequestContext, queue: Queue, state: State) -> tuple[list[Peeked], bool]:

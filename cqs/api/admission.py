@@ -38,7 +38,7 @@ URGENT = frozenset(
 )
 """These never wait. Refusing one that settles a message would only have it delivered again."""
 _RECEIVING = frozenset({"ReceiveMessage", "PopMessages"})
-_PEEKING = frozenset({"PeekMessages", "GetMessage", "ResendMessage", "ChangeMessages"})
+_PEEKING = frozenset({"PeekMessages", "ExportMessages", "GetMessage", "ResendMessage", "ChangeMessages"})
 
 
 class Admission:

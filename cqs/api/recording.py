@@ -15,13 +15,13 @@ from cqs.api.context import Context
 S = TypeVar("S")
 T = TypeVar("T")
 
-READING = ("Count", "Describe", "Get", "HealthCheck", "List", "Peek")
+READING = ("Count", "Describe", "Export", "Get", "HealthCheck", "List", "Peek")
 """Prefixes of the actions that change nothing."""
 TRAFFIC = frozenset(
     {
         *("SendMessage", "SendMessageBatch", "ResendMessage", "ImportMessages", "Publish", "PublishBatch"),
         *("ReceiveMessage", "PopMessages", "DeleteMessage", "DeleteMessageBatch", "CancelMessages"),
-        *("ChangeMessageVisibility", "ChangeMessageVisibilityBatch", "ChangeLeases"),
+        *("ChangeMessageVisibility", "ChangeMessageVisibilityBatch", "ChangeLeases", "ContinueImport"),
     }
 )
 """What producers and consumers do. The event journal records that."""

@@ -30,6 +30,7 @@ from cqs.shapes import (
     redis_servers,
     shards,
     tags,
+    transfer,
 )
 from cqs.shapes.messages import Message, MessageAttributeValue, ReceiveMessageResult
 from cqs.shapes.shape import Output, Shape
@@ -272,6 +273,8 @@ class Actions(BatchCaller):
     resend_message = _derive(extensions.ResendMessageRequest, extensions.ResendMessageResult)
     change_messages = _derive(extensions.ChangeMessagesRequest, extensions.ChangeMessagesResult)
     import_messages = _derive(extensions.ImportMessagesRequest, extensions.ImportMessagesResult)
+    export_messages = _derive(transfer.ExportMessagesRequest, transfer.ExportMessagesResult)
+    continue_import = _derive(transfer.ContinueImportRequest, transfer.ContinueImportResult)
     health_check = _derive(extensions.HealthCheckRequest, extensions.HealthCheckResult)
     get_node_statistics = _derive(extensions.GetNodeStatisticsRequest, extensions.GetNodeStatisticsResult)
     drain_node = _derive(extensions.DrainNodeRequest, extensions.DrainNodeResult)

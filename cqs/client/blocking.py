@@ -132,6 +132,8 @@ class Client:
     resend_message = _block(Actions.resend_message)
     change_messages = _block(Actions.change_messages)
     import_messages = _block(Actions.import_messages)
+    export_messages = _block(Actions.export_messages)
+    continue_import = _block(Actions.continue_import)
     health_check = _block(Actions.health_check)
     get_node_statistics = _block(Actions.get_node_statistics)
     drain_node = _block(Actions.drain_node)

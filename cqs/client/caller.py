@@ -27,7 +27,7 @@ from cqs.shapes.cluster import DescribeClusterResult
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
 _REPEATABLE = (
     *("Get", "Describe", "List", "Peek", "HealthCheck", "DrainNode", "CreateQueue", "Set", "TagQueue", "UntagQueue"),
-    *("ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility"),
+    *("ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "ExportMessages", "ContinueImport"),
 )
 """Prefixes of actions. What a lost receive has taken returns after its visibility timeout."""
 _ROUTED = ("SendMessage", "ReceiveMessage", "PopMessages", "DeleteMessage", "ChangeMessageVisibility", "ChangeLeases")

@@ -93,6 +93,11 @@ class Expiry:
     def is_dead_lettering(self, queue: Queue) -> bool:
         return self.is_tag_on and queue.dead_letters_expired
 
+    def may_hold(self, queue: Queue) -> bool:
+        """Whether those of its messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
+        now_ms, believed_ms = self.guard.read_ms()
+        return self.is_dead_lettering(queue) or believed_ms < now_ms or queue.storage_id in self._held
+
     async def read_earlier_clock_ms(self) -> int:
         """The earlier of this node's clock and the store's. Raises StoreUnavailable."""
         return self.clock.now_ms() if self.cluster.is_standalone else min(await self._read_clocks_ms())

@@ -16,7 +16,7 @@ from cqs.util.terminal import escape_text
 
 WAIT_S_MAX = 120
 PAUSE_MIN_MS, PAUSE_MAX_MS = 100, 5_000
-_ALSO_REPEATABLE = ("CancelMessages", "StartMessageMoveTask", "CreateTopic", "Subscribe")
+_ALSO_REPEATABLE = ("CancelMessages", "StartMessageMoveTask", "CreateTopic", "Subscribe", "UntagResource")
 """Commands cancel by id, and a queue has one move task at a time."""
 _T = TypeVar("_T")
 

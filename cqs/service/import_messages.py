@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import nullcontext
+from typing import NamedTuple
 
 import msgspec
 
@@ -33,6 +34,19 @@ class Imported(msgspec.Struct, frozen=True, kw_only=True):
     receive_count: int = 0
     first_receive_ms: int = 0
     source_arn: str | None = None
+    is_expired: bool = False
+
+
+class Part(NamedTuple):
+    """The messages of an import that go to one shard, and their indexes in the import."""
+
+    shard: Queue
+    indexes: Sequence[int]
+    messages: list[Message]
+
+    @property
+    def addresses(self) -> list[int]:
+        return [one.address for one in self.messages]
 
 
 def check(given: MessageInput, settings: Settings) -> None:
@@ -52,22 +66,32 @@ def check_time(queue: Queue, visible_ms: int, now_ms: int) -> None:
 async def store(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[str]:
     """Stores checked messages in their order and in one commit for each shard, and returns their ids. Durable when
     it returns. Raises StoreUnavailable if nothing was stored, OutcomeUnknown if that is not known."""
-    stored: dict[int, str] = {}
+    return await append(engine, place(engine, queue, imports, sender_id))
+
+
+def place(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[Part]:
+    """Gives checked messages their shards and addresses, for `append`. Raises ServiceUnavailable."""
+    parts, now_ms = [], engine.clock.now_ms()
     for shard, indexes in split_by_shard(queue, [find_shard(queue, sender_id, one.given.group) for one in imports]):
+        placed = zip(indexes, engine.coherence.write_path.allocate_addresses(shard, len(indexes)), strict=True)
+        messages = [_build_message(shard, imports[index], address, sender_id, now_ms) for index, address in placed]
+        parts.append(Part(shard, indexes, messages))
+    return parts
+
+
+async def append(engine: Engine, parts: Sequence[Part]) -> list[str]:
+    """As `store`."""
+    stored: dict[int, str] = {}
+    for part in parts:
         with after_a_write("Only some of the messages were stored.") if stored else nullcontext():
-            message_ids = await _store_in_shard(engine, shard, [imports[index] for index in indexes], sender_id)
-        stored.update(zip(indexes, message_ids, strict=True))
-    return [stored[index] for index in range(len(imports))]
+            stored.update(zip(part.indexes, await _append_part(engine, part), strict=True))
+    return [stored[index] for index in range(len(stored))]
 
 
-async def _store_in_shard(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: str) -> list[str]:
-    write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
-    addresses = write_path.allocate_addresses(queue, len(imports))
-    messages = [
-        _build_message(queue, one, address, sender_id, now_ms) for one, address in zip(imports, addresses, strict=True)
-    ]
+async def _append_part(engine: Engine, part: Part) -> list[str]:
+    write_path, queue, messages = engine.coherence.write_path, part.shard, part.messages
     if queue.settings.is_fifo:
-        await write_path.append_deduplicated(queue, messages, [Wanted("", "", address) for address in addresses], 0)
+        await write_path.append_deduplicated(queue, messages, [Wanted("", "", one) for one in part.addresses], 0)
     elif queue.pool is not None:
         results = await pool_send.append(engine, queue, messages, is_import=True)
         if errors := [one for one in results if not isinstance(one, str)]:
@@ -84,15 +108,16 @@ def _relax(settings: Settings) -> Settings:
 
 def _build_message(queue: Queue, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:
     """A FIFO queue delays every message from its sent time, so that is set back by the part of the delay that is
-    over."""
+    over. An expired message stays so where that makes it a dead letter; elsewhere it would be lost."""
     given, settings, is_fifo = one.given, queue.settings, queue.settings.is_fifo
     delay_max_ms = settings.delay_ms if is_fifo else settings.retention_ms if queue.pool else limits.DELAY_S_MAX * 1_000
     delay_ms = min(max(one.visible_ms - now_ms, 0), delay_max_ms)
+    sent_ms = now_ms - (settings.delay_ms - delay_ms) if is_fifo else now_ms
     return Message(
         address=address,
         body=given.body,
         md5=digests.raw_of_body(given.body),
-        sent_ms=now_ms - (settings.delay_ms - delay_ms) if is_fifo else now_ms,
+        sent_ms=now_ms - settings.retention_ms if one.is_expired and queue.dead_letters_expired else sent_ms,
         visible_ms=now_ms + delay_ms if delay_ms else 0,
         sender_id=sender_id,
         attributes=given.attributes,

@@ -56,6 +56,7 @@ class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
     size: int
     attributes: dict[str, str] = {}
     message_attributes: dict[str, MessageAttributeValue] = {}
+    md5_of_message_attributes: str = msgspec.field(default="", name="MD5OfMessageAttributes")
 
 
 class PeekMessagesResult(Output, frozen=True, kw_only=True, gc=False):
@@ -128,6 +129,7 @@ class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True
     receive_count: _Count = 0
     first_receive_timestamp: _Time = 0
     dead_letter_queue_source_arn: str | None = None
+    expired: bool = False
 
 
 class ImportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):

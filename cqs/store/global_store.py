@@ -8,6 +8,7 @@ from typing import Protocol
 
 import msgspec
 
+from cqs import ids
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.coordination import Announcement
@@ -62,7 +63,7 @@ class GlobalStore(Protocol):
     async def announce(self, news: Announcement) -> None:
         """As `Coordination.announce`."""
 
-    def scan(self, queue: Queue, start: int) -> AsyncIterator[list[Stored]]:
+    def scan(self, queue: Queue, start: int, end: int = ids.END) -> AsyncIterator[list[Stored]]:
         """As the store's, without leases, and whatever their age. `start` is above 0."""
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:

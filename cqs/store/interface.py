@@ -140,7 +140,8 @@ class MessageStore(Protocol):
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:
         """The messages with start ≤ address < end, in pages and in address order. It reads only a bounded number ahead,
-        so the caller may stop at any page. Unless `has_leases`, leases may be left out."""
+        so the caller may stop at any page. Unless `has_leases`, leases may be left out. With a `start` of 0, a store
+        may pass over expired messages, and those that were replicated late."""
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         """Stores leases; durable when it returns (callers of standard receives do not wait). A later receive number
@@ -196,7 +197,7 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Catalog(Protocol):
-    """Queues, move tasks and the cluster's secret, durable. Few and small, so conditional writes are fine here."""
+    """Queues, move tasks, checkpoints and the cluster's secret. Few and small, so conditional writes are fine here."""
 
     async def secret(self) -> bytes:
         """32 random bytes, generated once for the whole cluster: the key of receipt handles."""
@@ -226,6 +227,12 @@ class Catalog(Protocol):
 
     async def save_move_task(self, task: MoveTask) -> None:
         """Adds or replaces the task with this handle."""
+
+    async def read_checkpoint(self, name: str) -> str:
+        """A short text that records the progress of long work, such as an import; "" = there is none."""
+
+    async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
+        """Creates (`old` is ""), changes or deletes (`new` is "") it. False if it is not `old`. The two differ."""
 
 
 MOVE_TASKS_KEPT = 10

@@ -55,6 +55,7 @@ class MemoryStore:
         self._dropped: dict[QueueName, int] = {}
         self._tasks: dict[str, MoveTask] = {}
         self._topics: dict[TopicName, Topic] = {}
+        self._checkpoints: dict[str, str] = {}
         self._signing_key = ""
         self._highest = 0
 
@@ -254,6 +255,19 @@ class MemoryStore:
         others = [other for other in await self.move_tasks() if other.source == task.source]
         for other in others[MOVE_TASKS_KEPT:]:
             del self._tasks[other.handle]
+
+    async def read_checkpoint(self, name: str) -> str:
+        self._check_open()
+        return self._checkpoints.get(name, "")
+
+    async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
+        self._check_open()
+        if self._checkpoints.get(name, "") != old:
+            return False
+        self._checkpoints[name] = new
+        if not new:
+            del self._checkpoints[name]
+        return True
 
     async def list_topics(self) -> list[Topic]:
         self._check_open()

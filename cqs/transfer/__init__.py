@@ -1,8 +1,10 @@
 """Carries queues, topics and messages from one server to another, through `cqs.client`.
 
     exporter, importer, tenant_move   what `cqs export`, `cqs import` and `cqs move-tenant` do
-    export_format                     the lines of an export
+    export_format, verification       the lines of an export, and whether they are as they were written
     import_queues, import_topics      create what an export defines, in the caller's account
+    listing                           lists all messages of a queue, and tells what it may lack
+    import_progress                   the checkpoints from which an interrupted import continues
     copying, pool_calls, topic_calls  the calls to a server that they share
 
 Nothing here prints. Progress goes to the caller's `show`, and what is left out or differs to its `warn`.

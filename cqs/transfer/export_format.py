@@ -1,12 +1,13 @@
 """The file that `cqs export` writes and `cqs import` reads. A stored format: members may be added, never renamed.
 
-    {"Type":"Export","Version":1}                                      2 with topics, 3 with a Protocol in these
+    {"Type":"Export","Version":1}                                      2 with topics, 3 with a Protocol, 4 with copies
     {"Type":"Queue","Name":…,"Arn":…,"Attributes":{…},"Tags":{…}}      every queue, before the first message; a pool
                                                                        also has "Tenants":{NAME:{"Weight":…},…}
     {"Type":"Topic",…as a queue…,"Subscriptions":[{"Endpoint":…,"Attributes":{…}}]}   also before the first message;
                                                                        "Protocol" too, unless it is sqs
-    {"Type":"Message","Queue":…,"Message":{…}}                         as PeekMessages shows it
-    {"Type":"End","Queues":2,"Messages":5,"Topics":1}                  missing if the export was interrupted
+    {"Type":"Message","Queue":…,"Message":{…}}                         as ExportMessages shows it
+    {"Type":"Copy","Topic":…,"Endpoint":…,"Message":{…}}               one that a subscription has not delivered
+    {"Type":"End","Queues":2,"Messages":5,"Topics":1,"Copies":1}       missing if the export was interrupted
 
 Older readers refuse a newer version.
 
@@ -28,7 +29,7 @@ from cqs.transfer.pool_calls import OwnLimits
 from cqs.util.json_syntax import find_mistake_in_line
 from cqs.util.plural import counted
 
-VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS = 1, 2, 3
+VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS, VERSION_WITH_COPIES = 1, 2, 3, 4
 
 
 class BadLine(CqsError):
@@ -84,25 +85,37 @@ class MessageLine(_Line, frozen=True, tag="Message"):
     message: PeekedMessage
 
 
+class CopyLine(_Line, frozen=True, tag="Copy"):
+    """`endpoint` is that of one of the topic's subscriptions, without a password."""
+
+    topic: str
+    endpoint: str
+    message: PeekedMessage
+
+
 class End(_Line, frozen=True, tag="End", omit_defaults=True):
     queues: int
     messages: int
     topics: int = 0
+    copies: int = 0
 
     def describe(self) -> str:
         topics = f", {counted(self.topics, 'topic')}" if self.topics else ""
-        return f"{counted(self.queues, 'queue')}{topics} and {counted(self.messages, 'message')}"
+        copies = f", {counted(self.copies, 'undelivered copy', 'undelivered copies')}" if self.copies else ""
+        return f"{counted(self.queues, 'queue')}{topics}{copies} and {counted(self.messages, 'message')}"
 
     def to_counts(self) -> dict[str, int]:
-        return {"Queues": self.queues, "Messages": self.messages} | ({"Topics": self.topics} if self.topics else {})
+        return {name: count for name, count in msgspec.to_builtins(self).items() if name != "Type"}
 
 
-Line = Header | QueueLine | TopicLine | MessageLine | End
+Line = Header | QueueLine | TopicLine | MessageLine | CopyLine | End
 _decode = msgspec.json.Decoder(Line).decode
 
 
-def choose_version(topics: Sequence[TopicLine]) -> int:
+def choose_version(topics: Sequence[TopicLine], *, has_copies: bool) -> int:
     """The oldest that can hold them."""
+    if has_copies:
+        return VERSION_WITH_COPIES
     if any(not one.is_queue for topic in topics for one in topic.subscriptions):
         return VERSION_WITH_PROTOCOLS
     return VERSION_WITH_TOPICS if topics else VERSION
@@ -139,14 +152,14 @@ def decode_lines(texts: Iterable[str]) -> Iterator[tuple[int, Line]]:
 def _find_fault(previous: Line | None, line: Line) -> str:
     match previous, line:
         case None, Header(version=version):
-            if not VERSION <= version <= VERSION_WITH_PROTOCOLS:
-                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_PROTOCOLS}"
+            if not VERSION <= version <= VERSION_WITH_COPIES:
+                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_COPIES}"
         case None, _:
             return "not the start of an export"
         case (End(), _) | (_, Header()):
             return "a file holds one export, and this line is not part of it"
-        case MessageLine(), QueueLine():
+        case MessageLine() | CopyLine(), QueueLine():
             return "queues must come before messages"
-        case MessageLine(), TopicLine():
+        case MessageLine() | CopyLine(), TopicLine():
             return "topics must come before messages"
     return ""

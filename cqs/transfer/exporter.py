@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+import json
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import BinaryIO
 
 from msgspec import UNSET
@@ -14,8 +16,8 @@ from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.topic import WEBHOOK_PROTOCOLS, is_masked
 from cqs.transfer import Notify
-from cqs.transfer.copying import peek_all
 from cqs.transfer.export_format import (
+    CopyLine,
     End,
     Header,
     MessageLine,
@@ -24,8 +26,9 @@ from cqs.transfer.export_format import (
     choose_version,
     encode_line,
 )
+from cqs.transfer.listing import Lister
 from cqs.transfer.pool_calls import read_own_limits
-from cqs.transfer.topic_calls import describe_topic, is_without_topics, list_subscriptions, list_topics
+from cqs.transfer.topic_calls import Listed, describe_topic, is_without_topics, list_subscriptions, list_topics
 from cqs.util.plural import counted
 
 
@@ -33,49 +36,102 @@ class AmbiguousQueue(CqsError):
     """Two queues have one name, which an export can't tell apart."""
 
 
+class Incomplete(CqsError):
+    """An export would lack messages."""
+
+
 @dataclass(frozen=True, slots=True)
 class ExportPlan:
-    """What an export will hold. `queues` are by URL."""
+    """What an export will hold. `queues` are by URL. `undelivered` has the topic's name and the endpoint of each
+    subscription that holds copies, by its ARN."""
 
     queues: dict[str, QueueLine]
     topics: list[TopicLine]
+    undelivered: dict[str, tuple[str, str]]
     has_messages: bool
 
 
-def plan_export(
-    client: Client, queues: Sequence[str], warn: Notify, *, has_messages: bool, has_passwords: bool
-) -> ExportPlan:
-    """Reads the definitions of the named queues, or of all queues and topics if none is named. `has_passwords` includes
-    those of webhooks. Raises CallFailed, AmbiguousQueue."""
-    described = _describe_all(client, [client.queue_url(queue) for queue in queues] or client.list_queues())
-    topics = [] if queues else _describe_topics(client, warn, has_passwords=has_passwords)
-    for topic in topics if has_messages else ():
-        _warn_of_kept_copies(client, topic, warn)
-    return ExportPlan(described, topics, has_messages)
+@dataclass(frozen=True, slots=True)
+class Exporter:
+    """Methods raise CallFailed, and Incomplete unless `may_lack`: then they warn."""
 
+    client: Client
+    warn: Notify
+    may_lack: bool = False
 
-def write_export(client: Client, plan: ExportPlan, file: BinaryIO, show: Notify) -> End:
-    """Returns the last line, which has the counts. After a CqsError or an OSError, the file lacks that line."""
-    count = 0
+    def plan(self, queues: Sequence[str], *, has_messages: bool, has_passwords: bool) -> ExportPlan:
+        """Reads the definitions of the named queues, or of all queues and topics if none is named. `has_passwords`
+        includes those of webhooks. Also raises AmbiguousQueue."""
+        client = self.client
+        described = _describe_all(client, [client.queue_url(queue) for queue in queues] or client.list_queues())
+        topics = [] if queues else _describe_topics(client, self.warn, has_passwords=has_passwords)
+        undelivered = {
+            one.arn: (topic.name, one.endpoint)
+            for topic in (topics if has_messages else ())
+            for one in list_subscriptions(client, topic.arn)
+            if one.arn and self._has_copies(topic, one)
+        }
+        return ExportPlan(described, topics, undelivered, has_messages)
 
-    def count_one() -> None:
-        nonlocal count
-        count += 1
-        show(f"exporting: {counted(count, 'message')}")
-
-    file.write(encode_line(Header(choose_version(plan.topics))))
-    file.writelines(map(encode_line, plan.queues.values()))
-    file.writelines(map(encode_line, plan.topics))
-    for url, queue in plan.queues.items() if plan.has_messages else ():
+    def write(self, plan: ExportPlan, file: BinaryIO, show: Notify) -> End:
+        """Returns the last line, which has the counts. After a CqsError or an OSError, the file lacks that line."""
+        file.write(encode_line(Header(choose_version(plan.topics, has_copies=bool(plan.undelivered)))))
+        file.writelines(map(encode_line, plan.queues.values()))
+        file.writelines(map(encode_line, plan.topics))
+        counts: Counter[type] = Counter()
         try:
-            file.writelines(encode_line(MessageLine(queue.name, one)) for one in peek_all(client, url, count_one))
+            for line in self._list_messages(plan) if plan.has_messages else ():
+                file.write(encode_line(line))
+                counts[type(line)] += 1
+                show(f"exporting: {counted(counts.total(), 'message')}")
         except CallFailed as error:
-            if not error.is_unknown_action:
+            if error.is_unknown_action:
+                raise error.hinted("messages need a CQS without --strict; --no-messages leaves them out") from error
+            raise
+        end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine])
+        file.write(encode_line(end))
+        return end
+
+    def _list_messages(self, plan: ExportPlan) -> Iterator[MessageLine | CopyLine]:
+        """Dead-letter queues come after their sources, so a message that moves there meanwhile is in one of them."""
+        attributes = (queue.attributes.get("RedrivePolicy", "{}") for queue in plan.queues.values())
+        dead = {json.loads(policy).get("deadLetterTargetArn") for policy in attributes}
+        for url, queue in sorted(plan.queues.items(), key=lambda item: item[1].arn in dead):
+            for message in self._build_lister(f"queue {queue.name}").list_queue(url):
+                yield MessageLine(queue.name, message)
+        for arn, (topic, endpoint) in plan.undelivered.items():
+            for message in self._build_lister(f"topic {topic}, {endpoint}").list_stored(SubscriptionArn=arn):
+                yield CopyLine(topic, endpoint, message)
+
+    def _has_copies(self, topic: TopicLine, subscription: Listed) -> bool:
+        lister = self._build_lister(where := f"topic {topic.name}, {subscription.endpoint}")
+        try:
+            try:
+                return any(True for _ in lister.list_stored(SubscriptionArn=subscription.arn))
+            except CallFailed as error:
+                if not error.is_unknown_action:
+                    raise
+            told = self.client.call("PeekKeptCopies", SubscriptionArn=subscription.arn, MaxResults=0)
+        except CallFailed as error:
+            if error.status == HTTPStatus.FORBIDDEN:
+                self.warn(f"{where}: its undelivered copies are not exported: {error}")
+            elif not (error.is_unknown_action or error.is_not_found):
                 raise
-            raise error.hinted("messages need a CQS without --strict; --no-messages leaves them out") from error
-    end = End(len(plan.queues), count, len(plan.topics))
-    file.write(encode_line(end))
-    return end
+            return False
+        is_webhook = subscription.protocol in WEBHOOK_PROTOCOLS
+        if told["Kept"] or (is_webhook and told["Problem"]):
+            lister.lack(f"this older server can't export undelivered copies; see `cqs topic kept {topic.name}`")
+        elif is_webhook:
+            self.warn(f"{where}: this older server can't tell whether copies wait for it, and exports none")
+        return False
+
+    def _build_lister(self, where: str) -> Lister:
+        def lack(reason: str) -> None:
+            if not self.may_lack:
+                raise Incomplete(f"{where}: {reason}. --allow-incomplete exports the rest.")
+            self.warn(f"{where}: {reason}")
+
+        return Lister(self.client, lack, is_local=self.may_lack)
 
 
 def _describe_topics(client: Client, warn: Notify, *, has_passwords: bool) -> list[TopicLine]:
@@ -100,15 +156,6 @@ def _leave_out_pending(topic: TopicLine, warn: Notify) -> TopicLine:
             warn(f"topic {topic.name}: {one.endpoint} lacks its password, which only its owner's --file gets")
         subscriptions.append(replace(one, pending_confirmation=UNSET))
     return replace(topic, subscriptions=subscriptions)
-
-
-def _warn_of_kept_copies(client: Client, topic: TopicLine, warn: Notify) -> None:
-    for queue, _, subscription in (one for one in list_subscriptions(client, topic.arn) if one.arn):
-        with suppress(CallFailed):  # An older server, or another account's queue.
-            if kept := client.call("PeekKeptCopies", SubscriptionArn=subscription, MaxResults=0).get("Kept"):
-                warn(
-                    f"{counted(kept, 'message')} that {queue} refused: not exported; see `cqs topic kept {topic.name}`"
-                )
 
 
 def _describe_all(client: Client, urls: Sequence[str]) -> dict[str, QueueLine]:

@@ -1,7 +1,8 @@
 """Creates the queues of an export, in the caller's account and region.
 
 Attributes that name queues are set once all queues exist, so their order does not matter. A RedriveAllowPolicy comes
-last: it may have been narrowed after a queue began to use that dead-letter queue.
+last: it may have been narrowed after a queue began to use that dead-letter queue. Until then a queue has the tag
+UNFINISHED, by which the repeat of an interrupted import tells it from one that was there before.
 """
 
 from __future__ import annotations
@@ -12,12 +13,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Protocol
 
-from cqs.client import CallFailed, Client
-from cqs.limits import QUEUE_NAME
+from cqs.client import Client
+from cqs.errors import CqsError
+from cqs.limits import TAGS_MAX
 from cqs.transfer import Notify
 from cqs.transfer.export_format import BadLine, QueueLine
 from cqs.transfer.pool_calls import read_own_limits, write_own_limits
 
+UNFINISHED = "cqs-import"
 _LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
 _ARN = re.compile(r"arn:[a-z-]+:(?P<service>sqs|sns):(?P<region>[\w*?-]*):(?P<account>[0-9]{12}):(?P<name>[\w.*?-]+)")
 
@@ -36,6 +39,7 @@ class Target:
     url: str
     attributes: Mapping[str, str]
     is_new: bool
+    is_marked: bool
 
     @property
     def arn(self) -> str:
@@ -47,21 +51,27 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
     how it differs. Raises BadLine."""
     targets: dict[str, Target] = {}
     for number, line in lines.items():
-        if not QUEUE_NAME.fullmatch(line.name):
-            raise BadLine(number, f"{line.name[:100]!r} is not a valid name of a queue")
-        if line.name in targets:
-            raise BadLine(number, f"a second queue named {line.name}")
         with blaming(number):
             targets[line.name] = _create(client, number, line)
     for name in _LINKS:
         for target in targets.values():
             if target.is_new and target.line.attributes.get(name):
-                with blaming(target.number):
-                    _link(client, target, name, translate_arns(target.line.attributes[name], target, targets), warn)
+                text = translate_arns(target.line.attributes[name], target, targets)
+                if target.attributes.get(name) != text:
+                    with blaming(target.number):
+                        _link(client, target, name, text, warn)
     for target in targets.values():
         if not target.is_new:
             _warn_of_differences(client, target, targets, warn)
+        elif target.is_marked:
+            with blaming(target.number):
+                client.call("UntagQueue", QueueUrl=target.url, TagKeys=[UNFINISHED])
     return targets
+
+
+def mark_unfinished(tags: Mapping[str, str], *, has_more_steps: bool) -> dict[str, str]:
+    """The tags to create a queue or topic with. One that has all the tags it may have goes without the mark."""
+    return {**tags, UNFINISHED: "unfinished"} if has_more_steps and len(tags) < TAGS_MAX else dict(tags)
 
 
 def translate_arns(text: str, owner: Target, targets: Mapping[str, Target]) -> str:
@@ -90,11 +100,15 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
     is_new = url is None
     if url is None:
         plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
-        url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=line.tags or None)["QueueUrl"]
+        tags = mark_unfinished(line.tags, has_more_steps=bool(line.tenants) or plain != line.attributes)
+        url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=tags or None)["QueueUrl"]
+    else:
+        tags = client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
+    if is_new := is_new or UNFINISHED in tags:
         for tenant, own in (line.tenants or {}).items():
             write_own_limits(client, url, tenant, own)
     attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
-    return Target(number, line, url, attributes, is_new)
+    return Target(number, line, url, attributes, is_new, UNFINISHED in tags)
 
 
 def _link(client: Client, target: Target, name: str, text: str, warn: Notify) -> None:
@@ -126,5 +140,7 @@ def _warn_of_differences(client: Client, target: Target, targets: Mapping[str, T
 def blaming(number: int) -> Iterator[None]:
     try:
         yield
-    except CallFailed as error:
+    except BadLine:
+        raise
+    except CqsError as error:
         raise BadLine(number, str(error)) from error

@@ -17,8 +17,15 @@ from cqs.identity import ACCOUNT_ID
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.transfer import Notify
 from cqs.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine
-from cqs.transfer.import_queues import Target, blaming, rewrite_arns
-from cqs.transfer.topic_calls import create_topic, describe_topic, is_without_topics, list_subscriptions, list_topics
+from cqs.transfer.import_queues import UNFINISHED, Target, blaming, mark_unfinished, rewrite_arns
+from cqs.transfer.topic_calls import (
+    create_topic,
+    describe_topic,
+    is_without_topics,
+    list_subscriptions,
+    list_topics,
+    read_tags,
+)
 from cqs.util.plural import counted
 
 _VALUE = re.compile(r'"[^"]*"|[0-9]+')
@@ -53,12 +60,17 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) 
     for number, line in lines.items():
         plain = {name: value for name, value in line.attributes.items() if name != "Policy"}
         with blaming(number):
-            arn = existing.get(line.name) or create_topic(client, line.name, plain, line.tags)
-        topics[line.name] = TopicTarget(number, line, arn, line.name not in existing)
+            if arn := existing.get(line.name):
+                tags = read_tags(client, arn)
+            else:
+                tags = mark_unfinished(line.tags, has_more_steps="Policy" in line.attributes)
+                arn = create_topic(client, line.name, plain, tags)
+        topics[line.name] = TopicTarget(number, line, arn, line.name not in existing or UNFINISHED in tags)
     for topic in topics.values():
         if topic.is_new and (policy := _translate_policy(topic, topics)):
             with blaming(topic.number):
                 client.call_sns("SetTopicAttributes", TopicArn=topic.arn, AttributeName="Policy", AttributeValue=policy)
+                client.call_sns("UntagResource", ResourceArn=topic.arn, TagKeys=[UNFINISHED])
     return topics
 
 
@@ -105,6 +117,21 @@ def warn_of_refusals(
             with suppress(CallFailed):
                 if problem := client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)["Problem"]:
                     warn(f"topic {topic.line.name} can't deliver: {endpoint} {problem}")
+
+
+def find_subscription(client: Client, topic: TopicTarget, endpoint: str, queues: Mapping[str, Target]) -> str:
+    """The ARN of the subscription that stands for this one of the export; "" if there is none. Only Subscribe tells
+    that of a pending webhook, which is thus asked to confirm once more. Raises CallFailed."""
+    for one in (one for one in topic.line.subscriptions if mask_password(one.endpoint) == endpoint):
+        wanted = _identify(replace(one, endpoint=rewrite_arns(one.endpoint, "sqs", topic.line.arn, topic.arn, queues)))
+        for listed in list_subscriptions(client, topic.arn):
+            if _identify(SubscriptionEntry(listed.endpoint, {}, listed.protocol)) != wanted:
+                continue
+            if listed.arn or is_masked(one.endpoint):
+                return listed.arn
+            again = {"Protocol": listed.protocol, "Endpoint": one.endpoint, "ReturnSubscriptionArn": "true"}
+            return str(client.call_sns("Subscribe", TopicArn=topic.arn, **again)["SubscriptionArn"])
+    return ""
 
 
 def _subscribe_missing(

@@ -2,45 +2,69 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import msgspec
 
 from cqs import limits
 from cqs.client import CallFailed, Client
-from cqs.errors import UnreadableText
+from cqs.errors import CqsError, UnreadableText
 from cqs.shapes.extensions import ImportEntry
 from cqs.transfer import Notify
 from cqs.transfer.copying import BATCH_BYTES, to_import_entry
-from cqs.transfer.export_format import BadLine, End, Line, MessageLine, QueueLine, TopicLine
-from cqs.transfer.import_queues import Target, create_queues, translate_arns
-from cqs.transfer.import_topics import create_topics, subscribe_queues, translate_queue, warn_of_refusals
+from cqs.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine
+from cqs.transfer.import_progress import FINISHED, Progress, finish
+from cqs.transfer.import_queues import Target, blaming, create_queues, translate_arns
+from cqs.transfer.import_topics import (
+    TopicTarget,
+    create_topics,
+    find_subscription,
+    subscribe_queues,
+    translate_queue,
+    warn_of_refusals,
+)
 from cqs.util.plural import counted
+
+
+class _Waiting(NamedTuple):
+    """A message that is not sent yet, with its line's number and the checkpoint after it."""
+
+    number: int
+    entry: ImportEntry
+    checkpoint: str
 
 
 @dataclass(eq=False)
 class Importer:
-    """Imports lines in their order, so that what is stored is always the first messages of the file."""
+    """Imports lines in their order, so that what is stored is always the first messages of the file. Leaves out the
+    first `skip`, and unless `is_restart` those that an interrupted import has stored."""
 
     client: Client
     show: Notify
     warn: Notify
     skip: int
-    targets: Mapping[str, Target] = field(default_factory=dict)
-    topic_count: int = 0
-    imported: int = 0
+    is_restart: bool = False
+    _targets: Mapping[str, Target] = field(default_factory=dict)
+    _topics: Mapping[str, TopicTarget] = field(default_factory=dict)
+    _progresses: dict[tuple[str, ...], Progress] = field(default_factory=dict)
     _seen: int = 0
+    _earlier: int = 0
+    _imported: int = 0
+    _copies: int = 0
     _in_doubt: int = 0
-    _url: str = ""
-    _batch: dict[int, ImportEntry] = field(default_factory=dict)
-    """Messages for `_url` that are not sent yet, by line number."""
+    _can_continue: bool = True
+    _batch: list[_Waiting] = field(default_factory=list)
+    _batch_of: Progress | None = None
     _batch_bytes: int = 0
 
-    def run(self, lines: Iterable[tuple[int, Line]]) -> None:
-        """Raises BadLine or UnreadableText, once the messages before that line are stored."""
+    def run(self, lines: Iterable[tuple[int, Line]]) -> End:
+        """Takes lines that `check_lines` has passed, and returns what it has imported. Raises BadLine or
+        UnreadableText, once the messages before that line are stored."""
         queues: dict[int, QueueLine] = {}
         topics: dict[int, TopicLine] = {}
+        number = 0
         try:
             for number, line in lines:
                 if isinstance(line, QueueLine):
@@ -51,69 +75,115 @@ class Importer:
                     continue
                 if not self._seen:
                     self._create(queues, topics)
-                if isinstance(line, MessageLine):
-                    self._add(number, line)
-                elif isinstance(line, End) and line != End(len(queues), self._seen, len(topics)):
-                    has = f"{len(queues)}, {len(topics)}" if line.topics else len(queues)
-                    self.warn(f"the export had {line.describe()}; this file has {has} and {self._seen}")
+                if isinstance(line, MessageLine | CopyLine):
+                    with blaming(number):
+                        self._add(number, line)
         except (BadLine, UnreadableText):
             self._flush()
             raise
         self._flush()
+        with blaming(number):
+            finish(list(self._progresses.values()))
+        if self._earlier:
+            self.warn(f"an interrupted import had stored {counted(self._earlier, 'message')} already")
         if self.skip > self._seen:
             self.warn(
                 f"--skip is {self.skip}, but the file has {counted(self._seen, 'message')}; is it the right file?"
             )
+        return End(len(self._targets), self._imported - self._copies, len(self._topics), self._copies)
 
     def describe_state(self) -> str:
         doubt = f", and perhaps the next {self._in_doubt}" if self._in_doubt else ""
-        resume = f"; --skip {self.skip + self.imported} continues from there" if self.skip + self.imported else ""
-        repeat = ", and may repeat those" if doubt and resume else ""
-        return f"{counted(self.imported, 'message')} imported{doubt}{resume}{repeat}."
+        done = self.skip + self._earlier + self._imported
+        if not done:
+            resume = ""
+        elif self._can_continue:
+            resume = f"; a repeat continues from there, as does --skip {done}"
+        else:
+            resume = f"; --skip {done} continues from there{', and may repeat those' if doubt else ''}"
+        return f"{counted(self._imported, 'message')} imported{doubt}{resume}."
 
     def _create(self, queues: Mapping[int, QueueLine], topics: Mapping[int, TopicLine]) -> None:
-        created = create_topics(self.client, topics, self.warn)
-        self.topic_count = len(created)
-        translated = {number: translate_queue(queue, created) for number, queue in queues.items()}
-        self.targets = create_queues(self.client, translated, self.warn)
-        subscribe_queues(self.client, created, self.targets, self.warn)
-        warn_of_refusals(self.client, created, self.targets, self.warn)
+        self._topics = create_topics(self.client, topics, self.warn)
+        translated = {number: translate_queue(queue, self._topics) for number, queue in queues.items()}
+        self._targets = create_queues(self.client, translated, self.warn)
+        subscribe_queues(self.client, self._topics, self._targets, self.warn)
+        warn_of_refusals(self.client, self._topics, self._targets, self.warn)
 
-    def _add(self, number: int, line: MessageLine) -> None:
+    def _add(self, number: int, line: MessageLine | CopyLine) -> None:
         self._seen += 1
-        if self._seen <= self.skip:
+        progress = self._find_progress(line)
+        first = next(iter(self._progresses.values()), None)
+        was_stored = progress is not None and progress.add(line.message)
+        if self._seen <= self.skip or progress is None or first is None:
             return
-        target = self.targets.get(line.queue)
-        if target is None:
-            raise BadLine(number, f"the export has no queue {line.queue}")
-        try:
-            entry = to_import_entry(line.message)
-        except ValueError as error:
-            raise BadLine(number, str(error)) from error
-        if source := entry.dead_letter_queue_source_arn:
-            source = translate_arns(source, target, self.targets)
+        if was_stored or first.earlier.startswith(FINISHED):
+            self._earlier += 1
+            return
+        entry = to_import_entry(line.message)
+        if isinstance(line, MessageLine) and (source := entry.dead_letter_queue_source_arn):
+            source = translate_arns(source, self._targets[line.queue], self._targets)
             entry = msgspec.structs.replace(entry, dead_letter_queue_source_arn=source)
         size = len(msgspec.json.encode(entry))
         is_full = len(self._batch) == limits.IMPORT_ENTRIES_MAX or self._batch_bytes + size > BATCH_BYTES
-        if is_full or target.url != self._url:
+        if is_full or progress is not self._batch_of:
             self._flush()
-        self._url, self._batch[number] = target.url, entry
+        self._batch_of = progress
+        self._batch.append(_Waiting(number, entry, progress.checkpoint))
         self._batch_bytes += size
 
+    def _find_progress(self, line: MessageLine | CopyLine) -> Progress | None:
+        """None for a skipped copy whose subscription does not exist."""
+        key = (line.queue,) if isinstance(line, MessageLine) else (line.topic, line.endpoint)
+        if key in self._progresses:
+            return self._progresses[key]
+        if isinstance(line, MessageLine):
+            members = {"QueueUrl": self._targets[line.queue].url}
+        elif (topic := self._topics.get(line.topic)) and (
+            arn := find_subscription(self.client, topic, line.endpoint, self._targets)
+        ):
+            members = {"SubscriptionArn": arn}
+            self.warn(f"topic {line.topic} keeps copies for {line.endpoint} until `cqs topic redrive` sends them")
+        elif self._seen <= self.skip:
+            return None
+        else:
+            raise CqsError(f"topic {line.topic} has no subscription of {line.endpoint} for this copy: subscribe it")
+        self._progresses[key] = Progress(self.client, members, line.message, is_restart=self.is_restart)
+        return self._progresses[key]
+
     def _flush(self) -> None:
-        if not self._batch:
+        batch, progress, self._batch, self._batch_bytes = self._batch, self._batch_of, [], 0
+        if not batch or progress is None:
             return
-        numbers, entries = list(self._batch), msgspec.to_builtins(list(self._batch.values()))
-        self._batch, self._batch_bytes, self._in_doubt = {}, 0, len(numbers)
-        try:
-            answer = self.client.call("ImportMessages", QueueUrl=self._url, Entries=entries)
-        except CallFailed as error:
-            if 400 <= error.status < 500:
-                self._in_doubt = 0
-            reason = "messages need a CQS without --strict" if error.is_unknown_action else str(error)
-            raise BadLine(numbers[0], reason) from error
-        stored = len(answer["MessageIds"])
-        self.imported, self._in_doubt = self.imported + stored, 0
-        if "Failed" in answer:
-            raise BadLine(numbers[stored], answer["Failed"]["Message"])
-        self.show(f"importing: {counted(self.imported, 'message')}")
+        self._in_doubt = len(batch)
+        with blaming(batch[0].number):
+            try:
+                failed = self._store(progress, batch)
+            except CallFailed as error:
+                if 400 <= error.status < 500:
+                    self._in_doubt = 0
+                if error.is_unknown_action:
+                    what = "messages need a CQS" if "QueueUrl" in progress.members else "copies need a CQS after 0.3.0"
+                    raise CqsError(f"{what} without --strict") from error
+                raise
+        stored = int(failed["Id"]) if failed else len(batch)
+        self._imported, self._in_doubt = self._imported + stored, 0
+        self._copies += stored if "SubscriptionArn" in progress.members else 0
+        if failed:
+            raise BadLine(batch[stored].number, failed["Message"])
+        self.show(f"importing: {counted(self._imported, 'message')}")
+
+    def _store(self, progress: Progress, batch: Sequence[_Waiting]) -> dict[str, str] | None:
+        """Stores the messages up to the first that is refused, and returns why that is."""
+        entries = msgspec.to_builtins([one.entry for one in batch])
+        if progress.is_kept or "QueueUrl" not in progress.members:
+            failed = progress.save(batch[-1].checkpoint, entries)
+            valid = batch[: int(failed["Id"])] if failed else ()
+            return (self._store(progress, valid) if valid else None) or failed
+        refusal: dict[str, str] | None = self.client.call("ImportMessages", **progress.members, Entries=entries).get(
+            "Failed"
+        )
+        if self._can_continue:
+            self._can_continue = False
+            self.warn("this older server keeps no checkpoints: if the import is killed, a repeat stores messages twice")
+        return refusal

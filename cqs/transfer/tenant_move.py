@@ -26,8 +26,10 @@ import msgspec
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.shapes.extensions import ImportEntry, PeekedMessage
+from cqs.shapes.transfer import EXPIRED
 from cqs.transfer import Notify
 from cqs.transfer.copying import BATCH_BYTES, peek_pages, to_import_entry
+from cqs.transfer.listing import Lister
 from cqs.transfer.pool_calls import OwnLimits, find_tenant, write_own_limits
 from cqs.util.plural import counted
 
@@ -80,6 +82,12 @@ class Move:
         if identity == self._source.identify() and self._is_tag_shared():
             raise SamePool(_SAME_POOL)
 
+    def is_tenant_known(self) -> bool:
+        """Whether either pool has messages or limits of the tenant, or a move of it was begun."""
+        if any(find_tenant(one.client, one.url, self._tenant) for one in (self._source, self._target)):
+            return True
+        return self._source.read_tag(self._note) is not None or self._is_any_stored()
+
     def list_risks(self) -> list[str]:
         """Where the target keeps messages less well than the source."""
         ours, theirs = (
@@ -101,12 +109,34 @@ class Move:
         while True:
             backlog = find_tenant(self._source.client, self._source.url, self._tenant)
             if not any(backlog.get(state) for state in ("Ready", "InFlight", "Delayed")):
-                break
-            if not self._move_waiting():
+                if not self._is_any_stored():
+                    break
+                self._show("waiting for messages that the cache has yet to load")
+                sleep(POLL_S)
+            elif not self._move_waiting():
                 self._show(f"waiting for {counted(backlog.get('InFlight', 0), 'message')} in flight")
                 sleep(POLL_S)
         write_own_limits(self._source.client, self._source.url, self._tenant, {})
         self._source.call("UntagQueue", TagKeys=[self._note])
+
+    def _is_any_stored(self) -> bool:
+        """Whether the source's store has a message of the tenant, which its cache may not show. Raises CqsError for one
+        that can't be moved."""
+
+        def refuse(reason: str) -> None:
+            raise CqsError(f"{reason} at the source")
+
+        try:
+            for message in Lister(self._source.client, refuse).list_stored(
+                QueueUrl=self._source.url, Tenant=self._tenant
+            ):
+                if message.state == EXPIRED:
+                    refuse(f"message {message.address} has expired, and waits for its dead-letter queue")
+                return True
+        except CallFailed as error:
+            if not error.is_unknown_action:
+                raise
+        return False
 
     def _is_tag_shared(self) -> bool:
         """Whether a tag that is set at the source appears at the target. That may be another node of the same cluster,

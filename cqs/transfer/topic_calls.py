@@ -59,11 +59,15 @@ def list_subscriptions(client: Client, arn: str) -> list[Listed]:
     return sorted(found)
 
 
+def read_tags(client: Client, arn: str) -> dict[str, str]:
+    return {tag["Key"]: tag["Value"] for tag in client.call_sns("ListTagsForResource", ResourceArn=arn).get("Tags", [])}
+
+
 def describe_topic(client: Client, arn: str, *, has_passwords: bool = False) -> TopicLine:
     """One call for each subscription; one that ends meanwhile is left out. With `has_passwords`, URLs have those that
     the server tells the caller."""
     attributes = client.call_sns("GetTopicAttributes", TopicArn=arn)["Attributes"]
-    tags = {tag["Key"]: tag["Value"] for tag in client.call_sns("ListTagsForResource", ResourceArn=arn).get("Tags", [])}
+    tags = read_tags(client, arn)
     subscriptions = []
     for endpoint, protocol, subscription in list_subscriptions(client, arn):
         if not subscription:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 import pytest
 
 from cqs.admin import exports
-from cqs.admin.views import message_tables
+from cqs.admin.views import changes, dead_letters, message_tables
 from cqs.identity import Role
 from cqs.queue import Redrive
 from tests.console.desk import Desk
@@ -106,6 +106,21 @@ async def test_dead_letters_are_taken_away_with_why_they_are_there(desk: Desk) -
         ("orders", "Declined", '{"error": "Declined"}')
     ]
     assert rows[0]["why"] == "Declined"
+
+
+async def test_dead_letters_and_changes_that_are_cut_short_say_so(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("a", "b"):
+        await desk.bench.create(name)
+        await desk.get("/queues")
+        await desk.post("/queues/purge", chosen=name, typed=name)
+    await desk.bench.send(await desk.bench.create("dead"), "one", "two")
+    paths = (f"/q/{ACCOUNT}/dead/dead-letters.csv", "/changes.csv", "/changes.jsonl")
+
+    for most in (100, 1):
+        monkeypatch.setattr(dead_letters, "SCANNED_MAX", most)
+        monkeypatch.setattr(changes, "EXPORTED_MAX", most)
+        for path in paths:
+            assert ("-partial." in (await desk.get(path)).headers["Content-Disposition"]) == (most == 1), path
 
 
 async def test_another_account_takes_nothing_away(desk: Desk) -> None:

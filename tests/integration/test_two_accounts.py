@@ -107,6 +107,8 @@ EXTENSIONS: dict[str, dict[str, Any]] = {
     "ResendMessage": {"QueueUrl": "URL", "MessageId": "00000000-0000-4000-8000-000000000000"},
     "ChangeMessages": {"QueueUrl": "URL", "MessageIds": ["00000000-0000-4000-8000-000000000000"], "Change": "delete"},
     "ImportMessages": {"QueueUrl": "URL", "Entries": [{"MessageBody": "x"}]},
+    "ExportMessages": {"QueueUrl": "URL"},
+    "ContinueImport": {"QueueUrl": "URL", "ImportId": "i", "NewCheckpoint": "1", "Entries": [{"MessageBody": "x"}]},
     "ChangeLeases": {"QueueUrl": "URL", "Entries": [{"Id": "a", "ReceiptHandle": "x", "Change": "complete"}]},
     "CancelMessages": {"QueueUrl": "URL", "Entries": [{"Id": "a", "Key": "k"}]},
     "ListTenants": {"QueueUrl": "URL"},

@@ -10,7 +10,7 @@ import pytest
 
 from cqs.api.operations import ALL, BY_TARGET, EXTENDED, EXTENSIONS
 from cqs.auth.policy.actions import ALL as PERMISSIONS
-from cqs.auth.policy.actions import COMBINED
+from cqs.auth.policy.actions import COMBINED, to_permission
 from cqs.cluster.homes import BELIEVED_MS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.event_listener import CompositeListener
@@ -33,7 +33,7 @@ async def measured() -> Bench:
 
 
 def test_every_extension_has_a_permission() -> None:
-    assert set(OWN) <= PERMISSIONS | COMBINED.keys()
+    assert set(map(to_permission, OWN)) <= PERMISSIONS | COMBINED.keys()
 
 
 def test_nothing_of_aws_is_replaced_but_the_listing() -> None:

@@ -260,9 +260,9 @@ class SimulatedGlobalStore:
     async def announce(self, news) -> None:
         await self._repair("announce", lambda replica, _, news: replica.cluster.news.append(news), news)
 
-    async def scan(self, queue, start):
+    async def scan(self, queue, start, end=ids.END):
         await self._repair("scan", Replica.repair_messages, queue)
-        async for page in self._replica.scan(queue, start):
+        async for page in self._replica.scan(queue, start, end):
             yield page
 
     async def read(self, queue, addresses):

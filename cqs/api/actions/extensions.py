@@ -70,7 +70,7 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
         wanted=wanted,
     )
     return PeekMessagesResult(
-        messages=[_shown(one) for one in page.found],
+        messages=[show_message(one) for one in page.found],
         scanned=page.scanned,
         next_token="" if page.after is None else f"{page.after:x}" if is_by_zone else ids.text_of(page.after),
     )
@@ -78,7 +78,7 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
 
 async def get_message(context: Context, request: GetMessageRequest) -> GetMessageResult:
     queue = await context.queue(request.queue_url)
-    return GetMessageResult(message=_shown(await peek.find(context.engine, queue, request.message_id)))
+    return GetMessageResult(message=show_message(await peek.find(context.engine, queue, request.message_id)))
 
 
 async def resend_message(context: Context, request: ResendMessageRequest) -> ResendMessageResult:
@@ -203,7 +203,7 @@ def parse_token(token: str | None, is_by_zone: bool = False) -> int | None:
     return address
 
 
-def _shown(peeked: Peeked) -> PeekedMessage:
+def show_message(peeked: Peeked) -> PeekedMessage:
     message = peeked.message
     return PeekedMessage(
         message_id=message.message_id,
@@ -215,4 +215,5 @@ def _shown(peeked: Peeked) -> PeekedMessage:
         size=message.size,
         attributes=system_attributes(message, peeked.receive_count, peeked.first_receive_ms),
         message_attributes=to_wire(message.attributes),
+        md5_of_message_attributes=digests.of_attributes(message.attributes),
     )

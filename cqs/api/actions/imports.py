@@ -1,48 +1,97 @@
-"""ImportMessages."""
+"""ImportMessages and ContinueImport."""
 
 from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from cqs import limits
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import parse_attributes
+from cqs.api.actions.sns.kept import find_recovery
 from cqs.api.context import Context
 from cqs.errors import BatchRequestTooLong, InvalidParameterValue, SqsError
 from cqs.queue import Queue, name_of_arn
+from cqs.service import import_checkpoints
 from cqs.service import import_messages as importing
 from cqs.service.message_rules import MessageInput, size_of
+from cqs.service.topics.recovery import to_kept
+from cqs.shapes.batches import BatchResultErrorEntry
 from cqs.shapes.extensions import ImportEntry, ImportMessagesRequest, ImportMessagesResult
+from cqs.shapes.transfer import ContinueImportRequest, ContinueImportResult
+
+_Parse = Callable[[ImportEntry], importing.Imported]
 
 
 async def import_messages(context: Context, request: ImportMessagesRequest) -> ImportMessagesResult:
     """Stores the entries up to the first that violates a rule, so that none overtakes it. Also requires permission to
     send. Raises what `cqs.service.import_messages.store` raises."""
-    queue = await context.queue(request.queue_url)
+    queue = await _find_queue(context, request.queue_url)
+    imports, failed = _parse_entries(request.entries, partial(_parse_entry, context, queue))
+    stored = await importing.store(context.engine, queue, imports, context.caller.sender_id) if imports else []
+    return ImportMessagesResult(message_ids=stored, failed=failed)
+
+
+async def continue_import(context: Context, request: ContinueImportRequest) -> ContinueImportResult:
+    """Stores all entries or none. Raises what `cqs.service.import_checkpoints.advance` raises."""
+    if request.queue_url and not request.subscription_arn:
+        queue = await context.engine.coherence.registry_sync.reread(await _find_queue(context, request.queue_url))
+        parse: _Parse = partial(_parse_entry, context, queue)
+    elif request.subscription_arn and not request.queue_url:
+        queue, parse = await (await find_recovery(context, request.subscription_arn)).open_kept(), _parse_copy
+    else:
+        raise InvalidParameterValue("Give either a QueueUrl or a SubscriptionArn.")
+    old, new = request.old_checkpoint, request.new_checkpoint
+    if request.entries and new == old:
+        raise InvalidParameterValue.of(new, "NewCheckpoint", "Must differ from OldCheckpoint if there are entries.")
+    imports, failed = _parse_entries(request.entries, parse) if request.entries else ([], None)
+    checkpoint = await import_checkpoints.advance(
+        context.engine, queue, request.import_id, old, old if failed else new, imports, context.caller.sender_id
+    )
+    return ContinueImportResult(checkpoint=checkpoint, failed=failed)
+
+
+async def _find_queue(context: Context, url: str) -> Queue:
+    queue = await context.queue(url)
     context.access.authorize(context.caller, "SendMessage", queue)
-    if not 1 <= len(request.entries) <= limits.IMPORT_ENTRIES_MAX:
-        reason = f"Must be 1 to {limits.IMPORT_ENTRIES_MAX} entries."
-        raise InvalidParameterValue.of(len(request.entries), "Entries", reason)
+    return queue
+
+
+def _parse_entries(
+    entries: Sequence[ImportEntry], parse: _Parse
+) -> tuple[list[importing.Imported], BatchResultErrorEntry | None]:
+    """The entries up to the first that violates a rule, and which rule that is."""
+    if not 1 <= len(entries) <= limits.IMPORT_ENTRIES_MAX:
+        raise InvalidParameterValue.of(len(entries), "Entries", f"Must be 1 to {limits.IMPORT_ENTRIES_MAX} entries.")
     imports: list[importing.Imported] = []
     failed = None
     try:
-        for entry in request.entries:
-            imports.append(_parse_entry(context, queue, entry))
+        for entry in entries:
+            imports.append(parse(entry))
     except SqsError as error:
         failed = parameters.failed_entry(str(len(imports)), error)
     size = sum(size_of(one.given) for one in imports)
     if size > limits.BATCH_SIZE_MAX and len(imports) > 1:  # a dead letter's failure may come on top of a full size
         raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
-    stored = await importing.store(context.engine, queue, imports, context.caller.sender_id) if imports else []
-    return ImportMessagesResult(message_ids=stored, failed=failed)
+    return imports, failed
 
 
-def _parse_entry(context: Context, queue: Queue, entry: ImportEntry) -> importing.Imported:
-    given = MessageInput(
+def _parse_copy(entry: ImportEntry) -> importing.Imported:
+    return importing.Imported(given=to_kept(_parse_input(entry)))
+
+
+def _parse_input(entry: ImportEntry) -> MessageInput:
+    return MessageInput(
         body=entry.message_body,
         attributes=parse_attributes(entry.message_attributes),
         trace_header=entry.trace_header,
         group=entry.message_group_id,
         dedup_id=entry.message_deduplication_id,
     )
+
+
+def _parse_entry(context: Context, queue: Queue, entry: ImportEntry) -> importing.Imported:
+    given = _parse_input(entry)
     importing.check(given, queue.settings)
     importing.check_time(queue, entry.visible_at, context.engine.clock.now_ms())
     if entry.dead_letter_queue_source_arn is not None:
@@ -53,6 +102,7 @@ def _parse_entry(context: Context, queue: Queue, entry: ImportEntry) -> importin
         receive_count=entry.receive_count,
         first_receive_ms=entry.first_receive_timestamp,
         source_arn=entry.dead_letter_queue_source_arn,
+        is_expired=entry.expired,
     )
 
 

@@ -9,7 +9,10 @@ PERMISSION_OF_BATCH = {
     "DeleteMessageBatch": "DeleteMessage",
     "ChangeMessageVisibilityBatch": "ChangeMessageVisibility",
     "PublishBatch": "Publish",
+    "ExportMessages": "PeekMessages",
+    "ContinueImport": "ImportMessages",
 }
+"""Actions that are another form of one with a permission."""
 COMBINED = {"PopMessages": ("ReceiveMessage", "DeleteMessage")}
 """Actions without a permission of their own, and those that they need."""
 _ON_SERVER = frozenset({"AddRedisServer", "ListRedisServers", "RemoveRedisServer", "ResealKeys"})
@@ -114,4 +117,4 @@ def is_in_role(role: Role, permission: str) -> bool:
     """Whether the role includes it. ReceiveMessage is not read-only: it hides messages and counts receives."""
     if permission in ADMINISTRATOR_ONLY:
         return role is Role.ADMINISTRATOR
-    return role is not Role.READ_ONLY or permission in _READING
+    return role is not Role.READ_ONLY or to_permission(permission) in _READING

@@ -13,7 +13,7 @@ import click
 
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
-from cqs.transfer.exporter import AmbiguousQueue, plan_export, write_export
+from cqs.transfer.exporter import AmbiguousQueue, Exporter
 from cqs.util.private_file import replacing
 
 
@@ -21,21 +21,21 @@ from cqs.util.private_file import replacing
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
 @click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
 @click.option("--no-messages", is_flag=True, help="Only queues and topics; this works with any SQS server.")
-def command(session: Session, queues: Sequence[str], path: str, no_messages: bool) -> None:
+@click.option("--allow-incomplete", is_flag=True, help="Warn of messages that can't be exported, and go on.")
+def command(session: Session, queues: Sequence[str], path: str, no_messages: bool, allow_incomplete: bool) -> None:
     """Write all queues and topics, or the named queues, and their messages as JSON lines, for `cqs import`.
 
-    Nothing is received or changed. Delayed messages and those in flight are included. For an exact copy, stop senders
-    and receivers first. FILE is replaced only by a complete export. The passwords of webhooks are written only to a
-    regular FILE, which only you can read.
+    Nothing is received or changed. Every message that stays in its queue meanwhile is included, in any state, or the
+    command fails. FILE is replaced only by a complete export. The passwords of webhooks are written only to a regular
+    FILE, which only you can read.
     """
+    exporter = Exporter(session.client, session.warn, may_lack=allow_incomplete)
     try:
-        plan = plan_export(
-            session.client, queues, session.warn, has_messages=not no_messages, has_passwords=_is_regular(path)
-        )
+        plan = exporter.plan(queues, has_messages=not no_messages, has_passwords=_is_regular(path))
     except AmbiguousQueue as error:
         raise click.UsageError(str(error)) from error
     with _writing(path) as file, showing_progress() as show:
-        end = write_export(session.client, plan, file, show)
+        end = exporter.write(plan, file, show)
     if path != "-" and session.is_json:
         session.show_json(end.to_counts())
     else:

@@ -2,36 +2,71 @@
 
 from __future__ import annotations
 
+import os
+import stat
+from io import UnsupportedOperation
+from typing import IO
+
 import click
 
 from cqs.commands.parameters import STDIN, STDIN_NAME
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
 from cqs.errors import CqsError, UnreadableText
-from cqs.transfer.export_format import BadLine, End, decode_lines
+from cqs.transfer import Notify
+from cqs.transfer.export_format import BadLine, decode_lines
 from cqs.transfer.importer import Importer
+from cqs.transfer.verification import check_lines
 from cqs.util.text import read_lines
 
 
 @retrying_command
 @click.argument("path", metavar="[FILE]", default=STDIN)
 @click.option("--skip", type=click.IntRange(0), default=0, metavar="N", help="Leave out the first N messages.")
-def command(session: Session, path: str, skip: int) -> None:
+@click.option("--restart", is_flag=True, help="Do not continue an interrupted import: store all messages again.")
+@click.option("--no-verify", is_flag=True, help="Ignore checksums and counts, for a file that was edited or cut off.")
+def command(session: Session, path: str, skip: int, restart: bool, no_verify: bool) -> None:
     """Create the queues and topics of FILE (or standard input), written by `cqs export`, and add its messages.
 
-    What exists keeps its settings, subscriptions and messages. Importing a file twice adds its messages twice: after a
-    failure, continue with the --skip that the error names.
+    A file is verified before anything is written, a pipe line by line. What exists keeps its settings, subscriptions
+    and messages. After a failure or a kill, run the command again: it continues, and stores no message twice. Once it
+    has succeeded, importing the file again adds its messages again.
     """
     name = STDIN_NAME if path == STDIN else path
     with click.open_file(path, "rb") as file, showing_progress() as show:
-        importer = Importer(session.client, show, session.warn, skip)
+        if not no_verify and _is_regular(file):
+            _verify(file, name, show)
+        importer = Importer(session.client, show, session.warn, skip, is_restart=restart)
         try:
-            importer.run(decode_lines(read_lines(file, name)))
+            lines = decode_lines(read_lines(file, name))
+            done = importer.run(check_lines(lines, warn=session.warn if no_verify else None))
         except (BadLine, UnreadableText) as error:
-            where = f"{name}, " if isinstance(error, BadLine) else ""
-            raise CqsError(f"{where}{str(error).removesuffix('.')}. {importer.describe_state()}") from error
+            raise _explain(error, name, importer.describe_state()) from error
         except KeyboardInterrupt:
             session.warn(f"interrupted. {importer.describe_state()}")
             raise
-    done = End(len(importer.targets), importer.imported, importer.topic_count)
     session.report(done.to_counts(), f"imported {done.describe()}")
+
+
+def _is_regular(file: IO[bytes]) -> bool:
+    try:
+        return stat.S_ISREG(os.fstat(file.fileno()).st_mode)
+    except UnsupportedOperation:
+        return False
+
+
+def _verify(file: IO[bytes], name: str, show: Notify) -> None:
+    """Reads the file to its end, and goes back."""
+    start = file.tell()
+    try:
+        for number, _ in check_lines(decode_lines(read_lines(file, name))):
+            if number % 100 == 0:
+                show(f"verifying: line {number}")
+    except (BadLine, UnreadableText) as error:
+        raise _explain(error, name, "Nothing was imported.") from error
+    file.seek(start)
+
+
+def _explain(error: CqsError, name: str, state: str) -> CqsError:
+    where = f"{name}, " if isinstance(error, BadLine) else ""
+    return CqsError(f"{where}{str(error).removesuffix('.')}. {state}")

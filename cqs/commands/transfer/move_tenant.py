@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import click
 
-from cqs.client import Client
+from cqs.client import CallFailed, Client
 from cqs.commands.endpoint import client_of
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
@@ -25,7 +25,8 @@ _UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run 
 @click.argument("pool")
 @click.argument("tenant")
 @click.option("--to", required=True, metavar="URL", help="The target pool; on the same server also its name.")
-def command(session: Session, pool: str, tenant: str, to: str) -> None:
+@click.option("--missing-ok", is_flag=True, help="Succeed if neither pool knows the tenant.")
+def command(session: Session, pool: str, tenant: str, to: str, missing_ok: bool) -> None:
     """Move the messages and own limits of TENANT from POOL to another pool, on this or another CQS server.
 
     The tenant is paused in POOL until it is empty; messages in flight finish or time out. A move that was interrupted
@@ -43,6 +44,9 @@ def command(session: Session, pool: str, tenant: str, to: str) -> None:
             move.check()
         except SamePool as error:
             raise click.UsageError(str(error)) from error
+        if not missing_ok and not move.is_tenant_known():
+            hint = f"`cqs tenants {pool}` lists the tenants; with --missing-ok this is no error"
+            raise CallFailed(f"Neither pool has messages or limits of the tenant {tenant!r}: {hint}", "NotFound")
         session.warn(*move.list_risks())
         try:
             move.run()
@@ -53,7 +57,9 @@ def command(session: Session, pool: str, tenant: str, to: str) -> None:
             raise
     text = f"moved {counted(move.moved, 'message')} of {tenant} to {target.url}"
     session.report({"Tenant": tenant, "Messages": move.moved, "QueueUrl": target.url}, text)
-    advice = f"later sends to {pool} are delivered there: point the senders at the target, then run this command again"
+    advice = (
+        f"later sends to {pool} are delivered there: point the senders at the target, then repeat with --missing-ok"
+    )
     click.echo(f"cqs: {escape_text(advice)}", err=True)
 
 

@@ -47,15 +47,19 @@ def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
     return QueueName(KEPT_ACCOUNT, f"{topic.name[:40].replace('.', '-')}-{sha256(pair.encode()).hexdigest()[:32]}")
 
 
+async def find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
+    """Raises as `queues.create`."""
+    key, tags = name_queue(topic, subscription), {"account": topic.account, "topic": topic.name}
+    async with engine.topics.locks[key]:
+        return engine.registry.get(key) or await queues.create(engine, key, {"retention_ms": RETENTION_MS}, tags)
+
+
 async def keep(
     engine: Engine, topic: Topic, subscription: Subscription, refused: Sequence[tuple[MessageInput, str]]
 ) -> list[Copy]:
     """Stores copies, each given with its reason, durably and without the rules of a send, which they may have broken.
     Those that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
-    key, write_path = name_queue(topic, subscription), engine.coherence.write_path
-    tags = {"account": topic.account, "topic": topic.name}
-    async with engine.topics.locks[key]:
-        queue = engine.registry.get(key) or await queues.create(engine, key, {"retention_ms": RETENTION_MS}, tags)
+    queue, write_path = await find_or_create(engine, topic, subscription), engine.coherence.write_path
     held, messages, copies = await estimate(engine, queue), [], []
     for (given, reason), address in zip(refused, write_path.allocate_addresses(queue, len(refused)), strict=True):
         size = size_of(given)

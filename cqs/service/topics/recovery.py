@@ -14,15 +14,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cqs import limits
 from cqs.auth.topics import authorize_copies
 from cqs.cache.interface import State
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ServiceUnavailable, SqsError
 from cqs.identity import Caller, Mode
-from cqs.message import Message
-from cqs.queue import Queue, QueueName, name_of_arn
-from cqs.service import counts, peek, queues, send
+from cqs.message import Attribute, Message
+from cqs.queue import Queue, QueueName, Settings, name_of_arn
+from cqs.service import counts, message_rules, peek, queues, send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.peek import Peeked
@@ -35,6 +37,8 @@ from cqs.topic import Subscription, Topic
 
 _ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([^":]+):([0-9a-f-]{36})"\n}\Z')
 _END_MAX = 512
+_HEADING = re.compile(rb"(envelope|raw) [\w-]{1,36}")
+_WAS_WAITING = Attribute(kept.REASON, "String", b"it was waiting for its webhook when it was exported")
 _ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "([0-9a-f-]{36})"')
 
 
@@ -83,6 +87,18 @@ class Recovery:
         page = await peek.peek(self.engine, source, State.READY, after=after, count_max=count_max)
         copies = [kept.split_reason(backlog.split_heading(one.message)[0]) for one in page.found]
         return KeptPage(total, copies, page.after)
+
+    async def list_holders(self) -> list[Queue | None]:
+        """For an export: the webhook's backlog and the queue of kept copies, in the order in which a copy passes
+        through them. None for one that does not exist."""
+        await self._find_target("PeekKeptCopies", "PeekMessages")
+        waiting = backlog.name_queue(self.topic, self.subscription)
+        return [await self.engine.coherence.registry_sync.read_current(waiting), await self._find_kept()]
+
+    async def open_kept(self) -> Queue:
+        """For an import: the queue of kept copies, which is created if need be."""
+        await self._find_target("RedriveSubscription", "SendMessage")
+        return await self._find_kept() or await kept.find_or_create(self.engine, self.topic, self.subscription)
 
     async def purge(self) -> None:
         """Deletes all kept copies. Also raises as `queues.purge`."""
@@ -188,6 +204,25 @@ class Recovery:
     async def _read_queue(self, arn: str) -> Queue | None:
         key = name_of_arn(arn)
         return None if key is None else await self.engine.coherence.registry_sync.read_current(key)
+
+
+def is_copy(held: Message) -> bool:
+    """A webhook's backlog may also hold a request to confirm the subscription."""
+    heading = backlog.split_heading(held)[1]
+    return heading is None or heading.form is not Form.CONFIRMATION
+
+
+def to_kept(exported: MessageInput) -> MessageInput:
+    """An exported copy as it is kept: with a reason. Its body and attributes may break the rules of a send, but not
+    what goes into a webhook's headers. Raises InvalidParameterValue, InvalidMessageContents."""
+    message_rules.check(MessageInput("any", trace_header=exported.trace_header, group=exported.group), Settings())
+    own = {one.name: one for one in exported.attributes if one.name in (backlog.HEADING, kept.REASON)}
+    heading = own.get(backlog.HEADING)
+    if any(one.is_binary for one in own.values()) or (heading and not _HEADING.fullmatch(heading.value)):
+        raise InvalidParameterValue(f"The attributes {' and '.join(own)} must be as they were exported.")
+    if not exported.body or message_rules.size_of(exported) > kept.COPY_BYTES_MAX:
+        raise InvalidParameterValue(f"A copy must have 1 to {kept.COPY_BYTES_MAX} bytes.")
+    return exported if kept.REASON in own else replace(exported, attributes=(*exported.attributes, _WAS_WAITING))
 
 
 def _to_posted(copy: Message) -> MessageInput:

@@ -25,7 +25,7 @@ from cqs.topic import WEBHOOK_ACCOUNT, Subscription, Topic, TopicName
 
 RETENTION_MS = 14 * 86_400_000
 FAILURE_TAG = "failure"
-_HEADING = "AWS.cqs.webhook"
+HEADING = "AWS.cqs.webhook"
 """No publisher may use a name with this prefix."""
 _log = structlog.get_logger("cqs.webhooks")
 
@@ -43,16 +43,16 @@ class Heading(NamedTuple):
     message_id: str
 
     def attach(self, given: MessageInput) -> MessageInput:
-        attribute = Attribute(_HEADING, "String", f"{self.form} {self.message_id}".encode())
+        attribute = Attribute(HEADING, "String", f"{self.form} {self.message_id}".encode())
         return replace(given, attributes=(*given.attributes, attribute))
 
 
 def split_heading(message: Message) -> tuple[Message, Heading | None]:
     """The message without its heading, and that; None if it has none."""
-    words = next((one.value.decode().split() for one in message.attributes if one.name == _HEADING), None)
+    words = next((one.value.decode().split() for one in message.attributes if one.name == HEADING), None)
     if words is None:
         return message, None
-    others = tuple(one for one in message.attributes if one.name != _HEADING)
+    others = tuple(one for one in message.attributes if one.name != HEADING)
     return replace(message, attributes=others), Heading(Form(words[0]), words[1])
 
 

@@ -73,8 +73,8 @@ class CassandraGlobalStore:
         minute = self._clock.now_ms() // MINUTE_MS
         await self._session.write_everywhere(Write(cql.ANNOUNCE, (minute, news.kind, news.subject)))
 
-    def scan(self, queue: Queue, start: int) -> AsyncIterator[list[Stored]]:
-        return self._scanner.scan(queue, start, ids.END)
+    def scan(self, queue: Queue, start: int, end: int = ids.END) -> AsyncIterator[list[Stored]]:
+        return self._scanner.scan(queue, start, end)
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
         return await self._messages.read(queue.storage_id, addresses, EVERYWHERE)

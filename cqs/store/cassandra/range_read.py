@@ -38,11 +38,12 @@ class RangeRead:
         row: int,
         *,
         start_at: int,
+        end_at: int = END_AT,
         profile: str = PLAIN,
     ) -> None:
         self.narrowings = 0
         self._session = session
-        self._top = at_of_ms(clock.now_ms() + _AHEAD_MS)
+        self._top, self._end_at = min(end_at, at_of_ms(clock.now_ms() + _AHEAD_MS)), end_at
         self._statement, self._profile = statement, profile
         self._key = (queue_id, row)
         self._after: Place = (start_at - 1, INCARNATION_MASK)
@@ -56,7 +57,7 @@ class RangeRead:
         start_at = self._after[0]
         timeouts = 0
         for _ in range(NARROWINGS_MAX):
-            before_at = END_AT
+            before_at = self._end_at
             if self._span and start_at + self._span < self._top:
                 before_at = start_at + self._span
             try:
@@ -81,7 +82,7 @@ class RangeRead:
     def _advance(self, rows: list[Row], limit: int, before_at: int) -> None:
         if len(rows) == limit:
             self._after = (rows[-1][0], rows[-1][1])
-        elif before_at == END_AT:
+        elif before_at == self._end_at:
             self.is_over = True
         else:
             self._after = (before_at - 1, INCARNATION_MASK)

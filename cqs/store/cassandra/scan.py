@@ -88,7 +88,7 @@ class Scanner:
         """Pages of at most SCAN_PAGE messages, none of them empty."""
         if not start:
             await self.marks.load(queue, is_fresh=True)
-        async for page in _merge(list((await self._open_rows(queue, start)).values()), end):
+        async for page in _merge(list((await self._open_rows(queue, start, end)).values()), end):
             yield page
 
     async def scan_deep(self, queue: Queue, end: int) -> AsyncIterator[list[Stored]]:
@@ -105,11 +105,15 @@ class Scanner:
         unread = dict.fromkeys(range(self.rows), ids.key_of(end)) if end < ids.END else {}
         self.marks.learn_deep(queue, deep, unread | firsts)
 
-    async def _open_rows(self, queue: Queue, start: int) -> dict[int, _RowCursor]:
+    async def _open_rows(self, queue: Queue, start: int, end: int = ids.END) -> dict[int, _RowCursor]:
         rows = range(self.rows)
         parts = [rows[first : first + OCCUPIED_AT_ONCE] for first in rows[::OCCUPIED_AT_ONCE]]
         found = await asyncio.gather(*(self._find_beginnings(queue, part, start) for part in parts))
-        return {row: _RowCursor(self._read_row(queue, row, start), at) for part in found for row, at in part.items()}
+        return {
+            row: _RowCursor(self._read_row(queue, row, start, end=end), at)
+            for part in found
+            for row, at in part.items()
+        }
 
     async def _find_beginnings(self, queue: Queue, rows: Sequence[int], start: int) -> dict[int, int]:
         """For each row that may hold messages, an address that none of them is below."""
@@ -122,12 +126,21 @@ class Scanner:
         return {row: ids.pack(at, 0) for row, at, _ in found} | late
 
     async def _read_row(
-        self, queue: Queue, row: int, start: int, page_max: int = ROW_PAGE_MAX
+        self, queue: Queue, row: int, start: int, page_max: int = ROW_PAGE_MAX, end: int = ids.END
     ) -> AsyncIterator[tuple[list[Stored], int]]:
-        """Pages, each with the address below which the row has been read; only the last one may be empty."""
+        """Pages, each with the address below which the row has been read; only the last one may be empty. A read from
+        the mark goes on beyond `end`, since it moves the mark to the first message that it finds."""
         start_at = ids.key_of(start) if start else self.marks.floor(queue, row)
+        end_at = ids.key_of((end if start else ids.END) - 1) + 1
         walk = RangeRead(
-            self.session, self.clock, cql.SCAN_MESSAGES, queue.storage_id, row, start_at=start_at, profile=self.profile
+            self.session,
+            self.clock,
+            cql.SCAN_MESSAGES,
+            queue.storage_id,
+            row,
+            start_at=start_at,
+            end_at=end_at,
+            profile=self.profile,
         )
         is_at_mark, limit_at, size = not start, self.marks.limit(), ROW_PAGE_MIN
         if is_at_mark and (late := await self._read_late(queue, row)):

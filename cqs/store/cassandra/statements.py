@@ -188,6 +188,7 @@ RESIGN_LEAD = _decide("DELETE FROM leaderships WHERE name = ? IF holder = ?")
 READ_META = _read("SELECT value FROM meta WHERE name = ?")
 FIRST_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS")
 REPLACE_META = _decide("UPDATE meta SET value = ? WHERE name = ? IF value = ?")
+DROP_META = _decide("DELETE FROM meta WHERE name = ? IF value = ?")
 READ_HOME = _read("SELECT datacenter, epoch, WRITETIME(epoch) FROM homes WHERE queue_uid = ? AND shard = ?")
 FIRST_HOME = _decide("INSERT INTO homes (queue_uid, shard, datacenter, epoch) VALUES (?, ?, ?, ?) IF NOT EXISTS")
 MOVE_HOME = _decide(

@@ -17,7 +17,7 @@ from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
-from cqs.store.cassandra import schema
+from cqs.store.cassandra import checkpoints, schema
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.catalog import Catalog, MoveTasks
 from cqs.store.cassandra.clock import EarlierClock
@@ -283,6 +283,14 @@ class CassandraStore:
     async def save_move_task(self, task: MoveTask) -> None:
         self._check_open()
         await self._tasks.save(task)
+
+    async def read_checkpoint(self, name: str) -> str:
+        self._check_open()
+        return await checkpoints.read(self.session, name)
+
+    async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
+        self._check_open()
+        return await checkpoints.replace(self.session, name, old, new)
 
     async def list_topics(self) -> list[Topic]:
         self._check_open()

@@ -124,3 +124,18 @@ def read_time_ms(connection: sqlite3.Connection) -> int:
 
 def save_time_ms(connection: sqlite3.Connection, now_ms: int) -> None:
     connection.execute("INSERT OR REPLACE INTO meta VALUES ('time_ms', ?)", (now_ms,))
+
+
+def read_checkpoint(connection: sqlite3.Connection, name: str) -> str:
+    row = connection.execute("SELECT value FROM meta WHERE name = ?", (f"checkpoint {name}",)).fetchone()
+    return str(row[0]) if row else ""
+
+
+def replace_checkpoint(connection: sqlite3.Connection, name: str, old: str, new: str) -> bool:
+    if read_checkpoint(connection, name) != old:
+        return False
+    if new:
+        connection.execute("INSERT OR REPLACE INTO meta VALUES (?, ?)", (f"checkpoint {name}", new))
+    else:
+        connection.execute("DELETE FROM meta WHERE name = ?", (f"checkpoint {name}",))
+    return True

@@ -295,6 +295,12 @@ class SqliteStore:
     async def save_move_task(self, task: MoveTask) -> None:
         await self.executors.write(partial(catalog.save_move_task, task=task))
 
+    async def read_checkpoint(self, name: str) -> str:
+        return await self.executors.read(partial(catalog.read_checkpoint, name=name))
+
+    async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
+        return await self.executors.write(partial(catalog.replace_checkpoint, name=name, old=old, new=new))
+
     async def list_topics(self) -> list[Topic]:
         return await self.executors.read(topics.list_all)
 

@@ -36,6 +36,17 @@ class CatalogContract:
         assert await reopened.find(queue.key) == queue
         assert await reopened.queues() == [queue]
 
+    async def test_a_checkpoint_is_changed_only_by_who_knows_it(self, home: Home, store: Store, make: Maker) -> None:
+        name = f"import {make.queue().storage_id}"
+        steps = [("0", "1", False), ("", "1", True), ("", "2", False), ("1", "2", True), ("1", "", False)]
+
+        assert [await store.replace_checkpoint(name, old, new) for old, new, _ in steps] == [one[2] for one in steps]
+        reopened = await home.reopen(store)
+        assert [await reopened.read_checkpoint(one) for one in (name, "secret")] == ["2", ""]
+        assert await reopened.replace_checkpoint(name, "2", "")
+        assert await reopened.read_checkpoint(name) == ""
+        assert await reopened.replace_checkpoint(name, "", "3")
+
     async def test_creating_a_name_that_exists_gives_the_existing_queue(self, store: Store, make: Maker) -> None:
         first = make.queue()
         second = make.queue()

@@ -12,7 +12,8 @@ from structlog.testing import capture_logs
 from cqs.client import CallFailed, Client
 from cqs.commands.messages import peek
 from cqs.errors import CqsError, StoreUnavailable
-from cqs.transfer import copying, topic_calls
+from cqs.service import export_messages
+from cqs.transfer import topic_calls
 from cqs.util import files
 from tests.protocol.measured import measured
 from tests.unit.commands.test_server_commands import Shell
@@ -41,7 +42,7 @@ async def test_export_continues_at_the_page_that_was_refused(shell, monkeypatch)
     await shell.text("send", "orders", "--lines", given="a\nb\nc\nd\ne\n")
     await shell.text("topic", "create", "events")
     whole = await shell.text("export")
-    monkeypatch.setattr(copying, "PAGE", 2)
+    monkeypatch.setattr(export_messages, "COUNT_MAX", 2)
     shell.node.bench.store.fail("list_topics", StoreUnavailable("busy"), times=3)
     refuse_twice(monkeypatch)
 

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.errors import CqsError, StoreUnavailable
 from cqs.queue import QueueName
-from cqs.transfer.copying import peek_all
+from cqs.transfer.listing import Lister
 from tests.protocol.extension_world import told
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import make_world
@@ -95,7 +95,7 @@ async def test_largest_messages_are_copied(shell: Shell) -> None:
     assert (await other.text("ls"), await bodies(other, "orders")) == ("orders\n", large)
 
 
-def test_fifo_messages_come_once_and_by_sequence_while_they_change_state() -> None:
+def test_fifo_messages_come_by_sequence() -> None:
     """Two nodes' clocks may order addresses differently than the sends happened."""
 
     def message(address: str, sequence: str) -> dict[str, Any]:
@@ -103,16 +103,13 @@ def test_fifo_messages_come_once_and_by_sequence_while_they_change_state() -> No
         return shown | {"Attributes": {"SequenceNumber": sequence}}
 
     a, b, c = message("a", "2"), message("b", "1"), message("c", "3")
-    pages = iter([("delayed", [a]), ("in_flight", []), ("ready", [a, c]), ("in_flight", [a, b])])
 
-    class Changing:
+    class Server:
         def call(self, action: str, **members: object) -> dict[str, Any]:
-            state, messages = next(pages)
-            assert members["State"] == state
-            return {"Messages": messages, "Scanned": len(messages)}
+            return {"Messages": [a, b, c]}
 
-    client: Any = Changing()
-    assert [one.body for one in peek_all(client, "url", lambda: None)] == ["b", "a", "c"]
+    client: Any = Server()
+    assert [one.body for one in Lister(client, pytest.fail).list_queue("url")] == ["b", "a", "c"]
 
 
 async def test_failed_export_replaces_no_file_and_is_not_taken_for_a_whole_one(
@@ -125,7 +122,7 @@ async def test_failed_export_replaces_no_file_and_is_not_taken_for_a_whole_one(
     async def fail(*_: object, **__: object) -> None:
         raise StoreUnavailable("gone")
 
-    monkeypatch.setattr("cqs.service.peek.peek", fail)
+    monkeypatch.setattr("cqs.service.export_messages.Listing.read_page", fail)
     await failure(shell, "export", "--file", str(path))
 
     assert (path.read_bytes(), path.stat().st_mode & 0o777) == (whole, 0o600)
@@ -143,16 +140,16 @@ async def test_failed_export_replaces_no_file_and_is_not_taken_for_a_whole_one(
         (LINES[0].encode(), "line 7: a file holds one export"),
         (LINES[6].replace("steps.fifo", "other").encode(), "line 7: the export has no queue other"),
         (LINES[6].replace('Count":"0"', 'Count":"many"').encode(), "line 7: Expected `int`"),
-        ((LINES[6].replace('"c"', r'"\u0000"') + LINES[7]).encode(), "line 7: Invalid"),
+        ((LINES[6].replace('"g"', '"a b"') + LINES[7]).encode(), "line 7: Value a b"),
     ],
 )
-async def test_bad_file_is_imported_up_to_the_line_named_and_can_be_continued(
+async def test_bad_pipe_is_imported_up_to_the_line_named_and_can_be_continued(
     shell: Shell, rest: bytes, reason: str
 ) -> None:
     error = await failure(shell, "import", given="".join(LINES[:6]).encode() + rest)
 
     assert error.startswith(f"standard input, {reason}")
-    assert error.endswith(". 2 messages imported; --skip 2 continues from there.")
+    assert error.endswith(". 2 messages imported; a repeat continues from there, as does --skip 2.")
     continued = await shell.run("import", str(VERSION_1), "--skip", "2")
     assert "cqs: " not in continued.stderr
     assert await bodies(shell, "jobs", "jobs-dead", "steps.fifo") == ["a", "b", "c", "d"]
@@ -169,7 +166,7 @@ async def test_skipping_more_than_the_file_has_is_warned_of(shell: Shell) -> Non
         ("", "line 1: it is empty"),
         ("hello\n", "line 1: not the start of an export"),
         ("".join(LINES[1:]), "line 1: not the start of an export"),
-        ("".join(LINES).replace('"Version":1', '"Version":4'), "line 1: the format has version 4"),
+        ("".join(LINES).replace('"Version":1', '"Version":5'), "line 1: the format has version 5"),
         ("".join(LINES).replace('"jobs"', '"/000000000000/orders"'), "line 2: '/000000000000/orders' is not a valid"),
         ("".join(LINES).replace('"45"', '"-1"'), "line 2: Invalid value"),
     ],
@@ -185,21 +182,27 @@ async def test_file_that_went_through_powershell_is_the_same(shell: Shell) -> No
     assert result.stdout == "imported 3 queues and 4 messages\n"
 
 
-async def test_batch_with_an_unknown_outcome_is_named(shell: Shell) -> None:
-    shell.node.bench.store.fail("append", OutcomeUnknown("timeout"))
+async def test_messages_before_a_refused_one_are_stored_and_it_can_be_skipped(shell: Shell) -> None:
+    given = "".join([*LINES[:7], LINES[7].replace('"g"', '"a b"'), LINES[8]])
 
-    assert (await failure(shell, "import", str(VERSION_1))).endswith("0 messages imported, and perhaps the next 1.")
+    for _ in range(2):
+        assert (await failure(shell, "import", given=given)).endswith("as does --skip 3.")
+    await shell.text("import", "--skip", "4", given=given)
+
+    assert await bodies(shell, "jobs", "jobs-dead", "steps.fifo") == ["a", "b", "c"]
 
 
 async def test_what_an_import_leaves_out_is_told(shell: Shell) -> None:
     await shell.text("create", "steps.fifo", "-a", "ContentBasedDeduplication=true")
 
-    result = await shell.run("import", given="".join(line for line in LINES if '"jobs-dead",' not in line))
+    result = await shell.run(
+        "import", "--no-verify", given="".join(line for line in LINES if '"jobs-dead",' not in line)
+    )
 
     assert [line for line in result.stderr.splitlines() if line.startswith("cqs: ")] == [
         "cqs: jobs gets no RedrivePolicy: there is no queue jobs-dead",
         "cqs: steps.fifo exists and keeps its settings; the export has another ContentBasedDeduplication",
-        "cqs: the export had 3 queues and 4 messages; this file has 2 and 3",
+        "cqs: the export had 3 queues and 4 messages, but this file has 2 queues and 3 messages",
     ]
     assert (await shell.json("set", "steps.fifo"))["Attributes"]["ContentBasedDeduplication"] == "true"
     assert await bodies(shell, "jobs", "steps.fifo") == ["a", "c", "d"]

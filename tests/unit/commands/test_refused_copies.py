@@ -89,9 +89,3 @@ async def test_an_import_names_each_subscription_that_cannot_deliver(shell):
     result = await Shell(shell.node, NEW).run("import", given=await shell.text("export"))
 
     assert f"topic t can't deliver: arn:aws:sqs:us-east-1:{NEW}:orders does not exist" in result.stderr
-
-
-async def test_an_export_warns_of_the_kept_copies_that_it_leaves_out(shell):
-    await refuse(shell)
-
-    assert "3 messages that arn:" in (await shell.run("export")).stderr

@@ -185,6 +185,17 @@ async def test_large_messages_are_moved_in_several_calls(here):
     assert sorted(one["Body"][0] for one in await target.peek()) == ["a", "b", "c"]
 
 
+async def test_mistyped_tenant_is_not_found(here):
+    source, _ = await Pool.create(here), await Pool.create(here, "large")
+    far_ms = await fill(source)
+
+    result = await here.run("move-tenant", "jobs", "acm", "--to", "large")
+
+    assert (result.exit_code, "of the tenant 'acm'" in result.stderr) == (3, True)
+    assert (await here.json("move-tenant", "jobs", "acm", "--to", "large", "--missing-ok"))["Messages"] == 0
+    await check_filled(source, far_ms)
+
+
 async def test_wrong_target_is_refused_and_nothing_changes(here):
     source = await Pool.create(here)
     far_ms = await fill(source)

@@ -19,7 +19,7 @@ from cqs.shapes import kept as shapes
 
 
 async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesRequest) -> shapes.PeekKeptCopiesResult:
-    recovery = await _find(context, request.subscription_arn)
+    recovery = await find_recovery(context, request.subscription_arn)
     count_max = COUNT_DEFAULT if request.max_results is None else request.max_results
     page = await recovery.peek(parse_token(request.next_token), count_max)
     copies = [
@@ -41,7 +41,7 @@ async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesReque
 async def redrive_subscription(
     context: Context, request: shapes.RedriveSubscriptionRequest
 ) -> shapes.RedriveSubscriptionResult:
-    recovery = await _find(context, request.subscription_arn)
+    recovery = await find_recovery(context, request.subscription_arn)
     sent, refusals, after, skipped = await recovery.redrive(
         parse_token(request.next_token), is_dead_letters=request.dead_letters
     )
@@ -57,12 +57,12 @@ async def redrive_subscription(
 
 
 async def purge_kept_copies(context: Context, request: shapes.PurgeKeptCopiesRequest) -> None:
-    recovery = await _find(context, request.subscription_arn)
+    recovery = await find_recovery(context, request.subscription_arn)
     await recovery.purge()
     note(recovery.topic.arn, f"{name_subscription(recovery.subscription)}: kept copies purged")
 
 
-async def _find(context: Context, arn: str) -> Recovery:
+async def find_recovery(context: Context, arn: str) -> Recovery:
     try:
         topic_arn, subscription_id = rules.parse_subscription_arn(arn)
         topic = await topics.find(context.engine, rules.parse_arn(topic_arn))

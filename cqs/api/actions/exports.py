@@ -1,0 +1,70 @@
+"""ExportMessages."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from cqs import ids
+from cqs.api.actions.extensions import show_message
+from cqs.api.actions.sns.kept import find_recovery
+from cqs.api.context import Context
+from cqs.errors import InvalidParameterValue, ServiceUnavailable, StoreUnavailable
+from cqs.pool import Selection
+from cqs.queue import Queue
+from cqs.service.export_messages import COUNT_MAX, Cursor, Listing
+from cqs.service.pools import zones
+from cqs.service.pools.rules import require_pool
+from cqs.service.topics.recovery import is_copy
+from cqs.shapes.transfer import EXPIRED, ExportMessagesRequest, ExportMessagesResult
+
+_NEEDS_ALL = "The store must answer in every data centre, unless you say LocalOnly (`cqs export --allow-incomplete`)."
+_TOKEN = re.compile(rf"[0-9a-f]{{1,31}}(\.[0-9a-f]{{1,31}}){{3,{3 + COUNT_MAX}}}")
+
+
+async def export_messages(context: Context, request: ExportMessagesRequest) -> ExportMessagesResult:
+    """Raises what `Listing.read_page` raises."""
+    listing = Listing(context.engine, await _list_shards(context, request), request.tenant, request.local_only)
+    has_others = context.engine.cluster.global_store is not None
+    try:
+        page = await listing.read_page(_parse_token(request.next_token))
+    except StoreUnavailable as error:
+        if has_others and not request.local_only:
+            raise ServiceUnavailable(_NEEDS_ALL) from error
+        raise
+    found = [one for one in page.messages if not request.subscription_arn or is_copy(one.message)]
+    return ExportMessagesResult(
+        messages=[
+            replace(show_message(one), state=EXPIRED) if one.message.address in page.expired else show_message(one)
+            for one in found
+        ],
+        damaged=ids.texts_of(page.damaged),
+        partial=has_others and request.local_only,
+        next_token=".".join(f"{one:x}" for one in (*page.cursor[:-1], *page.cursor.found)) if page.cursor else "",
+    )
+
+
+async def _list_shards(context: Context, request: ExportMessagesRequest) -> Sequence[Queue | None]:
+    if request.subscription_arn and not request.queue_url and request.tenant is None:
+        return await (await find_recovery(context, request.subscription_arn)).list_holders()
+    if request.subscription_arn or not request.queue_url:
+        raise InvalidParameterValue("Give either a QueueUrl, optionally with a Tenant, or a SubscriptionArn.")
+    queue = await context.engine.coherence.registry_sync.reread(await context.queue(request.queue_url))
+    if request.tenant is None:
+        return queue.list_shards()
+    require_pool(queue)
+    zones.check_tenant(request.tenant)
+    return zones.select_shards(queue, Selection(tenant=request.tenant))
+
+
+def _parse_token(token: str | None) -> Cursor:
+    if not token:
+        return Cursor()
+    numbers = [int(one, 16) for one in token.split(".")] if _TOKEN.fullmatch(token) else []
+    if not numbers or max(numbers) > ids.END or (numbers[3] and numbers[1:4] != sorted(numbers[1:4])):
+        reason = "Must be the NextToken of an earlier response, unchanged."
+        raise InvalidParameterValue.of(token[:100], "NextToken", reason)
+    part, start, stop, end, *found = numbers
+    return Cursor(part, start, stop, end, found)

@@ -1,0 +1,162 @@
+"""ExportMessages: lists all that the store has of some shards, one shard after the other, by address.
+
+A message keeps its address whatever happens to it, so one that stays in its queue is listed exactly once. The cache
+decides nothing, and may be empty or unreachable; where it has a message, it only knows its state better.
+
+    1 ├─────── listed ───────┼─ found ─┼───── scanned next ─────┼───────── later ─────────┤ not listed
+                                     start                     stop                      end
+
+Scans begin at 1, since from 0 a store may skip what was replicated late. They then meet all that was deleted lately, so
+a scan that takes too long is repeated with an earlier `stop`. `end` lets a listing finish beside faster senders.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from cqs import ids
+from cqs.coherence.entries import to_entry
+from cqs.coherence.expiry import SKEW_MS_MAX
+from cqs.errors import CacheUnavailable, StoreUnavailable
+from cqs.message import Message
+from cqs.pool import tenant_of
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.service.peek import PAGE_BYTES_MAX, Peeked
+from cqs.sharding.shard import shard_of
+from cqs.store.global_store import GlobalStore
+from cqs.store.interface import READ_AT_ONCE, Store, Stored
+from cqs.util.aio import with_timeout
+
+COUNT_MAX = 1_000
+SCAN_S_MAX = 8.0
+NARROW_BY = 8
+
+
+class Cursor(NamedTuple):
+    """Where a listing stands in the shard with the index `part`. `end` 0 = that has not been begun. `found` are the
+    addresses that a scan has found and no page has had room for."""
+
+    part: int = 0
+    start: int = 1
+    stop: int = 0
+    end: int = 0
+    found: Sequence[int] = ()
+
+
+class ExportPage(NamedTuple):
+    """`expired` are the addresses of those `messages` that are past their retention, `damaged` those of messages that
+    can't be read. `cursor` continues it; None = there are no more."""
+
+    messages: list[Peeked]
+    expired: set[int]
+    damaged: list[int]
+    cursor: Cursor | None
+
+
+@dataclass(frozen=True)
+class Listing:
+    """`shards` has the same order at each page; None stands for one that does not exist. Unless `is_local`, every data
+    centre is asked."""
+
+    engine: Engine
+    shards: Sequence[Queue | None]
+    tenant: str | None = None
+    is_local: bool = False
+
+    @property
+    def _source(self) -> Store | GlobalStore:
+        everywhere = self.engine.cluster.global_store
+        return self.engine.store if self.is_local or everywhere is None else everywhere
+
+    async def read_page(self, cursor: Cursor) -> ExportPage:
+        """Any page may be empty. Raises StoreUnavailable, OutcomeUnknown."""
+        if cursor.part >= len(self.shards):
+            return ExportPage([], set(), [], None)
+        shard, coherence = self.shards[cursor.part], self.engine.coherence
+        if shard is None or (shard_of(shard) in coherence.idle and not coherence.expiry.may_hold(shard)):
+            return await self.read_page(Cursor(cursor.part + 1))
+        oldest_ms = await coherence.expiry.read_earlier_clock_ms() - shard.settings.retention_ms
+        if not cursor.end:
+            end = await self._find_end(shard)
+            cursor = cursor._replace(stop=end, end=end)
+        if not cursor.found:
+            cursor = await self._scan(shard, cursor, 0 if coherence.expiry.may_hold(shard) else oldest_ms)
+        messages, count = await self._read(shard, cursor.found)
+        unread = sorted(set(cursor.found[:count]).difference(one.address for one in messages))
+        damaged = sorted(await self.engine.store.filter_stored(shard, unread)) if unread else []
+        cursor = cursor._replace(found=cursor.found[count:])
+        if not cursor.found and cursor.start >= cursor.end:
+            cursor = Cursor(cursor.part + 1)
+        expired = {one.address for one in messages if one.sent_ms <= oldest_ms}
+        following = cursor if cursor.part < len(self.shards) else None
+        return ExportPage(await self._add_states(shard, messages), expired, damaged, following)
+
+    async def _find_end(self, shard: Queue) -> int:
+        """Above every message that is there now, even if a clock has been set back."""
+        end = ids.first_at(self.engine.clock.now_ms() + SKEW_MS_MAX)
+        async for _ in self._source.scan(shard, end, ids.END):
+            return ids.END
+        return end
+
+    async def _scan(self, shard: Queue, cursor: Cursor, oldest_ms: int) -> Cursor:
+        """Finds the next addresses. Leaves out what was sent at `oldest_ms` or before, and FIFO messages in doubt that
+        do not count as sent."""
+        scanned: list[Stored] = []
+
+        async def reach_stop() -> bool:
+            async for page in self._source.scan(shard, cursor.start, cursor.stop):
+                scanned.extend(page)
+                if len(scanned) >= COUNT_MAX:
+                    del scanned[COUNT_MAX:]
+                    return False
+            return True
+
+        width, is_at_stop = cursor.stop - cursor.start, False
+        with suppress(TimeoutError):
+            is_at_stop = await with_timeout(SCAN_S_MAX, reach_stop())
+        if is_at_stop:
+            cursor = cursor._replace(
+                start=cursor.stop, stop=min(cursor.end, cursor.stop + 2 * ids.first_at(1 + ids.ms_of(width)))
+            )
+        elif scanned:
+            cursor = cursor._replace(start=scanned[-1].address + 1)
+        elif ids.ms_of(width):
+            cursor = cursor._replace(stop=cursor.start + width // NARROW_BY)
+        else:
+            raise StoreUnavailable(f"The store takes more than {SCAN_S_MAX:.0f} s to list any message of {shard.name}.")
+        found = [
+            one.address for one in scanned if one.sent_ms > oldest_ms and self.tenant in (None, tenant_of(one.group))
+        ]
+        if found and shard.settings.is_fifo:
+            found = sorted(await self.engine.scans.filter_confirmed(shard, found))
+        return cursor._replace(found=found)
+
+    async def _read(self, shard: Queue, addresses: Sequence[int]) -> tuple[list[Message], int]:
+        """The first of these messages that fill a page, and how many addresses that has used up."""
+        messages: list[Message] = []
+        size = 0
+        for start in range(0, len(addresses), READ_AT_ONCE):
+            for message in await self._source.read(shard, addresses[start : start + READ_AT_ONCE]):
+                messages.append(message)
+                size += message.weight
+                if size >= PAGE_BYTES_MAX:
+                    return messages, addresses.index(message.address) + 1
+        return messages, len(addresses)
+
+    async def _add_states(self, shard: Queue, messages: Sequence[Message]) -> list[Peeked]:
+        if not messages:
+            return []
+        engine, addresses = self.engine, [one.address for one in messages]
+        leases, now_ms = await engine.store.leases(shard, addresses), engine.clock.now_ms()
+        entries = [to_entry(shard, Stored.from_message(*pair), now_ms) for pair in zip(messages, leases, strict=True)]
+        with suppress(CacheUnavailable):
+            cached = await engine.cache.lookup(shard_of(shard), addresses)
+            entries = [known or stored for known, stored in zip(cached, entries, strict=True)]
+        return [
+            Peeked(message, one.state, one.visible_ms, one.receive_count, one.first_receive_ms, shard.shard)
+            for message, one in zip(messages, entries, strict=True)
+        ]

@@ -1,0 +1,53 @@
+"""Input and output of the extension actions behind `cqs export` and `cqs import` (docs/reference/extensions.md). Each
+request names either a queue, or a subscription for the copies that it has not delivered."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from cqs.shapes.batches import BatchResultErrorEntry
+from cqs.shapes.extensions import ImportEntry, PeekedMessage
+from cqs.shapes.shape import Output, Shape
+
+EXPIRED = "expired"
+"""The state of an exported message that is past its retention, and that the server still holds."""
+_Text = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{0,128}\Z")]
+
+
+class ExportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """`local_only`: other data centres are not asked."""
+
+    queue_url: str | None = None
+    subscription_arn: str | None = None
+    tenant: str | None = None
+    local_only: bool = False
+    next_token: str | None = None
+
+
+class ExportMessagesResult(Output, frozen=True, kw_only=True, gc=False):
+    """`damaged` has the addresses of messages that can't be read. `partial`: other data centres were not asked."""
+
+    messages: list[PeekedMessage]
+    damaged: list[str] = []
+    partial: bool = False
+    next_token: str = ""
+
+
+class ContinueImportRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """If the import's checkpoint is `old_checkpoint`, stores the entries and makes it `new_checkpoint`; "" = none."""
+
+    queue_url: str | None = None
+    subscription_arn: str | None = None
+    import_id: _Text
+    old_checkpoint: _Text = ""
+    new_checkpoint: _Text = ""
+    entries: list[ImportEntry] = []
+
+
+class ContinueImportResult(Output, frozen=True, kw_only=True, gc=False):
+    """`checkpoint` is the import's after the call. With `failed`, whose id is an entry's index, nothing is stored."""
+
+    checkpoint: str = ""
+    failed: BatchResultErrorEntry | None = None

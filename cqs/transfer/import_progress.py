@@ -1,0 +1,100 @@
+"""How far an import has come. The server keeps that, as a checkpoint for each queue, so any machine can continue.
+
+An import is known by its first message for the queue. A checkpoint has the number of messages that are stored, and a
+digest of them: a repeat leaves those out only if its own are the same. The checkpoints are removed at the end, so that
+importing a file again adds its messages again. The first one goes last, and says FINISHED meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from hashlib import sha256
+from typing import Any
+
+from cqs.client import CallFailed, Client
+from cqs.errors import CqsError
+from cqs.shapes.extensions import PeekedMessage
+
+FINISHED = "finished"
+NODES_TRIED = 50
+"""During an upgrade, a load balancer passes some calls to nodes that keep no checkpoints."""
+
+
+class OtherInput(CqsError):
+    """The server's checkpoint was not made from these messages."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "an interrupted import began with the same message, but went on with others. Finish that one, or say "
+            "--restart, which stores the messages that both have twice"
+        )
+
+
+class Progress:
+    """Of the messages for one queue or subscription, which `members` names. Methods raise CallFailed."""
+
+    def __init__(self, client: Client, members: Mapping[str, Any], first: PeekedMessage, *, is_restart: bool) -> None:
+        self.members = members
+        self.is_kept = True
+        """False on a server that keeps no checkpoints."""
+        self._client, self._id = client, sha256(first.address.encode()).hexdigest()
+        self._count, self._digest, self._saved = 0, sha256(), ""
+        try:
+            self._saved = self._call("").get("Checkpoint", "")
+        except CallFailed as error:
+            if not error.is_unknown_action:
+                raise
+            self.is_kept = False
+        if is_restart and self._saved:
+            self.save("")
+        self.earlier = self._saved
+        """The checkpoint that an earlier run has left, until the input has reached it."""
+
+    @property
+    def checkpoint(self) -> str:
+        """After the last message that was added."""
+        return f"{self._count} {self._digest.hexdigest()}"
+
+    def add(self, message: PeekedMessage) -> bool:
+        """Takes the next message of the input. Returns whether an earlier run has stored it. Raises OtherInput."""
+        self._count += 1
+        self._digest.update(f"{message.address} {message.md5_of_body}\n".encode())
+        was_stored = bool(self.earlier)
+        if self.earlier.partition(" ")[0] == str(self._count):
+            if self.earlier != self.checkpoint:
+                raise OtherInput
+            self.earlier = ""
+        return was_stored
+
+    def save(self, checkpoint: str, entries: Sequence[object] = ()) -> dict[str, str] | None:
+        """Stores the entries together with the checkpoint. If one is refused, returns why, and nothing is stored. Also
+        raises CqsError."""
+        for attempt in range(1, NODES_TRIED + 1):
+            try:
+                answer = self._call(checkpoint, entries)
+                break
+            except CallFailed as error:
+                if not (error.is_unknown_action and self.is_kept) or attempt == NODES_TRIED:
+                    raise
+        if "Failed" in answer:
+            return dict(answer["Failed"])
+        if answer.get("Checkpoint", "") != checkpoint:
+            raise CqsError("the queue was purged, or another import of the same messages is running")
+        self._saved = checkpoint
+        return None
+
+    def _call(self, checkpoint: str, entries: Sequence[object] = ()) -> dict[str, Any]:
+        step = {"ImportId": self._id, "OldCheckpoint": self._saved, "NewCheckpoint": checkpoint, "Entries": entries}
+        return self._client.call("ContinueImport", **{**self.members, **step})
+
+
+def finish(progresses: Sequence[Progress]) -> None:
+    """Removes the checkpoints of an import whose input has ended. Raises OtherInput, and as `Progress.save`."""
+    if not (kept := [one for one in progresses if one.is_kept]):
+        return
+    mark = f"{FINISHED} {sha256(' '.join(one.checkpoint for one in progresses).encode()).hexdigest()}"
+    if any(one.earlier not in ("", mark) for one in kept):
+        raise OtherInput
+    kept[0].save(mark)
+    for one in reversed(kept):
+        one.save("")

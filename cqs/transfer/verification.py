@@ -1,0 +1,62 @@
+"""Checks that the lines of an export fit together, and are as they were written. It calls no server."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from cqs import digests
+from cqs.limits import QUEUE_NAME
+from cqs.message import Attribute
+from cqs.shapes.extensions import PeekedMessage
+from cqs.transfer import Notify
+from cqs.transfer.copying import to_import_entry
+from cqs.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine
+
+_IF_EDITED = "If it was edited on purpose, say --no-verify"
+
+
+def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None) -> Iterator[tuple[int, Line]]:
+    """Yields each line that it has checked, and raises BadLine at the first that is wrong. With `warn` the export may
+    have been edited: checksums are ignored, and counts that differ are only told."""
+    queues: set[str] = set()
+    counts: Counter[type] = Counter()
+    for number, line in lines:
+        counts[type(line)] += 1
+        if isinstance(line, QueueLine):
+            if not QUEUE_NAME.fullmatch(line.name):
+                raise BadLine(number, f"{line.name[:100]!r} is not a valid name of a queue")
+            if line.name in queues:
+                raise BadLine(number, f"a second queue named {line.name}")
+            queues.add(line.name)
+        elif isinstance(line, MessageLine) and line.queue not in queues:
+            raise BadLine(number, f"the export has no queue {line.queue}")
+        elif isinstance(line, MessageLine | CopyLine):
+            try:
+                to_import_entry(line.message)
+            except ValueError as error:
+                raise BadLine(number, str(error)) from error
+            if warn is None and (part := _find_change(line.message)):
+                raise BadLine(number, f"the checksum of the message's {part} is wrong. {_IF_EDITED}")
+        elif isinstance(line, End):
+            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine])
+            if found != line:
+                difference = f"the export had {line.describe()}, but this file has {found.describe()}"
+                if warn is None:
+                    raise BadLine(number, f"{difference}. {_IF_EDITED}")
+                warn(difference)
+        yield number, line
+
+
+def _find_change(message: PeekedMessage) -> str:
+    """Exports of CQS 0.3.0 have no checksum of attributes."""
+    if digests.raw_of_body(message.body).hex() != message.md5_of_body:
+        return "body"
+    attributes = (
+        Attribute(name, one.data_type, one.binary_value or (one.string_value or "").encode())
+        for name, one in message.message_attributes.items()
+    )
+    is_same = not message.md5_of_message_attributes or message.md5_of_message_attributes == digests.of_attributes(
+        attributes
+    )
+    return "" if is_same else "attributes"

@@ -1,0 +1,35 @@
+"""An export's listing on a real node."""
+
+from dataclasses import replace
+
+import pytest
+
+from cqs.service.export_messages import Cursor, Listing
+from cqs.store.cassandra.global_store import CassandraGlobalStore
+from cqs.store.cassandra.low_water import TRAIL_MS
+from cqs.store.cassandra.messages import _insert
+from tests.contract.cassandra.home import OnCassandra
+from tests.contract.cassandra.test_low_water import fill_with_tombstones
+from tests.contract.store.home import held
+from tests.engine import make_engine
+from tests.needs import needs
+
+pytestmark = [needs("java", "mvn"), pytest.mark.slow]
+
+
+class TestListing(OnCassandra):
+    async def test_it_finds_a_late_message_below_the_marks_and_one_behind_tombstones(self, store, queue, make, clock):
+        late = make.message("late")
+        await fill_with_tombstones(store, queue, make, clock)
+        await store.append(queue, [last := make.message("last")])
+        clock.advance_ms(2 * TRAIL_MS)
+        await held(store, queue)
+        await store.session.write([_insert(queue.storage_id, 0, late, clock.now_ms())])
+        assert await held(store, queue) == [last.address]
+        engine = replace(await make_engine(clock=clock), store=store)
+
+        for everywhere in (None, CassandraGlobalStore(store, clock)):
+            object.__setattr__(engine.cluster, "global_store", everywhere)
+            page = await Listing(engine, [queue]).read_page(Cursor())
+
+            assert ([one.message for one in page.messages], page.cursor) == ([late, last], None)
