@@ -1,4 +1,4 @@
-"""asyncio helpers: a timeout that needs no task, and bounded concurrency.
+"""asyncio helpers: a timeout and an early end that need no task, and bounded concurrency.
 
 `asyncio.timeout` needs a task, which a request is not on Python 3.11 (`cqs.util.eager`). There, `asyncio.wait_for`
 loses a cancellation that comes together with the result, so that a cancelled loop goes on.
@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.util.eager import run_eagerly
 
 T = TypeVar("T")
 
@@ -29,6 +30,34 @@ async def with_timeout(wait_s: float, work: Awaitable[T]) -> T:
     if is_late:
         raise TimeoutError
     return future.result()
+
+
+async def run_until(work: Awaitable[None], is_needless: Callable[[], Awaitable[bool]], period_s: float) -> bool:
+    """Whether the work was done; it is cancelled if `is_needless`, which is asked after each period. The work begins in
+    this step, and has ended when this returns. Raises what it raises."""
+    loop = asyncio.get_running_loop()
+    outcome: asyncio.Future[None] = loop.create_future()
+
+    async def settle() -> None:
+        try:
+            await work
+            outcome.set_result(None)
+        except Exception as error:
+            outcome.set_exception(error)
+        finally:
+            outcome.cancel()
+
+    run = run_eagerly(settle(), loop)
+    try:
+        while not (outcome.done() or (await asyncio.wait((outcome,), timeout=period_s))[0]):
+            if await is_needless() and not outcome.done():
+                return False
+    finally:
+        while not outcome.done():  # An eager run can be cancelled only while it waits.
+            run.cancel()
+            await asyncio.sleep(0)
+    outcome.result()
+    return True
 
 
 async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]], at_once: int) -> list[T]:

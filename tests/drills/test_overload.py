@@ -14,6 +14,7 @@ from functools import partial
 from itertools import count, pairwise
 
 import pytest
+import redis
 
 from cqs.client import AsyncClient, CallFailed
 from cqs.errors import OutcomeUnknown, StoreUnavailable
@@ -177,6 +178,7 @@ async def test_a_cassandra_that_drops_requests_gives_nobody_the_answer_of_anothe
 
 
 async def test_a_flood_of_large_messages_is_delivered_and_so_is_a_small_queue_beside_it() -> None:
+    """Redis is flushed as the flood begins, so both queues are filled from a Cassandra that is behind."""
     async with AsyncExitStack() as stack:
         cluster = await asyncio.to_thread(stack.enter_context, Cluster())
         clients = [await stack.enter_async_context(connect(node.endpoint)) for node in cluster.apis]
@@ -189,7 +191,11 @@ async def test_a_flood_of_large_messages_is_delivered_and_so_is_a_small_queue_be
             await wait_until(lambda: len(small.delivered_s) >= 100)
             start_s = time.monotonic()
             async with repeating(flooding * (FLOOD_CLIENTS // len(flooding))):
-                await asyncio.sleep(FLOOD_S)
+                await asyncio.sleep(1)
+                for server in cluster.redises:
+                    with redis.Redis.from_url(server.url) as admin:
+                        await asyncio.to_thread(admin.flushall)
+                await asyncio.sleep(FLOOD_S - 1)
 
         delivered = [one.count_delivered(start_s, start_s + FLOOD_S) for one in (flood, small)]
         check_nodes(cluster)

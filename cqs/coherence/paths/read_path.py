@@ -115,7 +115,10 @@ class ReadPath:
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        return FromStore(await self._take_from_store(queue, request))
+        received = await self._take_from_store(queue, request, is_usable)
+        if received or not is_usable:
+            return FromStore(received)
+        return await self.take(queue, request, is_cache_only=True)  # The fill may have ended meanwhile.
 
     def check_serving(self) -> None:
         """Raises ServiceUnavailable while a node with another cache serves, or may."""
@@ -126,7 +129,7 @@ class ReadPath:
         that receives until the first empty response then drains a deep queue."""
         return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
 
-    async def _take_from_store(self, queue: Queue, request: TakeRequest) -> list[Received]:
+    async def _take_from_store(self, queue: Queue, request: TakeRequest, is_filling: bool) -> list[Received]:
         """Returns nothing where others may deliver the same messages without checking the store: nodes that still reach
         the cache, or another data centre. A shard is also absent if another node has just purged or deleted the queue,
         whose messages may remain in the store for some time."""
@@ -137,7 +140,7 @@ class ReadPath:
             return []
         if not await self.registry_sync.is_current(queue):
             return []
-        return await self.fallback.take(queue, request.count_max, request.visibility_ms)
+        return await self.fallback.take(queue, request.count_max, request.visibility_ms, is_filling)
 
     async def lease(self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool) -> list[Received]:
         """Returns those of the messages just taken that may be delivered, with their contents. On an error all are

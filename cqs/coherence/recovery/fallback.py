@@ -39,13 +39,18 @@ ready in the cache, and undoes its lease in the store, which would otherwise hid
     leases: none of m
                                    fill m … last page: ready
     lease of m written                                          takes m: without the entry, both would have it
+
+Choosing takes several reads for each row, one after another. On a busy store that lasts many times as long as a fill,
+so it is given up when the fill has ended.
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -64,9 +69,11 @@ from cqs.queue import Queue
 from cqs.sharding.rendezvous import Ring
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Store, Stored
+from cqs.util.aio import run_until
 
 EXPIRY_S = 60.0
 RIVALS_S_MAX = 0.25
+FILL_POLL_S = 0.1
 CHOICES_MAX = 3
 """A take chooses again if all that it chose turns out to be deleted or damaged."""
 Held = list[Received]
@@ -97,9 +104,9 @@ class Fallback:
             await self.clock.sleep(EXPIRY_S)
             self.leases.expire(self.clock.now_ms())
 
-    async def take(self, queue: Queue, count_max: int, visibility_ms: int) -> Held:
+    async def take(self, queue: Queue, count_max: int, visibility_ms: int, is_filling: bool) -> Held:
         """Up to `count_max` messages from the store, hidden from every node that reads leases there. After an error
-        none stays hidden."""
+        none stays hidden. `is_filling`: the cache lacks only its fill; none are taken if that ends first."""
         if queue.settings.is_fifo:
             return []
         shard = shard_of(queue)
@@ -109,12 +116,16 @@ class Fallback:
             others = sum(node.is_open for node in self.cluster.membership.others)
             k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
             held: Held = []
+            leased: Held = []
             try:
-                for _ in range(CHOICES_MAX):
-                    if not await self._choose(queue, k, count_max, visibility_ms, held) or held:
-                        break
+                choosing = self._choose_some(queue, k, count_max, visibility_ms, held)
+                if not is_filling:
+                    await choosing
+                elif not await run_until(choosing, partial(self._is_filled, queue), FILL_POLL_S):
+                    self.leases.discard(shard, [one.address for one in held])
+                    return []
                 chosen, began_s = len(held), self.clock.monotonic_s()
-                held = await self._filter_free(queue, held)
+                held = leased = await self._filter_free(queue, held)
                 if held:
                     await self.store.lease(queue, to_leases(held))
                 if not visibility_ms:
@@ -125,7 +136,7 @@ class Fallback:
             except BaseException:
                 self.leases.discard(shard, [one.address for one in held])
                 if visibility_ms:
-                    self.store.lease_soon(queue, [to_released_lease(received) for received in held])
+                    self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
                 raise
             if len(kept) < chosen:
                 self.hints.record_collision(shard, others, self.clock.now_ms())
@@ -157,6 +168,16 @@ class Fallback:
         now_ms = self.clock.now_ms()
         leases = await self.store.leases(queue, [ticket.address for ticket in tickets])
         return [_check_lease(ticket, lease, now_ms) for ticket, lease in zip(tickets, leases, strict=True)]
+
+    async def _is_filled(self, queue: Queue) -> bool:
+        with suppress(CacheUnavailable):
+            return (await self.cache.state(shard_of(queue))).residency is Residency.READY
+        return False
+
+    async def _choose_some(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> None:
+        for _ in range(CHOICES_MAX):
+            if not await self._choose(queue, k, count_max, visibility_ms, held) or held:
+                return
 
     async def _choose(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> bool:
         """Adds up to `count_max` messages to `held`: random ones of the queue's K oldest; without K the oldest of each

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.util.aio import with_timeout
+from cqs.util.aio import run_until, with_timeout
 
 FOR_EVER_S = 600
 CQS = Path(__file__).parents[2] / "cqs"
@@ -82,3 +82,26 @@ async def test_a_cancelled_caller_ends_the_work() -> None:
 
 def test_nothing_uses_what_loses_cancellations() -> None:
     assert [path for path in CQS.rglob("*.py") if "asyncio.wait_for(" in path.read_text()] == []
+
+
+@pytest.mark.parametrize("is_caller_cancelled", [False, True])
+async def test_work_that_is_needless_or_whose_caller_is_cancelled_has_ended(is_caller_cancelled: bool) -> None:
+    steps = []
+
+    async def work() -> None:
+        try:
+            for _ in range(20):  # It waits for no future here, so a single cancellation would be missed.
+                await asyncio.sleep(0)
+            await asyncio.sleep(FOR_EVER_S)
+        finally:
+            steps.append("ended")
+
+    async def is_needless() -> bool:
+        if is_caller_cancelled:
+            raise asyncio.CancelledError
+        return True
+
+    (outcome,) = await asyncio.gather(run_until(work(), is_needless, 0), return_exceptions=True)
+
+    assert steps == ["ended"]
+    assert isinstance(outcome, asyncio.CancelledError) if is_caller_cancelled else outcome is False
