@@ -167,6 +167,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.sweep.run,
         coherence.idle.run,
         coherence.expiry.run,
+        coherence.deadlines.run,
     ]
     return [keep_running(engine.clock, loop) for loop in loops]
 

@@ -62,7 +62,7 @@ class Throttle:
     def begin(self, user: str, address: str) -> int:
         """0: continue, the attempt is counted. Otherwise the remaining lock time in milliseconds, and nothing was
         counted."""
-        now_ms = self._clock.now_ms()
+        now_ms = round(self._clock.monotonic_s() * 1_000)
         keys = _keys(user, address)
         known = [self._entries[key] for key, _ in keys if key in self._entries]
         wait_ms = max((entry.locked_until_ms - now_ms for entry in known), default=0)

@@ -6,7 +6,8 @@
     datacenters/               keeps a queue in the cache of only one data centre
     registry, registry_sync    the queues that this node knows, and their changes on other nodes
     activity, idle             which queues are swept, counted and kept in the cache
-    expiry, clock_guard        apply retention to the store; doubt a clock that jumped
+    expiry                     apply retention to the store
+    clock_guard, deadlines     notice that the clock was set; correct leases and delays when it went back
     private_cache              keeps a node from its own cache while another one may serve
     entries, deletion          build cache entries and leases; delete from the store
     local_waiters              this node's waiting receives

@@ -12,7 +12,9 @@ from cqs.cache.wakeups import Wakeups
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
+from cqs.coherence.clock_guard import ClockGuard
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
+from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
@@ -98,6 +100,7 @@ class Coherence:
             dirty=self.dirty,
             fallback_leases=self.fallback_leases,
         )
+        self.clock_guard = ClockGuard(clock, store)
         self.expiry = Expiry(
             clock=clock,
             store=store,
@@ -109,6 +112,7 @@ class Coherence:
             marks=self.marks,
             registry_sync=self.registry_sync,
             entries=self.entries,
+            guard=self.clock_guard,
             is_tag_on=not is_strict,
             move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
             reload=lambda queue: self.filler.reload(queue),
@@ -149,6 +153,16 @@ class Coherence:
             loader=loader,
             top_ups=self.top_ups,
             idle=self.idle,
+        )
+        self.deadlines = Deadlines(
+            clock=clock,
+            store=store,
+            cluster=cluster,
+            registry=registry,
+            guard=self.clock_guard,
+            idle=self.idle,
+            filler=self.filler,
+            fallback_leases=self.fallback_leases,
         )
         self.fallback = Fallback(
             clock=clock,
@@ -239,6 +253,7 @@ class Coherence:
             fallback=self.fallback,
             fallback_leases=self.fallback_leases,
             cross_dc=self.cross_dc,
+            deadlines=self.deadlines,
             idle=self.idle,
         )
         self.read_path = ReadPath(
@@ -261,6 +276,7 @@ class Coherence:
             write_path=self.write_path,
             idle=self.idle,
             top_ups=self.top_ups,
+            deadlines=self.deadlines,
             is_leases_on=is_leases_on,
         )
         self.pop_path = PopPath(

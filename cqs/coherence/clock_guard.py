@@ -1,10 +1,10 @@
-"""Tells how far a standalone node's clock may be ahead. Such a node has no second clock to compare with, only:
+"""Notices when a standalone node's clock is set. Such a node has no second clock to compare with, only:
 
-    while it runs      the monotonic clock: the wall clock gains more than JUMP_MS on it at once
-    between two runs   the time that it last stored: more than GAP_MS have passed
+    while it runs      the monotonic clock: the wall clock gains or loses more than JUMP_MS on it at once
+    between two runs   the time that was last stored, on whichever machine: it is over GAP_MS ago, or in the future
 
-A machine that slept, or a server that was stopped for long, looks the same. So the new time is believed after HOLD_S.
-Only believed time is stored: a restart does not end the doubt, but begins HOLD_S anew.
+A machine that slept, or a server that was stopped for long, looks like a clock that jumped ahead. So the jump is
+doubted for HOLD_MS (`cqs.coherence.expiry`). A clock that went back is believed at once (`cqs.coherence.deadlines`).
 """
 
 from __future__ import annotations
@@ -15,64 +15,68 @@ import structlog
 
 from cqs.clock import Clock
 from cqs.errors import CqsError
-from cqs.store.interface import Store
+from cqs.store.interface import ClockState, Store
 
-JUMP_MS, GAP_MS = 60_000, 3_600_000
-HOLD_S = 6 * 3_600
-SAVE_MS = 300_000
+JUMP_MS, GAP_MS, HOLD_MS = 60_000, 3_600_000, 6 * 3_600_000
 _log = structlog.get_logger("cqs.expiry")
 
 
 class ClockGuard:
-    """Doubts nothing before `start`."""
+    """Notices nothing before `start`."""
 
     def __init__(self, clock: Clock, store: Store) -> None:
         self._clock, self._store = clock, store
         self._offset_ms: int | None = None
         """From the monotonic clock to the wall clock, at the last look."""
-        self._ahead_ms = self._saved_ms = 0
-        self._until_s = 0.0
-
-    @property
-    def left_s(self) -> float:
-        """Until the last jump is believed."""
-        return max(0.0, self._until_s - self._clock.monotonic_s())
+        self._saved = ClockState(0)
+        self._ahead_ms = self._jumped_ms = 0
+        self.set_back_ms = 0
+        """How far the clock has gone back; for whoever corrects that to reset."""
+        self.is_jump_undone = False
+        """It last went back by no more than the jumps that were doubted."""
 
     async def start(self) -> None:
         """Raises StoreUnavailable."""
-        stored_ms, now_ms = await self._store.read_time_ms(), self._clock.now_ms()
-        self._offset_ms = self._measure_offset_ms(now_ms)
-        if stored_ms and now_ms - stored_ms > GAP_MS:
-            self._doubt(now_ms - stored_ms, "the server was really stopped for that long")
-        await self.save()
+        last_ms, self._ahead_ms, self._jumped_ms = await self._store.read_clock()
+        self._offset_ms, now_ms = self._measure_offset_ms(), self._clock.now_ms()
+        self._record_step(now_ms - (last_ms or now_ms), GAP_MS)
 
-    def read_ms(self) -> tuple[int, int]:
-        """The time by the clock, and what it would be without the jumps that are not believed yet."""
-        now_ms = self._clock.now_ms()
+    def look(self) -> None:
+        """Notices a step since the last look. Cheap; call it often."""
         if self._offset_ms is not None:
-            before_ms, self._offset_ms = self._offset_ms, self._measure_offset_ms(now_ms)
-            jump_ms = self._offset_ms - before_ms
-            if jump_ms > JUMP_MS:
-                self._doubt(jump_ms, "the machine slept")
-            elif jump_ms < -JUMP_MS:
-                self._ahead_ms += jump_ms
-            if self._ahead_ms <= JUMP_MS or not self.left_s:
-                self._ahead_ms = 0
-        return now_ms, now_ms - self._ahead_ms
+            offset_ms = self._measure_offset_ms()
+            if abs(offset_ms - self._offset_ms) > JUMP_MS:
+                offset_ms = self._measure_offset_ms()  # The process may have been paused between the two clocks.
+                self._record_step(offset_ms - self._offset_ms, JUMP_MS)
+            self._offset_ms = offset_ms
 
-    async def save(self) -> None:
-        """Stores the believed time, once in SAVE_MS. Never raises: an old one only makes the next start careful."""
-        _, believed_ms = self.read_ms()
-        if self._offset_ms is not None and abs(believed_ms - self._saved_ms) >= SAVE_MS:
-            self._saved_ms = believed_ms
+    def read(self) -> ClockState:
+        """Looks, and tells what is doubted now."""
+        self.look()
+        now_ms = self._clock.now_ms()
+        if now_ms - self._jumped_ms >= HOLD_MS:
+            self._ahead_ms = 0
+        return ClockState(now_ms, self._ahead_ms, self._jumped_ms)
+
+    async def save(self, every_ms: int) -> None:
+        """Stores the state if the clock is that far from the stored one, unless a step back is still to be corrected.
+        Never raises."""
+        state = self.read()
+        if not self.set_back_ms and abs(state.now_ms - self._saved.now_ms) >= every_ms:
+            self._saved = state
             with suppress(CqsError):
-                await self._store.save_time_ms(believed_ms)
+                await self._store.save_clock(state)
 
-    def _measure_offset_ms(self, now_ms: int) -> int:
-        return now_ms - round(self._clock.monotonic_s() * 1_000)
+    def _measure_offset_ms(self) -> int:
+        return self._clock.now_ms() - round(self._clock.monotonic_s() * 1_000)
 
-    def _doubt(self, jump_ms: int, harmless_cause: str) -> None:
-        self._ahead_ms += jump_ms
-        self._until_s = self._clock.monotonic_s() + HOLD_S
-        hint = f"check the clock, unless {harmless_cause}"
-        _log.warning("clock_jumped", by_s=jump_ms // 1_000, expired_messages_kept_s=HOLD_S, hint=hint)
+    def _record_step(self, step_ms: int, tolerance_ms: int) -> None:
+        now_ms, ahead_ms = self._clock.now_ms(), self._ahead_ms + step_ms
+        if step_ms > tolerance_ms:
+            self._ahead_ms, self._jumped_ms = ahead_ms, now_ms
+            hint = "check the clock, unless the server was really stopped or asleep for that long"
+            _log.warning("clock_jumped", by_s=step_ms // 1_000, expired_messages_kept_s=HOLD_MS // 1_000, hint=hint)
+        elif step_ms < -JUMP_MS:
+            self._ahead_ms, self._jumped_ms = ahead_ms if ahead_ms > tolerance_ms else 0, min(self._jumped_ms, now_ms)
+            self.set_back_ms, self.is_jump_undone = self.set_back_ms - step_ms, ahead_ms >= -JUMP_MS
+            _log.warning("clock_set_back", by_s=-step_ms // 1_000)

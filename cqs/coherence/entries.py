@@ -92,8 +92,9 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
 
 
 def to_state(queue: Queue, lease: Lease) -> State:
-    """The state of a message while this lease lasts."""
-    return State.DELAYED if queue.pool is not None and not lease.first_receive_ms else State.IN_FLIGHT
+    """The state of a message while this lease lasts. One without a receive is from `cqs.coherence.deadlines`."""
+    is_delayed = not lease.receive_number or (queue.pool is not None and not lease.first_receive_ms)
+    return State.DELAYED if is_delayed else State.IN_FLIGHT
 
 
 def _delayed_until_ms(queue: Queue, sent_ms: int, visible_ms: int) -> int:

@@ -10,6 +10,8 @@ next fill or sweep. A standalone node takes its second clock from `cqs.coherence
 
 While that clock disagrees, or the dead-letter queue is missing, messages are held: they are in the store, and in no
 cache. Only their shard is remembered. When the reason ends, the sweep finds them, or on a standalone node a refill.
+A doubted jump holds no message that was sent after it, whose age is right either way. Of those that would be
+dead-lettered, and so not lost, it holds only the ones whose retention ended during the jump.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from cqs import ids
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import AHEAD_MS_MAX
-from cqs.coherence.clock_guard import ClockGuard
+from cqs.coherence.clock_guard import HOLD_MS, ClockGuard
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
@@ -39,7 +41,7 @@ from cqs.event_listener import EventListener
 from cqs.failure import Failure
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import Store
+from cqs.store.interface import Store, Stored
 from cqs.store.scans import StoreScans
 from cqs.util.tasks import Background
 
@@ -76,6 +78,7 @@ class Expiry:
     marks: DirtyMarks
     registry_sync: RegistrySync
     entries: Entries
+    guard: ClockGuard
     is_tag_on: bool
     move: Callable[[Queue, Queue, Mapping[int, Failure]], Awaitable[None]]
     """`DeadLetters.move_stored`."""
@@ -86,7 +89,6 @@ class Expiry:
         self.pending: dict[int, tuple[Queue, dict[int, None]]] = {}
         """The addresses to remove, by storage id, in order. In memory only: a fill or sweep finds what is lost."""
         self._failed_ms: int | None = None
-        self.guard = ClockGuard(self.clock, self.store)
         self._held: dict[int, _Hold] = {}
         self._removing = asyncio.Lock()
 
@@ -95,8 +97,7 @@ class Expiry:
 
     def may_hold(self, queue: Queue) -> bool:
         """Whether those of its messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
-        now_ms, believed_ms = self.guard.read_ms()
-        return self.is_dead_lettering(queue) or believed_ms < now_ms or queue.storage_id in self._held
+        return self.is_dead_lettering(queue) or self.guard.read().ahead_ms > 0 or queue.storage_id in self._held
 
     async def read_earlier_clock_ms(self) -> int:
         """The earlier of this node's clock and the store's. Raises StoreUnavailable."""
@@ -104,7 +105,8 @@ class Expiry:
 
     async def _read_clocks_ms(self) -> tuple[int, int]:
         if self.cluster.is_standalone:
-            return self.guard.read_ms()
+            state = self.guard.read()
+            return state.now_ms, state.now_ms - state.ahead_ms
         return self.clock.now_ms(), await self.cluster.coordination.now_ms()
 
     def schedule(self, queue: Queue, addresses: Sequence[int]) -> None:
@@ -131,14 +133,13 @@ class Expiry:
                 await self.check()
 
     async def check(self) -> None:
-        """Watches the clock, and has held messages found again once something has changed for them. Raises
-        CacheUnavailable, StoreUnavailable, OutcomeUnknown; they stay held then."""
-        await self.guard.save()
+        """Has held messages found again once something has changed for them. Raises CacheUnavailable, StoreUnavailable,
+        OutcomeUnknown; they stay held then."""
         for storage_id, hold in list(self._held.items()):
-            queue, (now_ms, believed_ms) = self.registry.of_storage(storage_id), self.guard.read_ms()
+            queue = self.registry.of_storage(storage_id)
             if queue is None:
                 del self._held[storage_id]
-            elif hold != self._build_hold(queue, now_ms - believed_ms):
+            elif hold != self._build_hold(queue):
                 del self._held[storage_id]
                 try:
                     await self.reload(queue)
@@ -150,9 +151,11 @@ class Expiry:
         """Why messages are held, as sentences."""
         troubles = []
         if ahead_ms := max([hold.ahead_ms for hold in self._held.values()], default=0):
+            state = self.guard.read()
+            left_min = max(0, math.ceil((state.jumped_ms + HOLD_MS - state.now_ms) / 60_000))
             troubles.append(
                 f"The clock may be {ahead_ms // 1_000} s ahead. Messages that expired by it are kept for another "
-                f"{math.ceil(self.guard.left_s / 60)} min, and return if it is set back."
+                f"{left_min} min, and return if it is set back."
             )
         if any(hold.lacks_target for hold in self._held.values()):
             troubles.append(
@@ -200,8 +203,7 @@ class Expiry:
             return await self._move_alone(queue, target, expired)
         if queue.storage_id not in self._held:
             _log.error("dead_letter_queue_missing", queue=queue.name, target=target_arn)
-            now_ms, believed_ms = self.guard.read_ms()
-            self._held[queue.storage_id] = self._build_hold(queue, now_ms - believed_ms)
+            self._held[queue.storage_id] = self._build_hold(queue)
         return True
 
     async def _is_agreed(self, queue: Queue) -> bool:
@@ -225,17 +227,25 @@ class Expiry:
         if recent:
             stored = await self.store.describe(queue, recent)
             expired += [message.address for message in stored if message.sent_ms <= oldest_ms]
-            if self.cluster.is_standalone and any(oldest_ms < message.sent_ms <= recent_ms for message in stored):
-                self._held.setdefault(queue.storage_id, self._build_hold(queue, recent_ms - oldest_ms))
+            if self.cluster.is_standalone:
+                expired += self._hold(queue, [one for one in stored if oldest_ms < one.sent_ms <= recent_ms])
             early = [message.address for message in stored if message.sent_ms > recent_ms]
             if early:
                 _log.warning("expired_too_early", queue=queue.name, count=len(early), hint="a clock may be wrong")
                 await self.marks.record_unconfirmed(shard_of(queue), early)
         return expired
 
-    def _build_hold(self, queue: Queue, ahead_ms: int) -> _Hold:
+    def _hold(self, queue: Queue, doubted: Sequence[Stored]) -> list[int]:
+        """For messages that are too old only with the doubted jump. Returns those that are not held."""
+        first_ms = self.guard.read().jumped_ms - self.is_dead_lettering(queue) * queue.settings.retention_ms
+        expired = [message.address for message in doubted if message.sent_ms >= first_ms]
+        if len(expired) < len(doubted):
+            self._held.setdefault(queue.storage_id, self._build_hold(queue))
+        return expired
+
+    def _build_hold(self, queue: Queue) -> _Hold:
         lacks_target = self.is_dead_lettering(queue) and self.registry.dead_letter_queue(queue) is None
-        return _Hold(queue.settings.retention_ms, ahead_ms, lacks_target)
+        return _Hold(queue.settings.retention_ms, self.guard.read().ahead_ms, lacks_target)
 
     async def _move_alone(self, queue: Queue, target: Queue, addresses: Sequence[int]) -> bool:
         """Moves under a lease on the shard's expiry; False if another node has it. Without the lease:

@@ -22,7 +22,7 @@ import structlog
 
 from cqs.cache.interface import SURVEYED_MAX
 from cqs.cluster.membership import HEARTBEAT_MS, NODE_TTL_MS
-from cqs.errors import CacheUnavailable, CannotStart, StoreUnavailable
+from cqs.errors import CacheUnavailable, CannotStart, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
@@ -40,8 +40,10 @@ async def start(engine: Engine) -> None:
     for queue in await _read_queues(engine):
         engine.registry.put(queue)
     if engine.cluster.is_standalone:
-        await engine.coherence.expiry.guard.start()
+        await engine.coherence.clock_guard.start()
         await engine.coherence.filler.refill_all()
+        with suppress(StoreUnavailable, OutcomeUnknown):  # A full disk keeps no server from starting.
+            await engine.coherence.deadlines.check()
     else:
         await _join(engine)
 

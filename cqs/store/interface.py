@@ -286,6 +286,14 @@ class Backups(Protocol):
         """When the last complete backup began; 0 = there is none. Quick, and never raises."""
 
 
+class ClockState(NamedTuple):
+    """A standalone node's time, how far that may be ahead, and the time right after its last jump ahead."""
+
+    now_ms: int
+    ahead_ms: int = 0
+    jumped_ms: int = 0
+
+
 class Store(MessageStore, Catalog, TopicCatalog, Protocol):
     """A backend as server.py opens and closes it."""
 
@@ -298,11 +306,11 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
     def open_backups(self) -> Backups:
         """The store need not be open. Raises CqsError, which says what to use, if it is not backed up this way."""
 
-    async def read_time_ms(self) -> int:
-        """When a node that has the store to itself last ran, as far as it is known; 0 = it is not."""
+    async def read_clock(self) -> ClockState:
+        """What a node that had the store to itself last saved, as far as it is known; `now_ms` 0 = nothing is."""
 
-    async def save_time_ms(self, now_ms: int) -> None:
-        """For the next run's `read_time_ms`."""
+    async def save_clock(self, state: ClockState) -> None:
+        """For the next run's `read_clock`."""
 
     async def list_nonempty(self) -> Collection[int] | None:
         """For the start of a node that has the store to itself: the storage ids that may have messages. None = the

@@ -24,6 +24,7 @@ from cqs.store.interface import (
     DROPPED_KEPT_MS,
     MOVE_TASKS_KEPT,
     Claim,
+    ClockState,
     Lease,
     Move,
     MoveTask,
@@ -69,10 +70,10 @@ class MemoryStore:
     def open_backups(self) -> NoReturn:
         raise CqsError("A server in memory has no store to back up or restore: use `cqs export` and `cqs import`.")
 
-    async def read_time_ms(self) -> int:
-        return 0
+    async def read_clock(self) -> ClockState:
+        return ClockState(0)
 
-    async def save_time_ms(self, now_ms: int) -> None:
+    async def save_clock(self, state: ClockState) -> None:
         """No later run has this store."""
 
     async def list_nonempty(self) -> list[int]:

@@ -23,6 +23,7 @@ from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import Wakeups
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
+from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_entry, to_leases, to_released_lease, to_state
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
@@ -77,6 +78,7 @@ class ReadPath:
     fallback_leases: FallbackLeases
     write_path: WritePath
     idle: IdleQueues
+    deadlines: Deadlines
     is_leases_on: bool
     """Whether the leases of standard queues are stored, too."""
 
@@ -85,6 +87,8 @@ class ReadPath:
         expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
         `is_cache_only`: nothing is taken from the store. Raises ServiceUnavailable on a node that may not serve."""
         self.check_serving()
+        if self.deadlines.is_outdated():
+            await self.deadlines.correct()
         shard = shard_of(queue)
         is_usable = shard not in self.dirty
         if is_usable and not (queue.settings.is_fifo and self.marks.is_suspect(shard)):
@@ -152,6 +156,7 @@ class ReadPath:
         may be serving from the store; like them, it then reads whose lease is there
         (`cqs.coherence.recovery.fallback`).
         """
+        self.deadlines.has_new_leases = True
         if is_replay and not await self._decide(queue, taken, attempt_id, _DELIVER):
             return await self._abandon(queue, taken, attempt_id)
         taken = leased = await self.drop_stale(queue, taken, attempt_id)

@@ -27,6 +27,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
+from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries, to_changed_lease
 from cqs.coherence.expiry import SKEW_MS_MAX
@@ -86,6 +87,7 @@ class WritePath:
     fallback_leases: FallbackLeases
     cross_dc: CrossDatacenter
     idle: IdleQueues
+    deadlines: Deadlines
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
         """Addresses for new messages: in the common row while the cache serves the queue (`cqs.ids`). Raises
@@ -180,7 +182,8 @@ class WritePath:
     def _date_by_sequence(self, messages: Sequence[Message], delay_ms: int) -> list[Message]:
         """Delays must end in the order of the messages, whichever node's clock is behind. A sequence number holds a
         time that never goes back."""
-        claimed_ms = min(messages[-1].sequence >> SEQUENCE_MS_SHIFT, self.clock.now_ms() + SKEW_MS_MAX)
+        latest_ms = self.clock.now_ms() + (0 if self.cluster.is_standalone else SKEW_MS_MAX)
+        claimed_ms = min(messages[-1].sequence >> SEQUENCE_MS_SHIFT, latest_ms)
         sent_ms = max(messages[-1].sent_ms, claimed_ms)
         return [msgspec.structs.replace(one, sent_ms=sent_ms, visible_ms=sent_ms + delay_ms) for one in messages]
 
@@ -323,6 +326,7 @@ class WritePath:
     async def fence(self, queue: Queue, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """Checks these leases, and makes the valid ones last for `hold_ms` at least. Where the cache does not know a
         message, which it may have lost, or refuses a lease while it is suspect, the store's leases decide."""
+        await self._prepare_lease()
         try:
             outcomes = await self.cache.fence(shard_of(queue), tickets, hold_ms)
         except CacheUnavailable:
@@ -336,6 +340,7 @@ class WritePath:
         """Changes the end of a lease; `store_leases` makes that durable. Where the cache does not know the message, the
         store's leases decide. If they do not know it either, the queue is read again, as in `delete`: raises
         QueuePurged, QueueDoesNotExist."""
+        await self._prepare_lease()
         shard = shard_of(queue)
         try:
             outcome = await self.cache.hide(shard, ticket, until_ms)
@@ -350,6 +355,11 @@ class WritePath:
             if current.storage_id != queue.storage_id:
                 raise QueuePurged(current)
         return outcome
+
+    async def _prepare_lease(self) -> None:
+        if self.deadlines.is_outdated():
+            await self.deadlines.correct()
+        self.deadlines.has_new_leases = True
 
     async def find_lease(self, queue: Queue, address: int) -> Ticket | None:
         """The message's newest lease, by the cache or, where that does not know the message, by the store. None: it has

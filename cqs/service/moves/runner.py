@@ -112,9 +112,9 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | Non
     task = engine.moves.get(handle)
     if task is None or task.status not in ACTIVE:
         return None
-    began_ms = engine.clock.now_ms()
+    began_s = engine.clock.monotonic_s()
     source = source_of(task, engine.registry)
-    status, failure = _status(engine, task, source, began_ms)
+    status, failure = _status(engine, task, source, engine.clock.now_ms())
     if status is MoveStatus.RUNNING and source is not None:
         status, failure = await _move_some(engine, source, task, held_until_ms)
     after = engine.moves.get(handle)
@@ -124,8 +124,8 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | Non
         return None
     if after.moved // SAVE_EVERY > task.moved // SAVE_EVERY or (task.rate_max and after.moved > task.moved):
         await engine.store.save_move_task(after)
-    due_ms = began_ms + (after.moved - task.moved) * 1000 // task.rate_max if task.rate_max else began_ms
-    return max(0, due_ms - engine.clock.now_ms())
+    due_ms = (after.moved - task.moved) * 1000 // task.rate_max if task.rate_max else 0
+    return max(0, due_ms - round((engine.clock.monotonic_s() - began_s) * 1_000))
 
 
 def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -> tuple[MoveStatus, str]:

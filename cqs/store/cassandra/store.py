@@ -35,7 +35,7 @@ from cqs.store.cassandra.scan import Scanner
 from cqs.store.cassandra.topics import Topics
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.group_commit import CLOSED
-from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted, check_target
+from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted, check_target
 from cqs.topic import Topic, TopicName
 
 _IN_PART = "The first step of this write was done, but the rest was not confirmed."
@@ -113,10 +113,10 @@ class CassandraStore:
             "docs/guides/operations.md. `cqs export` and `cqs import` copy the queues of one account."
         )
 
-    async def read_time_ms(self) -> int:
-        return 0
+    async def read_clock(self) -> ClockState:
+        return ClockState(0)
 
-    async def save_time_ms(self, now_ms: int) -> None:
+    async def save_clock(self, state: ClockState) -> None:
         """Cassandra has a clock of its own."""
 
     async def list_nonempty(self) -> None:

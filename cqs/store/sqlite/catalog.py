@@ -11,12 +11,14 @@ import msgspec
 
 from cqs.queue import GENERATION_BITS, Queue, QueueName
 from cqs.store.definitions import Definitions, choose_format, decode_queue, encode_queue, list_storage_ids
-from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, MoveTask
+from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, ClockState, MoveTask
 from cqs.store.sqlite import schema
 
 _encode = msgspec.json.Encoder().encode
 _queues = Definitions(Queue, decode_queue)
 _tasks = Definitions(MoveTask)
+
+_CLOCK_NAMES = "time_ms", "ahead_ms", "jumped_ms"
 
 
 def queues(connection: sqlite3.Connection) -> list[Queue]:
@@ -117,13 +119,16 @@ def save_move_task(connection: sqlite3.Connection, task: MoveTask) -> None:
     )
 
 
-def read_time_ms(connection: sqlite3.Connection) -> int:
-    row = connection.execute("SELECT value FROM meta WHERE name = 'time_ms'").fetchone()
-    return int(row[0]) if row else 0
+def read_clock(connection: sqlite3.Connection) -> ClockState:
+    found = dict(connection.execute("SELECT name, value FROM meta WHERE name IN (?, ?, ?)", _CLOCK_NAMES))
+    time_ms, ahead_ms, jumped_ms = (int(found.get(name, 0)) for name in _CLOCK_NAMES)
+    return ClockState(time_ms + ahead_ms, ahead_ms, jumped_ms)
 
 
-def save_time_ms(connection: sqlite3.Connection, now_ms: int) -> None:
-    connection.execute("INSERT OR REPLACE INTO meta VALUES ('time_ms', ?)", (now_ms,))
+def save_clock(connection: sqlite3.Connection, state: ClockState) -> None:
+    """`time_ms` is without the doubted jumps, since older versions read only that."""
+    values = state.now_ms - state.ahead_ms, state.ahead_ms, state.jumped_ms
+    connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", zip(_CLOCK_NAMES, values, strict=True))
 
 
 def read_checkpoint(connection: sqlite3.Connection, name: str) -> str:

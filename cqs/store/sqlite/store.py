@@ -21,7 +21,7 @@ from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue, QueueName
 from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, CommitStats
-from cqs.store.interface import Claim, Lease, Move, MoveTask, Stored, Wanted
+from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
 from cqs.store.sqlite import catalog, dedup, reader, schema, sql, startup_scan, topics
 from cqs.store.sqlite.backup import SqliteBackups
@@ -113,12 +113,13 @@ class SqliteStore:
     def open_backups(self) -> SqliteBackups:
         return SqliteBackups(self._folder.path, self._clock)
 
-    async def read_time_ms(self) -> int:
+    async def read_clock(self) -> ClockState:
         """Older versions store none: then it is the time of the newest message."""
-        return await self.executors.read(catalog.read_time_ms) or ids.ms_of(await self.highest_address())
+        state = await self.executors.read(catalog.read_clock)
+        return state if state.now_ms else ClockState(ids.ms_of(await self.highest_address()))
 
-    async def save_time_ms(self, now_ms: int) -> None:
-        await self.executors.write(partial(catalog.save_time_ms, now_ms=now_ms))
+    async def save_clock(self, state: ClockState) -> None:
+        await self.executors.write(partial(catalog.save_clock, state=state))
 
     async def list_nonempty(self) -> list[int] | None:
         """From the pass at start, until a message is added."""

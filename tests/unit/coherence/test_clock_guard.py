@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 from structlog.testing import capture_logs
 
+from cqs.queue import Redrive
 from cqs.service import revisibility
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
@@ -36,6 +37,7 @@ class Server:
         self.clock.advance_ms(ms)
         await revisibility.step(self.bench.engine)
         await self.bench.engine.background.drain()
+        await self.bench.engine.coherence.deadlines.check()
         await self.expiry.check()
         await self.bench.engine.background.drain()
 
@@ -96,11 +98,50 @@ async def test_a_short_stop_after_days_without_a_send_holds_nothing_back(server)
     assert await server.list_stored() == []
 
 
+async def create_dead_lettering(server, retention_ms):
+    dead = await server.bench.create("dead")
+    tags, redrive = {"cqs:expired": "dead-letter"}, Redrive(dead.arn, 5)
+    return await server.bench.create("jobs", tags, redrive=redrive, retention_ms=retention_ms), dead
+
+
+@pytest.mark.parametrize("is_stopped_again", [False, True])
+async def test_after_a_gap_only_what_expired_in_it_is_kept_from_the_dead_letter_queue(server, is_stopped_again):
+    queue, dead = await create_dead_lettering(server, 3 * HOUR_MS)
+    await server.bench.send(queue, "expires in the gap")
+    await server.run_for(2 * HOUR_MS)
+    await server.bench.send(queue, "expires after it")
+
+    await server.jump(2 * HOUR_MS, True)
+    await server.bench.send(queue, "new")
+    if is_stopped_again:
+        await server.run_for(HOUR_MS // 2)
+        await server.jump(0, True)
+    await server.run_for(3 * HOUR_MS)
+
+    assert await server.bench.drain(dead) == ["expires after it", "new"]
+    await server.run_for(3 * HOUR_MS)
+    assert await server.bench.drain(dead) == ["expires in the gap"]
+
+
+async def test_after_a_gap_new_messages_are_deleted_in_time_and_older_ones_not_early(server):
+    queue = await server.bench.create("short", retention_ms=3 * HOUR_MS)
+    await server.bench.send(queue, "older")
+    await server.jump(2 * HOUR_MS, True)
+    brief = await server.bench.create("brief", retention_ms=60_000)
+    await server.bench.send(brief, "new")
+
+    await server.run_for(60_000)
+    assert (await server.bench.stored(brief), server.expiry.list_troubles()) == ([], [])
+    await server.run_for(HOUR_MS)
+    await server.jump(-2 * HOUR_MS, False)
+    assert await server.bench.bodies(queue) == ["older"]
+
+
 async def test_a_file_of_an_older_version_is_dated_by_its_newest_message(server):
     await server.bench.store.close()
     with closing(sqlite3.connect(server.path / "messages.db")) as db, db:
         assert db.execute("SELECT value FROM meta WHERE name = 'time_ms'").fetchall() == [(server.clock.now_ms(),)]
-        db.execute("DELETE FROM meta WHERE name = 'time_ms'")
+        db.execute("DELETE FROM meta WHERE name IN ('time_ms', 'ahead_ms', 'jumped_ms')")
 
     await server.jump(YEAR_MS, True)
 

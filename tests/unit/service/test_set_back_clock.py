@@ -6,8 +6,11 @@ from __future__ import annotations
 import pytest
 
 from cqs import limits
+from cqs.admin.security.throttle import Throttle
+from cqs.service.moves import runner
 from cqs.service.moves import tasks as move_tasks
 from cqs.store.interface import MOVE_TASKS_KEPT
+from cqs.testing.clock import ManualClock
 from tests.engine import make_bench
 from tests.unit.service.moves.dead_letters import carry_out, newest, one_pair
 
@@ -54,3 +57,30 @@ async def test_a_move_task_is_newer_than_those_from_before_and_survives_a_restar
 
     assert newest(bench, dead).handle == handle
     assert await bench.bodies(orders) == ["one"]
+
+
+async def test_a_move_task_does_not_wait_for_the_difference() -> None:
+    bench = await make_bench()
+    orders, dead = await one_pair(bench)
+    await bench.send(dead, "one", "two")
+    handle = await move_tasks.start(bench.engine, dead.arn, orders.arn, 1)
+    move = bench.store.move
+
+    async def move_and_set_back(*arguments):
+        bench.clock.advance_ms(-HOUR_MS)
+        return await move(*arguments)
+
+    bench.store.move = move_and_set_back
+
+    assert await runner.step(bench.engine, handle) == 1_000
+
+
+def test_a_locked_login_is_not_locked_for_longer() -> None:
+    clock = ManualClock()
+    throttle = Throttle(clock)
+    while not (wait_ms := throttle.begin("alice", "10.0.0.1")):
+        pass
+
+    clock.advance_ms(-HOUR_MS)
+
+    assert throttle.begin("alice", "10.0.0.1") == wait_ms
