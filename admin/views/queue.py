@@ -17,6 +17,7 @@ from cqs.service.shards import pages as shard_pages
 from cqs.sharding.shard import shard_of
 
 from ..context import RequestContext
+from ..queries.alarms import find_queue_alarms
 from ..queries.home import read_home_status
 from ..queries.shards import read_shards
 from ..queries.topics import list_feeding
@@ -49,6 +50,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         queue=queue,
         row=row,
         tab="overview",
+        alarms=find_queue_alarms(context, queue),
         range=chart_range,
         ranges=RANGE_NAMES,
         url=queue_url(context, queue),
