@@ -23,7 +23,8 @@ CUT_S_MIN = 7.0
 HANG_S = 20.0
 """Longer than the other Cassandra nodes and the driver take to call a silent node down."""
 REFUSAL_S_MAX = 90.0
-_BALLAST = "ballast"
+_BALLAST = "other-data"
+"""Not the name of the server's own reserve, which the server deletes when the disk is full."""
 
 
 class _DiskFull(Exception):
