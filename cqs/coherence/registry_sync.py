@@ -205,6 +205,12 @@ class RegistrySync:
         for queue in found.values():
             await self._register(self.registry.get(queue.key), queue)
 
+    async def load_missing(self, account: str) -> None:
+        """Loads the account's queues that the store has and the registry lacks. Raises Unreadable, StoreUnavailable."""
+        for key in await self.store.list_names():
+            if key.account == account and self.registry.get(key) is None:
+                await self._refresh(key)
+
     async def _refresh_or_log(self, key: QueueName, may_return: bool = False) -> None:
         try:
             await self._refresh(key, may_return)

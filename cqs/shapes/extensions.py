@@ -258,6 +258,7 @@ class GetNodeStatisticsResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ListQueuesExtendedRequest(ListQueuesRequest, frozen=True, kw_only=True, gc=False):
-    """AWS's ListQueues, with one additional member."""
+    """AWS's ListQueues, with additional members."""
 
     containing_messages_only: bool = False
+    complete: bool = False

@@ -203,7 +203,10 @@ class Catalog(Protocol):
         """32 random bytes, generated once for the whole cluster: the key of receipt handles."""
 
     async def queues(self) -> list[Queue]:
-        """All queues."""
+        """All queues, except those whose definitions can't be read."""
+
+    async def list_names(self) -> list[QueueName]:
+        """Of all queues, also those whose definitions can't be read."""
 
     async def find(self, key: QueueName) -> Queue | None:
         """The current state of one queue."""

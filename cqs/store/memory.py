@@ -204,6 +204,9 @@ class MemoryStore:
         self._check_open()
         return list(self._queues.values())
 
+    async def list_names(self) -> list[QueueName]:
+        return [queue.key for queue in await self.queues()]
+
     async def find(self, key: QueueName) -> Queue | None:
         self._check_open()
         return self._queues.get(key)

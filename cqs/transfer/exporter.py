@@ -63,7 +63,7 @@ class Exporter:
         """Reads the definitions of the named queues, or of all queues and topics if none is named. `has_passwords`
         includes those of webhooks. Also raises AmbiguousQueue."""
         client = self.client
-        described = _describe_all(client, [client.queue_url(queue) for queue in queues] or client.list_queues())
+        described = _describe_all(client, [client.queue_url(queue) for queue in queues] or self._list_queues())
         topics = [] if queues else _describe_topics(client, self.warn, has_passwords=has_passwords)
         undelivered = {
             one.arn: (topic.name, one.endpoint)
@@ -91,6 +91,15 @@ class Exporter:
         end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine])
         file.write(encode_line(end))
         return end
+
+    def _list_queues(self) -> list[str]:
+        try:
+            return self.client.list_queues(Complete=True)
+        except CallFailed as error:
+            if not error.code.endswith("UnsupportedOperation"):
+                raise
+            self._build_lister("the list of queues").lack(str(error).removesuffix("."))
+        return self.client.list_queues()
 
     def _list_messages(self, plan: ExportPlan) -> Iterator[MessageLine | CopyLine]:
         """Dead-letter queues come after their sources, so a message that moves there meanwhile is in one of them."""

@@ -13,7 +13,7 @@ from cqs.api.actions.node_statistics import node_statistics
 from cqs.api.context import Context
 from cqs.cache.interface import State
 from cqs.changes.notes import note
-from cqs.errors import InvalidParameterValue, MissingParameter
+from cqs.errors import InvalidParameterValue, MissingParameter, UnsupportedOperation
 from cqs.message import format_sequence
 from cqs.node import drain, statistics
 from cqs.queue import Queue
@@ -39,6 +39,7 @@ from cqs.shapes.extensions import (
     ResendMessageResult,
 )
 from cqs.shapes.queues import ListQueuesResult
+from cqs.store.interface import Unreadable
 from cqs.util.plural import counted
 
 _STATES = ", ".join(state.value for state in State)
@@ -154,7 +155,12 @@ async def get_node_statistics(context: Context, request: GetNodeStatisticsReques
 
 
 async def list_queues(context: Context, request: ListQueuesExtendedRequest) -> ListQueuesResult:
-    """As on AWS; `ContainingMessagesOnly` omits empty queues."""
+    """As on AWS; `ContainingMessagesOnly` omits empty queues, and `Complete` checks the list against the store."""
+    if request.complete and not request.next_token:
+        try:
+            await context.engine.coherence.registry_sync.load_missing(context.caller.account)
+        except Unreadable as error:
+            raise UnsupportedOperation(str(error)) from error
     if not request.containing_messages_only:
         return await queues.list_queues(context, request)
     limit = parameters.page_limit(request.max_results)

@@ -25,8 +25,8 @@ _UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run 
 @click.argument("pool")
 @click.argument("tenant")
 @click.option("--to", required=True, metavar="URL", help="The target pool; on the same server also its name.")
-@click.option("--missing-ok", is_flag=True, help="Succeed if neither pool knows the tenant.")
-def command(session: Session, pool: str, tenant: str, to: str, missing_ok: bool) -> None:
+@click.option("--must-exist", is_flag=True, help="Fail, and not only warn, if neither pool knows the tenant.")
+def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool) -> None:
     """Move the messages and own limits of TENANT from POOL to another pool, on this or another CQS server.
 
     The tenant is paused in POOL until it is empty; messages in flight finish or time out. A move that was interrupted
@@ -44,9 +44,11 @@ def command(session: Session, pool: str, tenant: str, to: str, missing_ok: bool)
             move.check()
         except SamePool as error:
             raise click.UsageError(str(error)) from error
-        if not missing_ok and not move.is_tenant_known():
-            hint = f"`cqs tenants {pool}` lists the tenants; with --missing-ok this is no error"
-            raise CallFailed(f"Neither pool has messages or limits of the tenant {tenant!r}: {hint}", "NotFound")
+        if not move.is_tenant_known():
+            unknown = f"neither pool has messages or limits of the tenant {tenant!r}; `cqs tenants {pool}` lists them"
+            if must_exist:
+                raise CallFailed(unknown, "NotFound")
+            session.warn(unknown)
         session.warn(*move.list_risks())
         try:
             move.run()
@@ -57,9 +59,7 @@ def command(session: Session, pool: str, tenant: str, to: str, missing_ok: bool)
             raise
     text = f"moved {counted(move.moved, 'message')} of {tenant} to {target.url}"
     session.report({"Tenant": tenant, "Messages": move.moved, "QueueUrl": target.url}, text)
-    advice = (
-        f"later sends to {pool} are delivered there: point the senders at the target, then repeat with --missing-ok"
-    )
+    advice = f"later sends to {pool} are delivered there: point the senders at the target, then run this command again"
     click.echo(f"cqs: {escape_text(advice)}", err=True)
 
 

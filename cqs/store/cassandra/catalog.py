@@ -44,6 +44,10 @@ class Catalog:
     async def queues(self) -> list[Queue]:
         return self._queues.all(await self._session.all(cql.ALL_QUEUES))
 
+    async def list_names(self) -> list[QueueName]:
+        rows = await self._session.all(cql.ALL_QUEUES)
+        return [QueueName(account, name) for account, name, definition in rows if definition is not None]
+
     async def storage_ids(self) -> set[int]:
         """Storage ids of all queues, including those whose definition can't be read."""
         return list_storage_ids(await self._session.all(cql.ALL_STORAGE_IDS))

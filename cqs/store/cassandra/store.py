@@ -249,6 +249,10 @@ class CassandraStore:
         self._check_open()
         return await self._catalog.queues()
 
+    async def list_names(self) -> list[QueueName]:
+        self._check_open()
+        return await self._catalog.list_names()
+
     async def find(self, key: QueueName) -> Queue | None:
         self._check_open()
         return await self._catalog.find(key)

@@ -25,6 +25,10 @@ def queues(connection: sqlite3.Connection) -> list[Queue]:
     return _queues.all(connection.execute("SELECT account, name, definition FROM queues ORDER BY account, name"))
 
 
+def list_names(connection: sqlite3.Connection) -> list[QueueName]:
+    return [QueueName(*row) for row in connection.execute("SELECT account, name FROM queues")]
+
+
 def read_storage_ids(connection: sqlite3.Connection) -> set[int]:
     """Of all queues, also those whose definitions can't be read: their messages are no garbage."""
     return list_storage_ids(connection.execute("SELECT uid, generation, definition FROM queues"))

@@ -261,6 +261,9 @@ class SqliteStore:
     async def queues(self) -> list[Queue]:
         return await self.executors.read(catalog.queues)
 
+    async def list_names(self) -> list[QueueName]:
+        return await self.executors.read(catalog.list_names)
+
     async def find(self, key: QueueName) -> Queue | None:
         return await self.executors.read(lambda db: catalog.find(db, key))
 

@@ -26,6 +26,7 @@ async def test_queues_and_move_tasks_that_can_not_be_read_hide_no_other(tmp_path
     store = await home.reopen(store)
 
     assert await store.queues() == [queue]
+    assert set(await store.list_names()) == {queue.key, garbled.key}
     assert await store.move_tasks() == []
     for refused in (store.find(garbled.key), store.create(garbled)):
         with pytest.raises(Unreadable, match=f"{garbled.account}/garbled"):

@@ -35,6 +35,7 @@ class CatalogContract:
 
         assert await reopened.find(queue.key) == queue
         assert await reopened.queues() == [queue]
+        assert await reopened.list_names() == [queue.key]
 
     async def test_a_checkpoint_is_changed_only_by_who_knows_it(self, home: Home, store: Store, make: Maker) -> None:
         name = f"import {make.queue().storage_id}"

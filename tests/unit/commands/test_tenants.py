@@ -189,10 +189,11 @@ async def test_mistyped_tenant_is_not_found(here):
     source, _ = await Pool.create(here), await Pool.create(here, "large")
     far_ms = await fill(source)
 
-    result = await here.run("move-tenant", "jobs", "acm", "--to", "large")
+    result = await here.run("move-tenant", "jobs", "acm", "--to", "large", "--must-exist")
+    warned = await here.run("move-tenant", "jobs", "acm", "--to", "large")
 
     assert (result.exit_code, "of the tenant 'acm'" in result.stderr) == (3, True)
-    assert (await here.json("move-tenant", "jobs", "acm", "--to", "large", "--missing-ok"))["Messages"] == 0
+    assert (warned.exit_code, "of the tenant 'acm'" in warned.stderr) == (0, True)
     await check_filled(source, far_ms)
 
 

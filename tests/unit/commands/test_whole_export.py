@@ -4,6 +4,7 @@ import asyncio
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.node import bootstrap
@@ -11,6 +12,7 @@ from cqs.queue import Redrive
 from cqs.service import queues, revisibility
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
+from cqs.store.interface import Unreadable
 from cqs.transfer import copying
 from tests.protocol.measured import measured
 from tests.subscribers import FAILURE, LOOPBACK, PLAIN, count_backlog, fail, keep
@@ -189,6 +191,20 @@ async def test_a_damaged_message_fails_the_export(shell, monkeypatch):
     monkeypatch.setattr(bench.store, "read", read_intact)
 
     assert f"queue orders: message {bad.message_id} is damaged" in await failure(shell, "export")
+    assert read_messages(await shell.text("export", "--allow-incomplete")) == ["good"]
+
+
+async def test_a_queue_that_can_not_be_read_fails_the_export(shell, monkeypatch):
+    bench, queue = shell.node.bench, shell.node.world.standard
+    await bench.send(queue, "good")
+    await bench.store.create(replace(queue, name="garbled", uid=queue.uid + 1))
+
+    async def find(key):
+        raise Unreadable(f"The definition of {key.name} can't be read.")
+
+    monkeypatch.setattr(bench.store, "find", find)
+
+    assert "The definition of garbled can't be read" in await failure(shell, "export")
     assert read_messages(await shell.text("export", "--allow-incomplete")) == ["good"]
 
 
