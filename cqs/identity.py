@@ -101,9 +101,7 @@ class Presence(StrEnum):
     LISTED = "listed"
     REMOVED = "removed"
     DISABLED = "disabled"
-    """Removed, and disabled for that."""
-    FOUND_DISABLED = "found_disabled"
-    """Removed, and somebody had disabled it already."""
+    """Removed, and disabled since; if somebody enables it, it stays so."""
 
 
 class Declaration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -4,9 +4,9 @@
     ───────────────────────    ─────
     an entry is new            it is created. If it exists, it stays as it is, since the console may have changed it;
                                but no console changes a secret, so a key that is older than the file gets the file's
-    a value was edited         gets that value; an entry that had been deleted is created again
+    a value was edited         gets that value; a deleted user is created again, a deleted key only with a new secret
     an entry is unchanged      keeps what the console or a command did, also a deletion
-    an entry is gone           it stays, or is disabled once; then it is enabled again if it returns
+    an entry is gone           it stays, or is disabled once. The file never enables anything
 
 Whatever still differs afterwards is reported. All writes are one conditional write, so a bad file changes nothing, and
 of several nodes with the same file one applies it.
@@ -170,7 +170,6 @@ class _Merge:
             account=self._accounts.build_account(now.account or home).account_id if is_moved else user.account,
             role=user.role if now.role == last.role else now.role,
             password_hash=user.password_hash if now.password_hash == last.password_hash else now.password_hash,
-            is_enabled=user.is_enabled or last.presence is Presence.DISABLED,
         )
         if edited != user:
             self._put_user(without_sessions(edited, version=user.version + 1))
@@ -205,7 +204,8 @@ class _Merge:
             new = self._accounts.build_key(owner, one.id, one.secret)
             self._declared_keys[one.id] = KeyDeclaration(user=owner, sealed=new.sealed, file_ms=self._file_ms)
             if key is None:
-                self._put_key(new, "created")
+                if one.secret != last_secret:
+                    self._put_key(new, "created")
             elif last is not None and last_secret is not None and _is_about(last, key):
                 self._edit_key(key, new, last, is_new_secret=one.secret not in (secret, last_secret))
             else:
@@ -221,9 +221,6 @@ class _Merge:
         if last is not None and last.user == key.user != new.user:
             edited = replace(edited, user=new.user)
             details.append(f"moved from {key.user}")
-        if last is not None and last.presence is Presence.DISABLED and not key.is_enabled:
-            edited = replace(edited, is_enabled=True)
-            details.append("enabled")
         if details:
             self._put_key(replace(edited, version=key.version + 1), ", ".join(details))
 
@@ -261,9 +258,7 @@ class _Merge:
         if record is None or not _is_about(last, record):
             return last, None
         if self._file.is_disabling and last.presence is Presence.REMOVED:
-            if not record.is_enabled:
-                return replace(last, presence=Presence.FOUND_DISABLED), None
-            disabled = replace(record, is_enabled=False, version=record.version + 1)
+            disabled = replace(record, is_enabled=False, version=record.version + 1) if record.is_enabled else None
             return replace(last, presence=Presence.DISABLED), disabled
         if record.is_enabled:
             option = "" if self._file.is_disabling else ', or set users_file_removed = "disable"'

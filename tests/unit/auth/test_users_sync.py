@@ -139,7 +139,7 @@ async def test_store_has_no_secret_and_no_password_in_the_clear(node):
     assert stored.declarations.users["shop"].password_hash.startswith("$argon2id$")
 
 
-async def test_what_left_the_file_is_named_until_it_is_disabled_and_returns_with_the_file(node):
+async def test_what_left_the_file_is_named_until_it_is_disabled_and_no_file_enables_it(node):
     await node.accounts.add_key("root", "AKIACONSOLE", "s")
     for _ in range(2):
         assert await apply(node, ROOT) == [
@@ -151,8 +151,21 @@ async def test_what_left_the_file_is_named_until_it_is_disabled_and_returns_with
     assert await apply(node, ROOT, is_disabling=True) == []
     assert (secret(node), (await find(node)).is_enabled, secret(node, "AKIACONSOLE")) == (None, False, "s")
 
-    assert await apply(node, FILE, is_disabling=True) == []
-    assert secret(node) == "first secret"
+    assert await apply(node, FILE, is_disabling=True) == [
+        "user shop is disabled, but still in the file",
+        "access key AKIASHOP is disabled, but still in the file",
+    ]
+    assert secret(node) is None
+
+
+@pytest.mark.parametrize("files", [[FILE.replace('"shop"', '"shop2"')], [ROOT + SHOP, FILE]], ids=["renamed", "back"])
+async def test_no_edit_brings_a_deleted_key_back_with_its_old_secret(node, files):
+    await node.accounts.drop_key("AKIASHOP")
+
+    differences = [await apply(node, text) for text in files][-1]
+
+    assert secret(node) is None
+    assert "access key AKIASHOP was deleted, but is still in the file" in differences
 
 
 async def test_option_neither_disables_twice_nor_enables_what_the_console_disabled(node):
@@ -238,7 +251,7 @@ async def test_node_with_an_older_file_undoes_no_edit_until_its_file_is_touched(
     assert len(differences) == 4 and all("newer users file" in text for text in differences)
     assert await apply(b, new, **options) == []
     assert await a.accounts.identities() == edited
-    assert await apply(b, old, **options) == []
+    assert await apply(b, old, **options) == ["user gone is disabled, but still in the file"]
     assert secret(b) == "first secret"
 
 
