@@ -7,7 +7,8 @@
                                                                        "Protocol" too, unless it is sqs
     {"Type":"Message","Queue":…,"Message":{…}}                         as ExportMessages shows it
     {"Type":"Copy","Topic":…,"Endpoint":…,"Message":{…}}               one that a subscription has not delivered
-    {"Type":"End","Queues":2,"Messages":5,"Topics":1,"Copies":1}       missing if the export was interrupted
+    {"Type":"End","Queues":2,"Messages":5,"Topics":1,"Copies":1}       missing if the export was interrupted; its
+                                                                       "Digest" covers the messages and their order
 
 Older readers refuse a newer version.
 
@@ -98,6 +99,7 @@ class End(_Line, frozen=True, tag="End", omit_defaults=True):
     messages: int
     topics: int = 0
     copies: int = 0
+    digest: str = ""
 
     def describe(self) -> str:
         topics = f", {counted(self.topics, 'topic')}" if self.topics else ""
@@ -105,7 +107,7 @@ class End(_Line, frozen=True, tag="End", omit_defaults=True):
         return f"{counted(self.queues, 'queue')}{topics}{copies} and {counted(self.messages, 'message')}"
 
     def to_counts(self) -> dict[str, int]:
-        return {name: count for name, count in msgspec.to_builtins(self).items() if name != "Type"}
+        return {name: count for name, count in msgspec.to_builtins(self).items() if name not in ("Type", "Digest")}
 
 
 Line = Header | QueueLine | TopicLine | MessageLine | CopyLine | End
@@ -119,6 +121,11 @@ def choose_version(topics: Sequence[TopicLine], *, has_copies: bool) -> int:
     if any(not one.is_queue for topic in topics for one in topic.subscriptions):
         return VERSION_WITH_PROTOCOLS
     return VERSION_WITH_TOPICS if topics else VERSION
+
+
+def identify(message: PeekedMessage) -> bytes:
+    """What a digest of messages takes from each."""
+    return f"{message.address} {message.md5_of_body}\n".encode()
 
 
 def encode_line(line: Line) -> bytes:

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from hashlib import sha256
 from http import HTTPStatus
 from typing import BinaryIO
 
@@ -25,6 +26,7 @@ from cqs.transfer.export_format import (
     TopicLine,
     choose_version,
     encode_line,
+    identify,
 )
 from cqs.transfer.listing import Lister
 from cqs.transfer.pool_calls import read_own_limits
@@ -79,17 +81,19 @@ class Exporter:
         file.writelines(map(encode_line, plan.queues.values()))
         file.writelines(map(encode_line, plan.topics))
         counts: Counter[type] = Counter()
+        digest = sha256()
         try:
             for line in self._list_messages(plan) if plan.has_messages else ():
                 file.write(encode_line(line))
                 counts[type(line)] += 1
+                digest.update(identify(line.message))
                 show(f"exporting: {counted(counts.total(), 'message')}")
         except CallFailed as error:
             if error.is_unknown_action:
                 raise error.hinted("messages need a CQS without --strict; --no-messages leaves them out") from error
             raise
         end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine])
-        file.write(encode_line(end))
+        file.write(encode_line(replace(end, digest=digest.hexdigest() if counts else "")))
         return end
 
     def _list_queues(self) -> list[str]:

@@ -1,6 +1,6 @@
 """How far an import has come. The server keeps that, as a checkpoint for each queue, so any machine can continue.
 
-An import is known by its first message for the queue. A checkpoint has the number of messages that are stored, and a
+An import is known by the name of its source queue. A checkpoint has the number of messages that are stored, and a
 digest of them: a repeat leaves those out only if its own are the same. The checkpoints are removed at the end, so that
 importing a file again adds its messages again. The first one goes last, and says FINISHED meanwhile.
 """
@@ -14,6 +14,7 @@ from typing import Any
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.shapes.extensions import PeekedMessage
+from cqs.transfer.export_format import identify
 
 FINISHED = "finished"
 NODES_TRIED = 50
@@ -25,7 +26,7 @@ class OtherInput(CqsError):
 
     def __init__(self) -> None:
         super().__init__(
-            "an interrupted import began with the same message, but went on with others. Finish that one, or say "
+            "an interrupted import from the same queue had other messages. Finish that one, or say "
             "--restart, which stores the messages that both have twice"
         )
 
@@ -33,11 +34,11 @@ class OtherInput(CqsError):
 class Progress:
     """Of the messages for one queue or subscription, which `members` names. Methods raise CallFailed."""
 
-    def __init__(self, client: Client, members: Mapping[str, Any], first: PeekedMessage, *, is_restart: bool) -> None:
+    def __init__(self, client: Client, members: Mapping[str, Any], source: str, *, is_restart: bool) -> None:
         self.members = members
         self.is_kept = True
         """False on a server that keeps no checkpoints."""
-        self._client, self._id = client, sha256(first.address.encode()).hexdigest()
+        self._client, self._id = client, sha256(source.encode()).hexdigest()
         self._count, self._digest, self._saved = 0, sha256(), ""
         try:
             self._saved = self._call("").get("Checkpoint", "")
@@ -58,7 +59,7 @@ class Progress:
     def add(self, message: PeekedMessage) -> bool:
         """Takes the next message of the input. Returns whether an earlier run has stored it. Raises OtherInput."""
         self._count += 1
-        self._digest.update(f"{message.address} {message.md5_of_body}\n".encode())
+        self._digest.update(identify(message))
         was_stored = bool(self.earlier)
         if self.earlier.partition(" ")[0] == str(self._count):
             if self.earlier != self.checkpoint:
@@ -79,7 +80,7 @@ class Progress:
         if "Failed" in answer:
             return dict(answer["Failed"])
         if answer.get("Checkpoint", "") != checkpoint:
-            raise CqsError("the queue was purged, or another import of the same messages is running")
+            raise CqsError("the queue was purged, or another import from the same queue is running")
         self._saved = checkpoint
         return None
 

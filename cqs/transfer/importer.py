@@ -85,7 +85,7 @@ class Importer:
         with blaming(number):
             finish(list(self._progresses.values()))
         if self._earlier:
-            self.warn(f"an interrupted import had stored {counted(self._earlier, 'message')} already")
+            self.warn(f"an interrupted import had stored or skipped {counted(self._earlier, 'message')} already")
         if self.skip > self._seen:
             self.warn(
                 f"--skip is {self.skip}, but the file has {counted(self._seen, 'message')}; is it the right file?"
@@ -148,7 +148,7 @@ class Importer:
             return None
         else:
             raise CqsError(f"topic {line.topic} has no subscription of {line.endpoint} for this copy: subscribe it")
-        self._progresses[key] = Progress(self.client, members, line.message, is_restart=self.is_restart)
+        self._progresses[key] = Progress(self.client, members, " ".join(key), is_restart=self.is_restart)
         return self._progresses[key]
 
     def _flush(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from hashlib import sha256
 
 from cqs import digests
 from cqs.limits import QUEUE_NAME
@@ -11,7 +12,7 @@ from cqs.message import Attribute
 from cqs.shapes.extensions import PeekedMessage
 from cqs.transfer import Notify
 from cqs.transfer.copying import to_import_entry
-from cqs.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine
+from cqs.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine, identify
 
 _IF_EDITED = "If it was edited on purpose, say --no-verify"
 
@@ -21,6 +22,7 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
     have been edited: checksums are ignored, and counts that differ are only told."""
     queues: set[str] = set()
     counts: Counter[type] = Counter()
+    digest = sha256()
     for number, line in lines:
         counts[type(line)] += 1
         if isinstance(line, QueueLine):
@@ -32,6 +34,7 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
         elif isinstance(line, MessageLine) and line.queue not in queues:
             raise BadLine(number, f"the export has no queue {line.queue}")
         elif isinstance(line, MessageLine | CopyLine):
+            digest.update(identify(line.message))
             try:
                 to_import_entry(line.message)
             except ValueError as error:
@@ -39,12 +42,14 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
             if warn is None and (part := _find_change(line.message)):
                 raise BadLine(number, f"the checksum of the message's {part} is wrong. {_IF_EDITED}")
         elif isinstance(line, End):
-            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine])
+            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine], line.digest)
             if found != line:
                 difference = f"the export had {line.describe()}, but this file has {found.describe()}"
                 if warn is None:
                     raise BadLine(number, f"{difference}. {_IF_EDITED}")
                 warn(difference)
+            elif warn is None and line.digest not in ("", digest.hexdigest()):
+                raise BadLine(number, f"the export had other messages, or another order. {_IF_EDITED}")
         yield number, line
 
 

@@ -14,6 +14,7 @@ def summarize(export):
     """Returns the lines with only what an import keeps, in any order."""
     lines = list(map(json.loads, export.splitlines()))
     for line in lines:
+        line.pop("Digest", None)  # of the messages' ids
         line.get("Subscriptions", []).sort(key=lambda one: one["Endpoint"])
         if message := line.get("Message"):
             kept = [message["Attributes"].get(name) for name in ("MessageGroupId", "ApproximateReceiveCount")]

@@ -51,6 +51,24 @@ async def test_changed_attributes_fail_unless_the_file_is_said_to_be_edited(shel
     assert await bodies(shell, "orders") == ["tea", "tea"]
 
 
+async def test_lines_that_were_swapped_or_doubled_in_place_fail(shell):
+    for body in "abc":
+        await shell.text("send", "orders", body)
+    *head, a, b, c, end = (await shell.text("export", "orders")).splitlines(keepends=True)
+
+    for lines in ([a, c, b], [a, b, b]):
+        assert "other messages, or another order" in await failure(shell, "import", given="".join([*head, *lines, end]))
+        await shell.text("import", "--restart", "--no-verify", given="".join([*head, *lines, end]))
+
+
+async def test_a_later_export_does_not_pass_for_the_interrupted_one(shell):
+    await failure(shell, "import", given="".join(LINES[:8]))
+    later = "".join([*LINES[:6], LINES[7], LINES[8].replace("4", "3")])
+
+    assert "had other messages" in await failure(shell, "import", given=later)
+    assert await bodies(shell, *QUEUES) == ["a", "b", "c", "d"]
+
+
 @pytest.mark.slow
 async def test_an_import_is_killed_after_every_call_and_repeated(shell, monkeypatch):
     await shell.text("import", str(VERSION_1))
@@ -76,6 +94,7 @@ async def test_an_import_is_killed_after_every_call_and_repeated(shell, monkeypa
 
     async def describe(other):
         lines = list(map(json.loads, (await other.text("export")).replace(other.account, "ACCOUNT").splitlines()))
+        del lines[-1]["Digest"]  # of the messages' ids
         return [line["Message"]["Body"] if "Message" in line else line for line in lines]
 
     whole, left = Shell(shell.node, "999999999999"), 0
@@ -96,7 +115,7 @@ async def test_a_repeat_adds_nothing_that_was_consumed_meanwhile_but_all_that_wa
 
     repeat = await shell.run("import", str(VERSION_1))
 
-    assert "had stored 2 messages already" in repeat.stderr
+    assert "had stored or skipped 2 messages already" in repeat.stderr
     assert await bodies(shell, *QUEUES) == ["b", "c", "d"]
     await shell.text("import", str(VERSION_1))
     assert await bodies(shell, *QUEUES) == ["a", "b", "b", "c", "d", "c", "d"]
@@ -107,7 +126,7 @@ async def test_other_messages_are_not_taken_for_those_of_an_interrupted_import(s
     await failure(shell, "import", given="".join(LINES[:8]))
     other = "".join([*LINES[:7], *more, LINES[8].replace("4", str(3 + len(more)))])
 
-    assert "went on with others" in await failure(shell, "import", given=other)
+    assert "had other messages" in await failure(shell, "import", given=other)
     await shell.text("import", "--restart", given=other)
     assert await bodies(shell, *QUEUES) == ["a", "a", "b", "b", "c", "d", "c", *"d" * len(more)]
 
