@@ -39,6 +39,7 @@ class ClockGuard:
         """Raises StoreUnavailable."""
         last_ms, self._ahead_ms, self._jumped_ms = await self._store.read_clock()
         self._offset_ms, now_ms = self._measure_offset_ms(), self._clock.now_ms()
+        self.read()  # An earlier doubt that has run out is not renewed by this gap.
         self._record_step(now_ms - (last_ms or now_ms), GAP_MS)
 
     def look(self) -> None:

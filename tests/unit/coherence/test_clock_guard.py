@@ -146,3 +146,14 @@ async def test_a_file_of_an_older_version_is_dated_by_its_newest_message(server)
     await server.jump(YEAR_MS, True)
 
     assert await server.list_stored() == ["one"]
+
+
+async def test_a_server_that_runs_briefly_each_day_holds_only_what_expired_in_the_last_gap(server):
+    queue, dead = await create_dead_lettering(server, HOUR_MS)
+    await server.bench.send(queue, "late")
+
+    await server.jump(24 * HOUR_MS, True)
+    assert await server.bench.drain(dead) == []
+    await server.jump(24 * HOUR_MS, True)
+
+    assert await server.bench.drain(dead) == ["late"]
