@@ -194,8 +194,9 @@ class _Server:
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
-        reload: Loop = partial(declared_users.run, config, self.auth.accounts, self.engine, stop.reload_requested)
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, reload)]
+        reloader = declared_users.Reloader(config, self.auth.accounts, self.engine, stop.reload_requested)
+        self.readiness.sources["users file"] = lambda: reloader.trouble
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, reloader.run)]
         return [*build_loops(self.engine), *own]
 
 
@@ -233,6 +234,8 @@ async def serve(
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
         is_interrupted = await stop.interrupts(_fill(engine, loaded))
         readiness = Readiness(config, store, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        readiness.sources["change log"] = lambda: engine.change_log.trouble
+        readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         engine.metrics.list_troubles = readiness.list_first_texts
         mounted = await mounts.build_mounts(
             engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles

@@ -128,6 +128,8 @@ class ChangeLog:
         self._unwritten: list[bytes] = []
         self._recent: deque[ChangeRecord] = deque(maxlen=LINES_MAX)
         self._lock = asyncio.Lock()
+        self.trouble = ""
+        """Why the last write failed, as a sentence; "" = it did not."""
 
     @property
     def where(self) -> str:
@@ -166,7 +168,9 @@ class ChangeLog:
             try:
                 if taken:
                     await asyncio.to_thread(_append, self._directory, taken)
+                    self.trouble = ""
             except OSError as error:
+                self.trouble = f"The last change is missing from the change log in {self._directory}: {error}."
                 self._log.error("change_not_written", reason=str(error))
 
     async def find(self, query: ChangeQuery, limit: int) -> tuple[list[ChangeRecord], bool]:

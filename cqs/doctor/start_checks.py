@@ -4,11 +4,15 @@ server's own start in memory, on a copy of the stored queues and users."""
 from __future__ import annotations
 
 import http.client
+import json
 import random
 import ssl
+import urllib.error
 import urllib.request
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from typing import Any
 
 from cqs.api.http.responses import SERVER
 from cqs.changes.notes import collect
@@ -32,7 +36,7 @@ async def check_start(loaded: Loaded[Config], stored: Stored | None, clock: Cloc
     """Problems, and a CQS server that has the port already: it may be the one with these settings."""
     config = loaded.config
     found = [
-        _port(config.listening, is_checked=config.security.auth != "open"),
+        *_port(config.listening, is_checked=config.security.auth != "open"),
         _refusal(lambda: check_workers(config)),
         _refusal(lambda: backends.build_store(config, clock)),
         await _late_refusal(_try_tracing(config)),
@@ -47,28 +51,38 @@ async def check_start(loaded: Loaded[Config], stored: Stored | None, clock: Cloc
     return [one for one in found if one is not None]
 
 
-def _port(listening: Listening, *, is_checked: bool) -> Finding | None:
-    """Listens there for a moment."""
+def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
+    """Listens there for a moment. If a CQS server does already, passes on what its /ready says."""
     try:
         for opened in sockets.open_sockets(listening, is_checked=is_checked):
             opened.close()
     except CqsError as refused:
-        if isinstance(refused, CannotStart) and _is_cqs(listening):
-            return ok(f"port {listening.port}", "a CQS server listens on it")
-        return _to_finding(refused)
-    return None
+        state = _ask_readiness(listening) if isinstance(refused, CannotStart) else None
+        if state is None:
+            return [_to_finding(refused)]
+        part, to_do = f"port {listening.port}", "see the server's log"
+        if "reason" in state:
+            return [error(part, f"the CQS server on it is not ready: {state['reason']}", to_do)]
+        troubles = [
+            warning(part, f"the CQS server on it is degraded: {one}", to_do) for one in state.get("troubles", ())
+        ]
+        return troubles or [ok(part, "a CQS server listens on it")]
+    return []
 
 
-def _is_cqs(listening: Listening) -> bool:
-    """Whether a CQS server answers at the address."""
+def _ask_readiness(listening: Listening) -> dict[str, Any] | None:
+    """None unless a CQS server answers at the address."""
     trusting = ssl.create_default_context()
     trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
-    try:
-        with opener.open(sockets.local_url(listening) + "/health", timeout=ANSWER_S_MAX) as answer:
-            return bool(answer.headers["Server"] == SERVER)
-    except (OSError, http.client.HTTPException):
-        return False
+    with suppress(OSError, ValueError, http.client.HTTPException):
+        try:
+            answer = opener.open(sockets.local_url(listening) + "/ready", timeout=ANSWER_S_MAX)
+        except urllib.error.HTTPError as refusal:
+            answer = refusal
+        with answer:
+            return dict(json.load(answer)) if answer.headers["Server"] == SERVER else None
+    return None
 
 
 def _refusal(check: Callable[[], object]) -> Finding | None:

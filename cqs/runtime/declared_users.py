@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 
 import structlog
 
@@ -44,23 +45,34 @@ async def declare(config: Config, accounts: Accounts, engine: Engine) -> None:
         _log.warning("no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`")
 
 
-async def run(config: Config, accounts: Accounts, engine: Engine, requested: asyncio.Event) -> None:
-    """Reloads the file, if there is one, whenever that is requested. A bad file is reported and changes nothing; a
-    store that fails is tried again."""
-    while config.security.users_file:
-        await requested.wait()
-        requested.clear()
-        try:
-            await declare(config, accounts, engine)
-        except ConfigError as error:
-            await engine.change_log.write(_build_actor(accounts), _ACTION, Change(error=str(error)))
-            _log.error("users_file_not_reloaded", reason=str(error))
-        except CqsError as error:
-            _log.error("users_file_not_reloaded", reason=str(error), next_s=RETRY_S)
-            await asyncio.sleep(RETRY_S)
-            requested.set()
-        else:
-            _log.info("users_file_reloaded")
+@dataclass
+class Reloader:
+    """Reloads the file, if there is one, whenever that is `requested`. `trouble` says why the last reload failed."""
+
+    config: Config
+    accounts: Accounts
+    engine: Engine
+    requested: asyncio.Event
+    trouble: str = ""
+
+    async def run(self) -> None:
+        """A bad file is reported and changes nothing; a store that fails is tried again."""
+        while self.config.security.users_file:
+            await self.requested.wait()
+            self.requested.clear()
+            try:
+                await declare(self.config, self.accounts, self.engine)
+            except CqsError as error:
+                self.trouble = f"The users file was not reloaded, so its edits are not in effect: {error}"
+                _log.error("users_file_not_reloaded", reason=str(error))
+                if isinstance(error, ConfigError):
+                    await self.engine.change_log.write(_build_actor(self.accounts), _ACTION, Change(error=str(error)))
+                else:
+                    await asyncio.sleep(RETRY_S)
+                    self.requested.set()
+            else:
+                self.trouble = ""
+                _log.info("users_file_reloaded")
 
 
 def _build_actor(accounts: Accounts) -> Actor:

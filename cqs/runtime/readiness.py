@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import structlog
@@ -67,6 +67,8 @@ class Readiness:
         self._journal = journal
         self._expiry = expiry
         self.fatal = ""
+        self.sources: dict[str, Callable[[], str]] = {}
+        """By subject, further functions that return a trouble, or ""."""
         self._troubles: dict[str, Degradation] = {}
         self._first_texts: dict[str, str] = {}
 
@@ -88,6 +90,7 @@ class Readiness:
     async def check(self) -> None:
         """Checks once. Whatever does not answer is a degradation, never an error."""
         found = [*await self._redis(), *find_clock_skew(self._membership)]
+        found += [make_degradation(subject, text) for subject, read in self.sources.items() if (text := read())]
         if self._journal is not None and self._journal.trouble:
             found.append(make_degradation("journal", self._journal.trouble))
         if self._expiry is not None:

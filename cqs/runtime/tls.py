@@ -33,10 +33,16 @@ class Certificate:
         self.context = self._read()
         """For the listener."""
         self.context.sni_callback = self._choose
+        self.trouble = ""
+        """Why the last reload failed, as a sentence; "" = it did not."""
 
     def reload(self) -> None:
         """Uses the files' current content for new connections. Raises ConfigError, and changes nothing then."""
-        self._present = self._read()
+        try:
+            self._present, self.trouble = self._read(), ""
+        except ConfigError as error:
+            self.trouble = f"The certificate was not reloaded, so the old one is in use: {error}"
+            raise
 
     def _choose(self, connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
         """Called at each handshake, whether or not the client names a host."""

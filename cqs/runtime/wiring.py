@@ -140,7 +140,8 @@ def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
         metrics.watch(DISK_SIZE, lambda: _measure_disk(folder)[0])
         metrics.watch(DISK_FREE, lambda: _measure_disk(folder)[1])
         read_ms = store.open_backups().read_last_ms
-        metrics.watch(BACKUP_AGE, lambda: (clock.now_ms() - last_ms) / 1_000 if (last_ms := read_ms()) else math.inf)
+        # A time in the future is as doubtful as one that is equally far in the past.
+        metrics.watch(BACKUP_AGE, lambda: abs(clock.now_ms() - last_ms) / 1_000 if (last_ms := read_ms()) else math.inf)
     return metrics
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -23,7 +24,7 @@ from deploy.cluster.redis_process import RedisProcess
 from tests.contract.redis.world import admin_of
 from tests.integration.certificates import make_certificate
 from tests.integration.doctor_case import doctor, pretended_redis
-from tests.integration.process import serving
+from tests.integration.process import serving, until
 from tests.needs import needs
 
 pytestmark = pytest.mark.slow
@@ -64,6 +65,23 @@ def test_a_port_that_another_program_uses(folder: str) -> None:
     assert told.code == 1
     ((level, text),) = told.about("settings")
     assert (level, text.startswith(f"port {port} on 127.0.0.1 is in use; ")) == ("error", True)
+
+
+def test_what_a_running_server_knows_is_passed_on(folder: str, tmp_path: Path) -> None:
+    (users := tmp_path / "users.toml").touch(0o600)
+    with serving("--data-dir", folder, "--users-file", str(users)) as server:
+        port = server.endpoint.rpartition(":")[2]
+
+        def has_found(level: str, words: str) -> bool:
+            found = doctor("--data-dir", folder, "--port", port).about(f"port {port}")
+            return any(one == level and words in text for one, text in found)
+
+        Path(folder, "console/actions.jsonl").mkdir(parents=True)
+        users.write_text("[[usr]]")
+        server.process.send_signal(signal.SIGHUP)
+        until(lambda: has_found("warning", "users file was not reloaded") and has_found("warning", "the change log"))
+        shutil.rmtree(folder)
+        until(lambda: has_found("error", "is not ready"))
 
 
 @pytest.mark.parametrize("is_secure", [False, True])

@@ -11,7 +11,7 @@ from cqs.clock import SystemClock
 from cqs.commands.options import load_settings
 from cqs.errors import CqsError
 from cqs.runtime.backends import build_store, resolve_data_dir
-from cqs.runtime.identities import MASTER_KEY_FILE
+from cqs.runtime.identities import MASTER_KEY_FILE, find_key_problem
 from cqs.store.interface import BackupContents
 from cqs.util.plural import counted
 
@@ -36,6 +36,8 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
     key = "the setting master_key" if config.security.master_key else folder / MASTER_KEY_FILE
     click.echo(f"backed up {describe(contents)} to {file}")
     click.echo(f"Keep separately: the configuration, and {key}, without which no access key works after a restore.")
+    if problem := find_key_problem(config, contents.identities):
+        click.echo(f"cqs: with these settings, the backup's access keys could not be restored: {problem}", err=True)
     if file.stat().st_dev == folder.stat().st_dev:
         click.echo("The backup is on the same disk as the data: copy it to another machine.")
 

@@ -11,7 +11,7 @@ from cqs.commands.options import load_settings
 from cqs.commands.server.backup import check_damage, describe
 from cqs.errors import CqsError
 from cqs.runtime.backends import build_store, describe_data_location
-from cqs.runtime.identities import find_key_problem
+from cqs.runtime.identities import MASTER_KEY_FILE, find_key_problem
 from cqs.store.interface import BackupContents
 
 
@@ -27,7 +27,7 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
     """Make FILE, written by `cqs backup`, the data of an embedded server. Stop the server first.
 
     Nothing is changed unless FILE is intact and the server's master key decrypts its access keys. Messages sent since
-    the backup are lost, and those deleted since then return.
+    the backup are lost, and those deleted since then return, as do users and keys that were revoked since then.
     """
     config = load_settings(given).config
 
@@ -40,5 +40,14 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
 
     contents, kept = build_store(config, SystemClock()).open_backups().restore(file, check, may_replace=replace)
     click.echo(f"restored {describe(contents)} to {describe_data_location(config)}")
+    if keys := [key.key_id for key in contents.identities.keys if key.is_enabled]:
+        click.echo(f"cqs: revoke again what you have revoked since the backup; enabled are {' '.join(keys)}", err=True)
+    if given["master_key_file"]:
+        as_served = load_settings(given | {"master_key_file": None}).config
+        if problem := find_key_problem(as_served, contents.identities):
+            advice = (
+                f"give the server --master-key-file too, or copy that file to {MASTER_KEY_FILE} in its data directory"
+            )
+            click.echo(f"cqs: {advice}. Otherwise it does not start: {problem}", err=True)
     if kept is not None:
         click.echo(f"The data that was there is in {kept}: delete that when you no longer need it.")

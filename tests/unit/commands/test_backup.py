@@ -246,3 +246,25 @@ def test_what_root_writes_belongs_to_the_owner_of_the_data_directory(site):
     run("backup", site.file, "--data-dir", site.new.folder)
 
     assert {one.stat().st_uid for one in site.new.folder.iterdir()} == {owner}
+
+
+def test_both_commands_say_what_the_access_keys_need(site, tmp_path):
+    for words in (("user", "add", "ann"), ("key", "add", "ann", "--id", "AKIAANN")):
+        run(*words, "--data-dir", site.home.folder)
+    (site.home.folder / "master.key").rename(tmp_path / "saved")
+
+    assert "could not be restored: master_key" in site.back_up()
+    told = site.restore(site.new, "--master-key-file", tmp_path / "saved")
+
+    assert "revoked since the backup; enabled are AKIAANN" in told and "Otherwise it does not start" in told
+
+
+async def test_a_restore_that_was_killed_starts_no_empty_server(site):
+    site.back_up()
+    site.new.folder.mkdir()
+    (site.new.folder / "messages.db.partial").write_bytes(site.file.read_bytes()[:100])
+
+    with pytest.raises(StoreUnavailable, match="did not finish"):
+        await site.new.open()
+    site.restore(site.new)
+    assert await site.count(site.new) == 3

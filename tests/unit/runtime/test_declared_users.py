@@ -27,7 +27,9 @@ async def test_reload_that_the_store_refuses_is_tried_again(tmp_path, monkeypatc
 
     failing = node.store.save_all = AsyncMock(side_effect=fail_once)
     monkeypatch.setattr(declared_users, "RETRY_S", 0)
-    running = asyncio.create_task(declared_users.run(config, node.accounts, (await make_bench()).engine, requested))
+    running = asyncio.create_task(
+        declared_users.Reloader(config, node.accounts, (await make_bench()).engine, requested).run()
+    )
     requested.set()
     await saved.wait()
     running.cancel()
