@@ -1,7 +1,7 @@
 """The steps of the cluster's protocols, each with a way to switch it off. Without any one of them, some seed must fail.
 
 `needs` only saves time: it names the queues, faults or data centres with which a run is most likely to miss the step.
-Steps that matter in fewer than one such run in a hundred are left to the unit tests.
+A step that matters in fewer than one such run in a hundred has a `plan` that provokes its race.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ class Step:
     target: str
     change: Callable
     needs: tuple[str | tuple[str, ...], ...] = ()
+    plan: Plan | None = None
 
     @contextmanager
     def switched_off(self) -> Iterator[None]:
@@ -59,9 +60,12 @@ class Step:
 
     def find_failure(self) -> Run | None:
         """Among the first RUNS_MAX seeds to which the step may matter."""
-        seeds = islice((seed for seed in range(100 * RUNS_MAX) if self.may_matter(draw_plan(seed))), RUNS_MAX)
+        seeds = islice(
+            (seed for seed in range(100 * RUNS_MAX) if self.may_matter(self.plan or draw_plan(seed))), RUNS_MAX
+        )
         with self.switched_off():
-            return next((run for run in map(simulate, seeds) if run.violations), None)
+            runs = (simulate(seed, self.plan) for seed in seeds)
+            return next((run for run in runs if run.violations), None)
 
 
 def becomes(value):
@@ -95,6 +99,14 @@ MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
 _MARKS = "coherence.recovery.dirty_marks."
 _READ, _WRITE = "coherence.paths.read_path.ReadPath.", "coherence.paths.write_path.WritePath."
 _FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
+ROAMING_SENDERS = Plan(
+    datacenters=2, nodes=1, queues=(FIFO,), faults=("move_traffic",) * 2, calls=(("claim",),), duration_s=30.0,
+    gap_s=3.0, lengths_s=(1.0,), pause_s=0.3, skew_ms=800, lag_ms=(300, 500),
+)  # fmt: skip
+SLOW_FILLS = Plan(
+    queues=(STANDARD,), faults=("flush_cache",) * 2, calls=(("put",),), duration_s=10.0, gap_s=1.0,
+    lengths_s=(0.3, 1.0), pause_s=0.05, store_ms=(*[3] * 9, 900),
+)  # fmt: skip
 
 STEPS = {
     "dirty set": Step("coherence.recovery.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
@@ -103,9 +115,7 @@ STEPS = {
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
     "check of a suspect cache": Step(_READ + "_read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)),
     "handoff": Step("coherence.recovery.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
-    "tombstones": Step(
-        "cache.memory.tombstones.Tombstones.add", returns(), (PLAIN, BUSY, "put", "remove", "flush_cache")
-    ),
+    "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), plan=SLOW_FILLS),
     "sweep": Step("coherence.recovery.sweep.Sweep.run", answers(), ("kill_node",)),
     "stored leases": Step(
         "coherence.loading.loader.to_entry",
@@ -142,7 +152,7 @@ STEPS = {
     "grace of a new home": Step("cluster.homes.Homes._grace_ms", returns(0), (TWO_DATACENTERS,)),
     "marks for the home": Step("cluster.homes.Homes._mark", answers(lambda *_: True), (TWO_DATACENTERS, PLAIN)),
     "FIFO sends at home": Step(
-        "coherence.datacenters.cross_dc.CrossDatacenter.check_fifo_sender", answers(), (TWO_DATACENTERS, FIFO)
+        "coherence.datacenters.cross_dc.CrossDatacenter.check_fifo_sender", answers(), plan=ROAMING_SENDERS
     ),
     "reconciliation": Step("service.datacenters.queue_merge.list_orphans", returns([]), ("part_datacenters", OPERATOR)),
     "dead letters for age": Step("coherence.expiry.Expiry.is_dead_lettering", returns(False), (EXPIRY_TAG,)),

@@ -23,7 +23,7 @@ def test_some_seed_fails_without_the_step(name):
     outcome = STEPS[name].find_failure()
 
     assert outcome is not None
-    assert simulate(outcome.seed).violations == []
+    assert simulate(outcome.seed, STEPS[name].plan).violations == []
 
 
 @pytest.mark.slow

@@ -207,8 +207,9 @@ def _patching(values: dict[str, float]) -> Iterator[None]:
 polling_rarely = partial(_patching, _RARER_POLLS)
 
 
-def simulate(seed: int) -> Outcome:
-    world = World(random.Random(seed), draw_plan(seed))
+def simulate(seed: int, plan: Plan | None = None) -> Outcome:
+    """`plan` takes the place of the one that the seed draws."""
+    world = World(random.Random(seed), plan or draw_plan(seed))
     try:
         with polling_rarely(), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
             return Outcome(seed, world, world.run(world.play()))

@@ -346,6 +346,10 @@ class WritePath:
             outcome = await self.cache.hide(shard, ticket, until_ms)
         except CacheUnavailable:
             outcome = Outcome.GONE
+        if outcome is Outcome.STALE and not queue.settings.is_fifo:
+            (entry,) = await self._look_up(queue, [ticket.address])
+            if entry is not None and entry.receive_number < ticket.receive_number:
+                outcome = Outcome.GONE  # The cache has missed this lease, which was given from the store.
         if outcome is not Outcome.GONE:
             self.fallback_leases.discard(shard, [ticket.address])
             return outcome

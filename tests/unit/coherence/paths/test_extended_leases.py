@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.errors import CacheUnavailable, OutcomeUnknown
 from cqs.service import revisibility
 from cqs.service.delete import delete
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease
 from tests.cluster import two_nodes, waits_for_marks
 
 HOUR_MS, MINUTE_MS = 3_600_000, 60_000
@@ -105,3 +107,17 @@ async def test_one_that_the_cache_has_not_learnt_yet_lets_its_holder_delete():
     await delete(b.engine, queue, handle)
 
     assert await b.stored(queue) == []
+
+
+async def test_it_is_stored_for_a_lease_that_the_cache_has_missed():
+    town, a, b, queue, handle = await hold_one("orders")
+    await change(a.engine, queue, handle, 0)
+    older, now_ms = a.engine.receipts.read(handle, queue.uid), town.clock.now_ms()
+    newer = replace(older, receive_number=older.receive_number + 5)
+    await town.store.lease(queue, [Lease(newer.address, now_ms + 30_000, 2, now_ms, newer.receive_number)])
+
+    await change(b.engine, queue, a.engine.receipts.write(newer), HOUR_MS)
+    await town.cache.drop(shard_of(queue))
+    await settle(town, queue, MINUTE_MS)
+
+    assert await a.bodies(queue) == []
