@@ -45,7 +45,7 @@ def wal_fault(file: Path) -> tuple[str, str] | None:
     for. What is wrong and what to do if the database at this path is missing or another one; None = nothing. Raises
     OSError."""
     wal = file.with_name(file.name + _WAL)
-    if not file.exists() and (partial := file.with_name(f"{file.name}.partial")).exists():
+    if not os.path.exists(file) and os.path.exists(partial := file.with_name(f"{file.name}.partial")):
         return f"a restore into {file.parent} did not finish", f"repeat `cqs restore`, or delete {partial.name}"
     if not _size_of(wal):
         return None
