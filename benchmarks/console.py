@@ -88,13 +88,14 @@ class Served:
 async def served(config: Config, database_pids: Sequence[int]) -> AsyncIterator[Served]:
     """Runs an empty server, built like `cqs serve`."""
     clock, rng = SystemClock(), random.Random(1)
-    store, cache = backends.build_store(config, clock), backends.CacheServers(config, clock, rng)
+    backend, cache = backends.build_backend(config, clock), backends.CacheServers(config, clock, rng)
+    store = backend.store
     await store.open()
     await cache.start()
     try:
-        people = await load_identities(config, store, clock)
+        people = await load_identities(config, backend, clock)
         lately = doors.build_console_listeners(config, clock)
-        engine = await wiring.engine_of(config, store, cache, clock, rng, None, lately)
+        engine = await wiring.engine_of(config, backend, cache, clock, rng, None, lately)
         await bootstrap.start(engine)
         mounts = await doors.build_mounts(engine, store, people.accounts, config, lately, cache)
         took: list[float] = []

@@ -147,15 +147,16 @@ def _unplain() -> Connection:
 async def measure(flags: dict[str, object], options: argparse.Namespace) -> None:
     config = load(flags, {}).config
     clock, rng = SystemClock(), random.Random(1)
-    store, cache = backends.build_store(config, clock), backends.CacheServers(config, clock, rng)
+    backend, cache = backends.build_backend(config, clock), backends.CacheServers(config, clock, rng)
+    store = backend.store
     journal = wiring.build_journal(config, clock)
     await store.open()
     await cache.start()
     if journal is not None:
         await journal.open()
-    people = await load_identities(config, store, clock)
+    people = await load_identities(config, backend, clock)
     engine = await wiring.engine_of(
-        config, store, cache, clock, rng, journal, mounts.build_console_listeners(config, clock)
+        config, backend, cache, clock, rng, journal, mounts.build_console_listeners(config, clock)
     )
     await bootstrap.start(engine)
     dispatcher, bounds = wiring.build_dispatcher(engine, people.credentials, config), wiring.build_http_limits(config)

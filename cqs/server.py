@@ -27,6 +27,7 @@ from cqs.changes.log import Actor, Via
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
+from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ConfigError, CqsError
 from cqs.identity import Mode
 from cqs.metrics.declarations import (
@@ -69,6 +70,7 @@ from cqs.service.shards import drain as shard_drain
 from cqs.service.topics import kept
 from cqs.service.webhooks import assignment
 from cqs.service.webhooks.sender import Outlet
+from cqs.store.backend import Backend
 from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
@@ -179,6 +181,7 @@ class _Server:
     loaded: Loaded[Config]
     sockets: Sequence[socket.socket]
     certificate: Certificate | None
+    backend: Backend
     engine: Engine
     auth: AuthServices
     mounts: mounts.Mounts
@@ -213,7 +216,8 @@ async def serve(
     signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
     config, rng = loaded.config, random.Random()
     webhook_client = wiring.build_webhook_client(config)
-    store = backends.build_store(config, clock)
+    backend = backends.build_backend(config, clock)
+    store = backend.store
     journal = wiring.build_journal(config, clock)
     tracing = wiring.build_tracing(config)
     cache = backends.CacheServers(config, clock, rng)
@@ -222,9 +226,11 @@ async def serve(
         await store.open()
         await cache.start()
         await wiring.open_journal(journal, config, clock, rng)
-        auth = await load_identities(config, store, SystemClock())
+        auth = await load_identities(config, backend, SystemClock())
         lately = mounts.build_console_listeners(config, clock)
-        engine = await wiring.engine_of(config, store, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts)
+        engine = await wiring.engine_of(
+            config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts
+        )
         if worker is None or worker.is_first:
             await declared_users.declare(config, auth.accounts, engine)
         else:  # As at SIGHUP, which it may have missed: a bad file must not keep a worker from being replaced.
@@ -233,7 +239,7 @@ async def serve(
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
         is_interrupted = await stop.interrupts(_fill(engine, loaded))
-        readiness = Readiness(config, store, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         engine.metrics.list_troubles = readiness.list_first_texts
@@ -245,9 +251,20 @@ async def serve(
             await drain.join(engine)
         await readiness.check()
         server = _Server(
-            loaded, sockets, certificate, engine, auth, mounted, tracing, worker, readiness, webhook_client, on_serving
+            loaded,
+            sockets,
+            certificate,
+            backend,
+            engine,
+            auth,
+            mounted,
+            tracing,
+            worker,
+            readiness,
+            webhook_client,
+            on_serving,
         )
-        async with _take_commands(config, engine, auth):
+        async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
     finally:
@@ -264,11 +281,13 @@ async def serve(
     return code
 
 
-def _take_commands(config: Config, engine: Engine, auth: AuthServices) -> contextlib.AbstractAsyncContextManager[None]:
+def _take_commands(
+    config: Config, backend: Backend, engine: Engine, auth: AuthServices
+) -> contextlib.AbstractAsyncContextManager[None]:
     """Serves `cqs user` and `cqs key` where they can't open the store, because this server has it to itself."""
-    if config.storage.is_in_memory or not engine.cluster.is_standalone:
+    if backend.is_shared or not backend.is_durable:
         return contextlib.nullcontext()
-    return admin_socket.listen(backends.resolve_data_dir(config.storage), auth.accounts, engine.change_log)
+    return admin_socket.listen(resolve_data_dir(config.storage), auth.accounts, engine.change_log)
 
 
 async def _run(server: _Server, stop: Shutdown) -> int:
@@ -307,7 +326,9 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
     stop_s_max = config.bounds.stop_timeout_ms / 1_000
     await http.start(server.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=server.worker is not None)
     try:
-        server.on_serving(engine, mounts.build_banner(engine, config, server.sockets[0].getsockname()[1]))
+        server.on_serving(
+            engine, mounts.build_banner(engine, config, server.backend, server.sockets[0].getsockname()[1])
+        )
         await stop.requested.wait()
     finally:
         _log.info("stopping", polls=len(engine.waiters), connections=len(http.connections))

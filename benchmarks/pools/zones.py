@@ -62,12 +62,12 @@ async def _open_engine(cache_name: str) -> AsyncIterator[tuple[Engine, backends.
         flags: dict[str, object] = {"data_dir": stack.enter_context(tempfile.TemporaryDirectory())}
         flags |= {"redis": "spawn", "redis_memory": "0"} if cache_name == "redis" else {"body_memory": "0"}
         config, clock, rng = load(flags, {}).config, SystemClock(), random.Random(1)
-        store, servers = backends.build_store(config, clock), backends.CacheServers(config, clock, rng)
+        backend, servers = backends.build_backend(config, clock), backends.CacheServers(config, clock, rng)
         stack.push_async_callback(servers.close)
-        await store.open()
-        stack.push_async_callback(store.close)
+        await backend.store.open()
+        stack.push_async_callback(backend.store.close)
         await servers.start()
-        yield await wiring.engine_of(config, store, servers, clock, rng, None, ()), servers
+        yield await wiring.engine_of(config, backend, servers, clock, rng, None, ()), servers
 
 
 async def _fill(engine: Engine, name: str, zones: int, tenants: int) -> Queue:

@@ -7,24 +7,28 @@ from contextlib import suppress
 from cqs.cache.redis import check_client
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
-from cqs.doctor.finding import Finding, error, warning
 from cqs.doctor.host_checks import check_host
 from cqs.doctor.queue_checks import check_queues
 from cqs.doctor.start_checks import check_start
-from cqs.doctor.stored import read_stored
 from cqs.doctor.topic_checks import check_subscriptions, check_webhooks
-from cqs.errors import ConfigError
+from cqs.errors import ConfigError, StoreUnavailable
 from cqs.identity import Mode
-from cqs.runtime.backends import cassandra_options
+from cqs.runtime.backends import build_backend
 from cqs.runtime.wiring import build_webhook_hosts
+from cqs.util.finding import Finding, error, warning
 
 
 async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
     """All findings, including positive ones. Changes nothing. Raises CannotStart if a driver is not installed."""
     config = loaded.config
     findings = [warning("settings", text, "check that this is what you want") for text in loaded.warnings]
-    findings += check_host(config)
-    stored = await read_stored(config, clock)
+    backend = stored = None
+    with suppress(ConfigError):  # `check_start` reports it.
+        backend = build_backend(config, clock)
+    findings += check_host(config, backend)
+    if backend is not None:
+        with suppress(StoreUnavailable):  # The backend's own checks explain it.
+            stored = await backend.read_catalog()
     findings += await check_start(loaded, stored, clock)
     if stored is not None:
         findings += check_queues(stored.queues)
@@ -44,12 +48,6 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
             findings += await check_redis(config.backends, stored.servers if stored else None, clock)
         except ConfigError as wrong:
             findings.append(error("redis", str(wrong), "correct it"))
-    if config.backends.cassandra and not config.storage.is_in_memory:
-        try:
-            options = cassandra_options(config.backends)
-        except ConfigError:  # `check_start` has reported it.
-            return findings
-        from cqs.doctor.cassandra_checks import check_cassandra
-
-        findings += await check_cassandra(options, clock)
+    if backend is not None:
+        findings += await backend.check_servers()
     return findings

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from cqs.doctor.finding import Finding, warning
 from cqs.queue import Queue, name_of_arn
 from cqs.tag_names import describe_unknown_tags
+from cqs.util.finding import Finding, warning
 
 
 def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:

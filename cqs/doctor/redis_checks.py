@@ -17,11 +17,11 @@ from cqs.cache.redis.url import Address
 from cqs.clock import Clock
 from cqs.config.settings import Backends
 from cqs.config.values import show_size
-from cqs.doctor.finding import Finding, check_clock, error, ok, warning
 from cqs.errors import CacheUnavailable, CannotStart
 from cqs.runtime.backends import build_connector
 from cqs.runtime.redis_process import PrivateRedis, find_program
 from cqs.sharding.server_list import ServerList, build_configured
+from cqs.util.finding import Finding, check_clock, error, ok, warning
 
 MEMORY_PART = 0.9
 """Above this share of its memory limit, a server is nearly full."""

@@ -19,26 +19,25 @@ from cqs.changes.notes import collect
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.config.settings import Backends, Listening
-from cqs.doctor.finding import Finding, error, ok, warning
-from cqs.doctor.stored import Stored
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.identity import Identities
 from cqs.node import bootstrap
 from cqs.queue import Queue
 from cqs.runtime import backends, declared_queues, declared_topics, declared_users, identities, sockets, wiring
 from cqs.runtime.supervisor import check_workers
-from cqs.store.memory import MemoryStore
+from cqs.store.backend import Catalogued
+from cqs.util.finding import Finding, error, ok, warning
 
 ANSWER_S_MAX = 5.0
 
 
-async def check_start(loaded: Loaded[Config], stored: Stored | None, clock: Clock) -> list[Finding]:
+async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: Clock) -> list[Finding]:
     """Problems, and a CQS server that has the port already: it may be the one with these settings."""
     config = loaded.config
     found = [
         *_port(config.listening, is_checked=config.security.auth != "open"),
         _refusal(lambda: check_workers(config)),
-        _refusal(lambda: backends.build_store(config, clock)),
+        _refusal(lambda: backends.build_backend(config, clock)),
         await _late_refusal(_try_tracing(config)),
         _refusal(lambda: wiring.build_journal(config, clock)),
     ]
@@ -146,11 +145,11 @@ async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: 
     config = loaded.config
     here = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
     rng = random.Random()
-    store, cache = MemoryStore(clock), backends.CacheServers(here, clock, rng)
-    await store.open()
+    backend, cache = backends.build_backend(here, clock), backends.CacheServers(here, clock, rng)
+    await backend.store.open()
     for queue in stored:
-        await store.create(queue)
-    engine = await wiring.engine_of(here, store, cache, clock, rng, None)
+        await backend.store.create(queue)
+    engine = await wiring.engine_of(here, backend, cache, clock, rng, None)
     await bootstrap.start(engine)
     await declared_queues.declare(engine, loaded.queues)
     return await declared_topics.declare(engine, loaded.topics)

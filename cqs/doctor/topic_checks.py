@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cqs.auth.topics import MISSING, SERVICE, find_problem, may_call
-from cqs.doctor.finding import Finding, warning
-from cqs.doctor.stored import Stored
 from cqs.errors import AccessDenied
 from cqs.identity import Mode
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.service.topics import problems
 from cqs.service.webhooks import urls
+from cqs.store.backend import Catalogued
 from cqs.util.allowed_hosts import AllowedHosts
+from cqs.util.finding import Finding, warning
 
 _TO_ALLOW = {
     Mode.SIGNED: "only auth = enforced delivers to another account",
@@ -20,7 +20,7 @@ _TO_ALLOW = {
 }
 
 
-def check_subscriptions(stored: Stored, mode: Mode, now_ms: int) -> Iterator[Finding]:
+def check_subscriptions(stored: Catalogued, mode: Mode, now_ms: int) -> Iterator[Finding]:
     """Of the queues that they name."""
     queues: dict[QueueName | None, Queue] = {queue.key: queue for queue in stored.queues}
     for topic in stored.topics:
@@ -35,7 +35,7 @@ def check_subscriptions(stored: Stored, mode: Mode, now_ms: int) -> Iterator[Fin
                     yield warning(f"topic {topic.arn}", f"{named[arn]} {problem}", f"{to_do}; then `cqs topic redrive`")
 
 
-def check_webhooks(stored: Stored, mode: Mode, hosts: AllowedHosts, now_ms: int) -> Iterator[Finding]:
+def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: int) -> Iterator[Finding]:
     """Calls no receiver and looks up no name: a failure is the last one that a server has stored."""
     queues = {queue.key: queue for queue in stored.queues}
     webhooks = [(topic, one) for topic in stored.topics for one in topic.subscriptions if one.is_webhook]

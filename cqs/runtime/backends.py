@@ -12,9 +12,10 @@ from __future__ import annotations
 import os
 import random
 import socket
+from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
-from typing import TYPE_CHECKING
+from importlib import import_module
+from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
@@ -28,27 +29,41 @@ from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster, build_clustered, build_standalone
 from cqs.config import Config, Loaded
-from cqs.config.settings import Backends, Storage
-from cqs.config.values import with_home
+from cqs.config.settings import Backends
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.runtime.redis_process import PrivateRedis, is_private
 from cqs.runtime.sockets import advertised_url
-from cqs.runtime.tls import build_cassandra_context
 from cqs.sharding.server_list import build_configured
+from cqs.store.backend import Backend
 from cqs.store.coordination import Node
-from cqs.store.interface import Store, StoreReport
-from cqs.store.memory import MemoryStore
-from cqs.store.scans import StoreScans
-from cqs.store.sqlite.data_dir import list_files
-from cqs.store.sqlite.schema import FILE_NAME
-from cqs.store.sqlite.store import SqliteStore
 
 if TYPE_CHECKING:
     from cqs.cache.redis.connector import RedisConnector
-    from cqs.store.cassandra import Options
 
 _log = structlog.get_logger("cqs.backends")
 _SPAWN = "spawn"
+
+
+class _Entry(NamedTuple):
+    setting: str
+    is_given: Callable[[Config], object]
+    module: str
+    backend: str
+    lack: str = ""
+    """What an ImportError means. The setting is also the name of the optional dependency."""
+
+
+_STORES = (
+    _Entry("in_memory", lambda config: config.storage.is_in_memory, "cqs.store.backend", "MemoryBackend"),
+    _Entry(
+        "cassandra",
+        lambda config: config.backends.cassandra,
+        "cqs.store.cassandra.backend",
+        "CassandraBackend",
+        "the Cassandra driver is not installed",
+    ),
+)
+_DEFAULT = _Entry("data_dir", lambda config: True, "cqs.store.sqlite.backend", "SqliteBackend")
 
 
 class CacheServers:
@@ -106,117 +121,58 @@ def resolve_private_redis(loaded: Loaded[Config], spawned: PrivateRedis | None) 
     return replace(loaded, config=replace(loaded.config, backends=wanted))
 
 
-def build_store(config: Config, clock: Clock) -> Store:
-    """The store, not opened yet. Raises CannotStart if its driver is not installed, ConfigError if two are
-    configured."""
-    if config.storage.is_in_memory:
-        if config.backends.cassandra:
-            raise ConfigError("in_memory: keeps messages in memory, but cassandra is also given; choose one")
-        return MemoryStore(clock)
-    if config.backends.cassandra:
-        options = cassandra_options(config.backends)
-        from cqs.store.cassandra import CassandraStore
-
-        return CassandraStore(options, clock)
-    has_writer_process = config.backends.sqlite_writer == "process"
-    return SqliteStore(resolve_data_dir(config.storage), clock, has_writer_process=has_writer_process)
+def find_backend(config: Config) -> type[Backend]:
+    """Imports the backend that the settings choose. Raises CannotStart if its driver is not installed."""
+    entry = next((one for one in _STORES if one.is_given(config)), _DEFAULT)
+    try:
+        found: type[Backend] = getattr(import_module(entry.module), entry.backend)
+    except ImportError as error:
+        if not entry.lack:
+            raise
+        raise CannotStart(f"{entry.lack}: pip install 'cqs-server[{entry.setting}]'") from error
+    return found
 
 
-def cluster_of(config: Config, store: Store, cache: CacheServers, clock: Clock, rng: random.Random) -> Cluster:
+def build_backend(config: Config, clock: Clock) -> Backend:
+    """Raises as `find_backend`, and ConfigError."""
+    first, *others = [one.setting for one in _STORES if one.is_given(config)] or [""]
+    if others:
+        what = "keeps messages in memory" if config.storage.is_in_memory else "stores the messages"
+        raise ConfigError(f"{first}: {what}, but {others[0]} is also given; choose one")
+    return find_backend(config)(config, clock)
+
+
+def describe_node(config: Config) -> tuple[str, str]:
+    """The name and the URL by which other servers know this one."""
+    listening, clustering = config.listening, config.clustering
+    name = clustering.node_name or f"{socket.gethostname()}:{listening.port or os.getpid()}"
+    return name, clustering.node_url or listening.public_url or advertised_url(listening)
+
+
+def cluster_of(config: Config, backend: Backend, cache: CacheServers, clock: Clock, rng: random.Random) -> Cluster:
     """This node and its peers, which share its store; a node with its own store is alone."""
-    if not config.backends.cassandra:
+    peers = backend.find_peers()
+    if peers is None:
         return build_standalone(clock, cache.router)
-    from cqs.store.cassandra import CassandraStore
-    from cqs.store.cassandra.coordination import CassandraCoordination
-    from cqs.store.cassandra.global_store import CassandraGlobalStore
-
-    assert isinstance(store, CassandraStore)
-    listening, clustering, now_ms = config.listening, config.clustering, clock.now_ms()
-    home = store.session.datacenter if len(store.datacenters) > 1 else ""
+    (name, url), now_ms = describe_node(config), clock.now_ms()
     nonce, urls = f"{rng.getrandbits(64):x}", _resolve_urls(config.backends, cache.spawned)
     me = Node(
-        name=clustering.node_name or f"{socket.gethostname()}:{listening.port or os.getpid()}",
-        url=clustering.node_url or listening.public_url or advertised_url(listening),
+        name=name,
+        url=url,
         started_ms=now_ms,
         beat_ms=now_ms,
         version=__version__,
         private_cache=next(filter(is_private, urls), "") if urls else f"memory {nonce}",
     )
     return build_clustered(
-        CassandraCoordination(store.session, clock),
+        peers.coordination,
         clock,
         me,
         nonce,
-        datacenter=home,
-        remote_datacenters=[one for one in store.datacenters if home and one != home],
-        global_store=CassandraGlobalStore(store, clock) if home else None,
+        datacenter=peers.datacenter,
+        remote_datacenters=peers.remote_datacenters,
+        global_store=peers.global_store,
         router=cache.router,
-    )
-
-
-def build_scans(config: Config, store: Store) -> StoreScans:
-    """The additional scans that the store needs; only Cassandra has any."""
-    if not config.backends.cassandra:
-        return StoreScans()
-    from cqs.store.cassandra import CassandraStore
-
-    assert isinstance(store, CassandraStore)
-    return StoreScans(
-        deep_scan=store.deep_scan, filter_confirmed=store.takeovers.certain, read_underreplicated=store.takeovers.seek
-    )
-
-
-def store_report(config: Config, store: Store) -> StoreReport:
-    """Where the data of an open store is, as currently known; makes no calls."""
-    if config.storage.is_in_memory:
-        return StoreReport()
-    if not config.backends.cassandra:
-        return StoreReport(files=list_files(resolve_data_dir(config.storage) / FILE_NAME))
-    from cqs.store.cassandra import CassandraStore
-
-    assert isinstance(store, CassandraStore)
-    return StoreReport(hosts=store.session.hosts())
-
-
-def store_name(config: Config) -> str:
-    """The store's name in metrics and pages."""
-    if config.storage.is_in_memory:
-        return "memory"
-    return "cassandra" if config.backends.cassandra else "sqlite"
-
-
-def describe_data_location(config: Config) -> str:
-    """Where the data is, for display; "" = nowhere."""
-    if config.storage.is_in_memory:
-        return ""
-    hosts = config.backends.cassandra
-    return f"Cassandra at {', '.join(hosts)}" if hosts else str(resolve_data_dir(config.storage))
-
-
-def resolve_data_dir(storage: Storage) -> Path:
-    """The data folder. Raises ConfigError if it is in a home and this user has none."""
-    try:
-        return with_home(storage.data_dir).absolute()
-    except ValueError as error:
-        raise ConfigError(f"data_dir: {storage.data_dir}: {error} Name another folder") from error
-
-
-def cassandra_options(wanted: Backends) -> Options:
-    """The connection options for the cluster. Raises CannotStart if its driver is not installed, ConfigError."""
-    try:
-        from cqs.store.cassandra import Options
-    except ImportError as error:
-        raise CannotStart("the Cassandra driver is not installed: pip install 'cqs-server[cassandra]'") from error
-    return Options(
-        hosts=wanted.cassandra,
-        port=wanted.cassandra_port,
-        keyspace=wanted.cassandra_keyspace,
-        datacenter=wanted.cassandra_datacenter,
-        is_each=wanted.cassandra_writes == "each",
-        user=wanted.cassandra_user,
-        password=wanted.cassandra_password,
-        tls=build_cassandra_context(wanted),
-        tls_name=wanted.cassandra_tls_name,
     )
 
 

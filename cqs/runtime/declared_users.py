@@ -16,6 +16,7 @@ from cqs.changes.notes import Change
 from cqs.config import Config
 from cqs.config.values import with_home
 from cqs.errors import ConfigError, CqsError
+from cqs.runtime.backends import find_backend
 from cqs.service.engine import Engine
 
 RETRY_S = 5.0
@@ -38,7 +39,7 @@ async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) 
 
 async def declare(config: Config, accounts: Accounts, engine: Engine) -> None:
     """As `apply`, and logs what it changes and what still differs."""
-    applying = apply(config, accounts, is_shared=not engine.cluster.is_standalone)
+    applying = apply(config, accounts, is_shared=find_backend(config).is_shared)
     for one in await engine.change_log.record(_build_actor(accounts), _ACTION, applying):
         _log.warning("users_file_differs", reason=one.text, hint=one.to_do)
     if config.security.auth != "open" and not (await accounts.identities()).keys:

@@ -22,17 +22,14 @@ from cqs.auth.encryption import KEY_BYTES, Cipher, parse_master_key, read_or_mak
 from cqs.auth.passwords import Passwords
 from cqs.clock import Clock
 from cqs.config import Config
+from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import ConfigError
 from cqs.identity import Identities
-from cqs.runtime.backends import build_store, resolve_data_dir
+from cqs.runtime.backends import build_backend, find_backend
+from cqs.store.backend import Backend
 from cqs.store.identity import IdentityStore, MemoryIdentities
-from cqs.store.interface import Store
-from cqs.store.memory import MemoryStore
-from cqs.store.sqlite.identity import IdentityFile, SqliteIdentities
-from cqs.store.sqlite.store import SqliteStore
 from cqs.util import files
 
-MASTER_KEY_FILE = "master.key"
 _log = structlog.get_logger("cqs.identities")
 
 
@@ -45,9 +42,9 @@ class AuthServices:
     credentials: Credentials
 
 
-async def load_identities(config: Config, store: Store, clock: Clock) -> AuthServices:
+async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
     """Loads the identities of the open store. Raises ConfigError, StoreUnavailable."""
-    identities = await _open_identity_store(store)
+    identities = await backend.open_identities()
     problem = find_key_problem(config, await identities.identities())
     if problem and config.security.auth != "open":
         raise ConfigError(problem)
@@ -61,13 +58,13 @@ async def load_identities(config: Config, store: Store, clock: Clock) -> AuthSer
 def find_key_problem(config: Config, identities: Identities) -> str:
     """Why a server can't check what these access keys sign, "" = it can. Creates nothing: a new master key
     would be taken for the one that is missing. Raises ConfigError if the master key can't be read."""
-    keys = list(usable_keys(identities))
-    path = None if config.storage.is_in_memory else _master_key_file(config)
+    keys, backend = list(usable_keys(identities)), find_backend(config)
+    path = _master_key_file(config) if backend.is_durable else None
     if not keys:
         if path is not None and os.path.exists(path):
             _master_keys(config)
         return ""
-    is_set = config.security.master_key or (config.backends.cassandra and config.security.auth != "open")
+    is_set = config.security.master_key or (backend.is_shared and config.security.auth != "open")
     if not is_set and not (path and path.exists()):
         return f"master_key: {path} is missing, which encrypted {_named(keys)}; put it back, or delete the access key"
     wrong = find_undecryptable(identities, Cipher(_master_keys(config)))
@@ -100,22 +97,8 @@ async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]
         raise ConfigError(
             "in_memory: a server in memory has no data to open; give --endpoint, or declare its users in users_file"
         )
-    if config.backends.cassandra:
-        store = build_store(config, clock)
-        await store.open()
-        try:
-            yield _build_services(config, await _open_identity_store(store), clock).accounts
-        finally:
-            await store.close()
-        return
-    file = IdentityFile(resolve_data_dir(config.storage))
-    await file.open()
-    try:
-        kept = SqliteIdentities(file)
-        await kept.open()
-        yield _build_services(config, kept, clock).accounts
-    finally:
-        await file.close()
+    async with build_backend(config, clock).borrow_identities() as identities:
+        yield _build_services(config, identities, clock).accounts
 
 
 def _build_services(
@@ -127,29 +110,17 @@ def _build_services(
     return AuthServices(accounts, credentials)
 
 
-async def _open_identity_store(store: Store) -> IdentityStore:
-    if isinstance(store, SqliteStore):
-        kept = SqliteIdentities(store)
-        await kept.open()
-        return kept
-    if isinstance(store, MemoryStore):
-        return MemoryIdentities()
-    from cqs.store.cassandra import CassandraStore
-    from cqs.store.cassandra.identity import CassandraIdentities
-
-    assert isinstance(store, CassandraStore)
-    return CassandraIdentities(store.session)
-
-
 def _master_keys(config: Config) -> list[bytes]:
     if config.security.master_key:
         return [parse_master_key(text) for text in config.security.master_key.split(",")]
-    if config.storage.is_in_memory:
+    backend = find_backend(config)
+    if not backend.is_durable:
         return [os.urandom(KEY_BYTES)]
-    if config.backends.cassandra:
+    if backend.is_shared:
         if config.security.auth != "open":
             raise ConfigError(
-                "master_key: not given; with Cassandra every node needs the same one, made by `openssl rand -base64 32`"
+                f"master_key: not given; with {backend.title} every node needs the same one, made by "
+                "`openssl rand -base64 32`"
             )
         files.make(resolve_data_dir(config.storage), 0o700)
     return [read_or_make_master_key(_master_key_file(config))]

@@ -19,13 +19,15 @@ from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.auth.accounts import Accounts
 from cqs.clock import Clock
 from cqs.config import Config
+from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ServiceUnavailable
 from cqs.runtime import wiring
-from cqs.runtime.backends import CacheServers, describe_data_location, resolve_data_dir
+from cqs.runtime.backends import CacheServers
 from cqs.runtime.banner import Banner
 from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine
 from cqs.service.topics import signing
+from cqs.store.backend import Backend
 from cqs.store.interface import Store
 
 if TYPE_CHECKING:  # static tools know the console only by the name of its folder
@@ -79,12 +81,12 @@ def console_url(config: Config, endpoint: str) -> str:
     return endpoint + PREFIX if config.monitoring.is_console else ""
 
 
-def build_banner(engine: Engine, config: Config, port: int) -> Banner:
+def build_banner(engine: Engine, config: Config, backend: Backend, port: int) -> Banner:
     """The startup facts of a server on this port."""
     endpoint = local_url(config.listening, port)
     return Banner(
         endpoint=endpoint,
-        data=describe_data_location(config),
+        data=backend.location,
         auth=config.security.auth,
         region=config.behaviour.region,
         account=config.behaviour.account,

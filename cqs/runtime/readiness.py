@@ -19,14 +19,9 @@ import structlog
 
 from cqs.cluster.membership import Membership
 from cqs.coherence.expiry import Expiry
-from cqs.config import Config
-from cqs.errors import CqsError
 from cqs.journal.journal import Journal
-from cqs.runtime.backends import CacheServers, resolve_data_dir, store_report
-from cqs.store.interface import Store
-from cqs.store.sqlite.health import trouble
-from cqs.store.sqlite.schema import FILE_NAME
-from cqs.store.sqlite.store import SqliteStore
+from cqs.runtime.backends import CacheServers
+from cqs.store.backend import Health
 
 CHECK_S = 2.0
 CLOCK_SKEW_MS_MAX = 2_000
@@ -52,16 +47,13 @@ class Readiness:
 
     def __init__(
         self,
-        config: Config,
-        store: Store,
+        check_store: Callable[[], Health],
         cache: CacheServers,
         membership: Membership,
         journal: Journal | None = None,
         expiry: Expiry | None = None,
     ) -> None:
-        self._file = resolve_data_dir(config.storage) / FILE_NAME
-        self._config = config
-        self._store = store
+        self._check_store = check_store
         self._cache = cache
         self._membership = membership
         self._journal = journal
@@ -102,7 +94,7 @@ class Readiness:
             found.append(Degradation("name", problem))
         if problem := self._membership.exclusion.refusal:
             found.append(make_degradation("standby", problem))
-        refusals = self._describe_refusals()
+        trouble, is_fatal, refusals = self._check_store()
         found += [Degradation(text, text) for text in refusals]
         if problem := self._membership.store_problem:
             problem = " ".join([*refusals, problem])
@@ -110,20 +102,11 @@ class Readiness:
             if self._membership.is_cut_off:
                 text = self.fatal = f"The store is unreachable: nothing is served. {problem}"
             found.append(Degradation("store", text))
-        if isinstance(self._store, SqliteStore):
-            try:
-                text, is_fatal = trouble(self._file, self._store.executors)
-            except (OSError, CqsError) as error:
-                text, is_fatal = str(error), True
-            if is_fatal:
-                self.fatal = text
-            if text:
-                found.insert(0, make_degradation("file", text))
+        if is_fatal:
+            self.fatal = trouble
+        if trouble:
+            found.insert(0, make_degradation("data", trouble))
         self._log_changes({one.kind: one for one in found})
-
-    def _describe_refusals(self) -> list[str]:
-        hosts = store_report(self._config, self._store).hosts if self._config.backends.cassandra else ()
-        return [f"Cassandra at {host.address}: {host.refusal}" for host in hosts if host.refusal]
 
     def _log_changes(self, found: dict[str, Degradation]) -> None:
         before, self._troubles = self._troubles, found

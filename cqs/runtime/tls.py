@@ -1,6 +1,6 @@
-"""TLS contexts from the settings: the listener's, and the one for Cassandra.
+"""The listener's TLS context.
 
-The listener's certificate is reloaded on SIGHUP without interrupting connections.
+Its certificate is reloaded on SIGHUP without interrupting connections.
 
     new connection ─► hello ─► the callback sets the current context ─► handshake with its certificate
     SIGHUP         ─► a new context from the files becomes the current one, or (bad files) the old one stays
@@ -15,8 +15,8 @@ import ssl
 import time
 from pathlib import Path
 
-from cqs.config.settings import Backends, Listening
-from cqs.config.values import with_home
+from cqs.config.settings import Listening
+from cqs.config.tls_files import find_pair, load_chain
 from cqs.errors import ConfigError
 
 _DAY_S = 86_400
@@ -52,55 +52,14 @@ class Certificate:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(["http/1.1"])
-        _load_chain(context, self._cert, self._key, "tls")
+        load_chain(context, self._cert, self._key, "tls")
         return context
 
 
 def load_certificate(listening: Listening) -> Certificate | None:
     """The configured certificate; None for plain HTTP. Raises ConfigError."""
-    files = _paired(listening.tls_cert, listening.tls_key, "tls")
+    files = find_pair(listening.tls_cert, listening.tls_key, "tls")
     return Certificate(*files) if files else None
-
-
-def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
-    """A context that verifies certificates and their names; None without TLS. Raises ConfigError."""
-    files = _paired(wanted.cassandra_tls_cert, wanted.cassandra_tls_key, "cassandra_tls")
-    authorities = with_home(wanted.cassandra_tls_ca) if wanted.cassandra_tls_ca else None
-    if not (wanted.cassandra_tls or wanted.cassandra_tls_name or authorities or files):
-        return None
-    try:
-        context = ssl.create_default_context(cafile=authorities)
-    except OSError as error:
-        reason = "it has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
-        raise ConfigError(f"cassandra_tls_ca: file {authorities} can't be read: {reason}") from error
-    if files:
-        _load_chain(context, *files, "cassandra_tls")
-    return context
-
-
-def _paired(cert: str, key: str, prefix: str) -> tuple[Path, Path] | None:
-    """`prefix`: of the names of the two settings."""
-    if bool(cert) != bool(key):
-        missing = f"{prefix}_key" if cert else f"{prefix}_cert"
-        raise ConfigError(f"{missing}: not given; TLS needs both {prefix}_cert and {prefix}_key")
-    return (with_home(cert), with_home(key)) if cert else None
-
-
-def _load_chain(context: ssl.SSLContext, cert: Path, key: Path, prefix: str) -> None:
-    for name, path in ((f"{prefix}_cert", cert), (f"{prefix}_key", key)):
-        try:
-            path.read_bytes()
-        except OSError as error:
-            raise ConfigError(f"{name}: file {path} can't be read: {error.strerror}") from error
-    try:
-        context.load_cert_chain(cert, key, password=_no_password)
-    except ssl.SSLError as error:
-        reason = error.reason.lower().replace("_", " ") if error.reason else "not PEM, or encrypted"
-        raise ConfigError(
-            f"{prefix}_cert: {cert} and {key} are not a certificate and its unencrypted PEM key ({reason})"
-        ) from error
-    except OSError as error:  # Replaced just now.
-        raise ConfigError(f"{prefix}_cert: {cert} or {key} can't be read: {error.strerror}") from error
 
 
 def days_left(cert: Path, key: Path) -> float:
@@ -128,8 +87,3 @@ def days_left(cert: Path, key: Path) -> float:
     told = here.getpeercert()
     assert told is not None
     return (ssl.cert_time_to_seconds(str(told["notAfter"])) - time.time()) / _DAY_S
-
-
-def _no_password() -> str:
-    """Fails instead of prompting: nobody could answer."""
-    raise ssl.SSLError(1, "the key is encrypted")

@@ -3,14 +3,10 @@ cache are chosen in `cqs.runtime.backends`."""
 
 from __future__ import annotations
 
-import functools
-import math
 import platform
 import random
-import shutil
 import socket
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -36,6 +32,7 @@ from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.config import Config
+from cqs.config.data_dir import resolve_data_dir
 from cqs.config.settings import Unset
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError
@@ -57,15 +54,14 @@ from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
 from cqs.receipt import Receipts
 from cqs.runtime import backends
-from cqs.runtime.backends import CacheServers, resolve_data_dir, store_name
+from cqs.runtime.backends import CacheServers
 from cqs.runtime.open_files import cap_connections
 from cqs.runtime.sockets import is_local
 from cqs.runtime.webhook_client import WebhookClient
 from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
+from cqs.store.backend import Backend
 from cqs.store.interface import LocalStore, Store
-from cqs.store.sqlite.schema import FILE_NAME
-from cqs.store.sqlite.store import SqliteStore
 from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
 
 if TYPE_CHECKING:
@@ -119,8 +115,8 @@ def _journal_options(config: Config) -> JournalOptions:
     )
 
 
-def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
-    """The node's metrics, all zero; with an open SQLite store they include its commits, size, disk and backups."""
+def build_metrics(config: Config, clock: Clock, backend: Backend) -> NodeMetrics:
+    """The node's metrics, all zero, with those of the open store."""
     wanted = config.monitoring
     metrics = NodeMetrics(
         places=wanted.queue_series,
@@ -128,20 +124,21 @@ def build_metrics(config: Config, clock: Clock, store: Store) -> NodeMetrics:
         build=Build(
             version=__version__,
             python=platform.python_version(),
-            store=store_name(config),
+            store=backend.name,
             cache="redis" if config.backends.redis else "memory",
         ),
         started_ms=clock.now_ms(),
     )
-    if isinstance(store, SqliteStore):
-        store.executors.commits.observers.append(metrics.commit_done)
-        folder = resolve_data_dir(config.storage)
-        metrics.watch(STORE_SIZE, lambda: _database_size(folder))
-        metrics.watch(DISK_SIZE, lambda: _measure_disk(folder)[0])
-        metrics.watch(DISK_FREE, lambda: _measure_disk(folder)[1])
-        read_ms = store.open_backups().read_last_ms
-        # A time in the future is as doubtful as one that is equally far in the past.
-        metrics.watch(BACKUP_AGE, lambda: abs(clock.now_ms() - last_ms) / 1_000 if (last_ms := read_ms()) else math.inf)
+    gauges = backend.build_gauges(metrics.commit_done)
+    for metric, read in (
+        (STORE_SIZE, gauges.size_bytes),
+        (DISK_SIZE, gauges.disk_bytes),
+        (DISK_FREE, gauges.disk_free_bytes),
+        (BACKUP_AGE, gauges.backup_age_s),
+    ):
+        if read is not None:
+            metrics.watch(metric, read)
+    metrics.store_report = backend.report
     return metrics
 
 
@@ -161,27 +158,9 @@ def build_tracing(config: Config) -> Tracing | None:
         raise ConfigError(f"traces: a variable OTEL_* of the environment can't be used: {error}") from error
 
 
-def _database_size(folder: Path) -> int:
-    """Total size of the database's files, in bytes. One may vanish meanwhile, as the log does when the writer ends."""
-    sizes = []
-    for path in folder.glob(f"{FILE_NAME}*"):
-        with suppress(FileNotFoundError):
-            sizes.append(path.stat().st_size)
-    return sum(sizes)
-
-
-def _measure_disk(folder: Path) -> tuple[float, float]:
-    """The size and the free space of its file system, in bytes; NaN if the folder is gone."""
-    try:
-        usage = shutil.disk_usage(folder)
-    except OSError:
-        return math.nan, math.nan
-    return usage.total, usage.free
-
-
 async def engine_of(
     config: Config,
-    store: Store,
+    backend: Backend,
     servers: CacheServers,
     clock: Clock,
     rng: random.Random,
@@ -195,14 +174,13 @@ async def engine_of(
     journal. With `tracing`, calls to both are also spans."""
     registry, waiters = Registry(), Waiters(config.bounds.polls_max)
     servers.wakeups.attach(LocalWaiters(registry, waiters))
-    cluster = backends.cluster_of(config, store, servers, clock, rng)
-    scans = backends.build_scans(config, store)
-    metrics = _build_node_metrics(config, clock, store, journal, cluster)
-    cache = servers.cache
+    cluster = backends.cluster_of(config, backend, servers, clock, rng)
+    metrics = _build_node_metrics(config, clock, backend, journal, cluster)
+    cache, store = servers.cache, backend.store
     if tracing is not None:
         cache, store = tracing.cache(cache), tracing.store(store)
         listeners = [*listeners, tracing.listener]
-    cache, tuning = timed(cache, QueueCache, metrics.cache), _build_tuning(config)
+    cache, tuning = timed(cache, QueueCache, metrics.cache), _build_tuning(config, backend)
     return Engine(
         clock=clock,
         rng=rng,
@@ -216,26 +194,25 @@ async def engine_of(
         listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners]),
         metrics=metrics,
         cluster=cluster,
-        scans=scans,
+        scans=backend.build_scans(),
         workers=fellows or SingleWorker(),
-        change_log=ChangeLog(None if config.storage.is_in_memory else resolve_data_dir(config.storage) / FOLDER, clock),
+        change_log=ChangeLog(resolve_data_dir(config.storage) / FOLDER if backend.is_durable else None, clock),
         accounts=accounts,
         tuning=tuning,
     )
 
 
 def _build_node_metrics(
-    config: Config, clock: Clock, store: Store, journal: Journal | None, cluster: Cluster
+    config: Config, clock: Clock, backend: Backend, journal: Journal | None, cluster: Cluster
 ) -> NodeMetrics:
-    metrics = build_metrics(config, clock, store)
+    metrics = build_metrics(config, clock, backend)
     if journal is not None:
         metrics.watch(JOURNAL_MISSING, lambda: journal.dropped)
     metrics.is_leader = lambda: cluster.leadership.is_held
-    metrics.store_report = functools.partial(backends.store_report, config, store)
     return metrics
 
 
-def _build_tuning(config: Config) -> Tuning:
+def _build_tuning(config: Config, backend: Backend) -> Tuning:
     behaviour = config.behaviour
     return Tuning(
         region=str(behaviour.region),
@@ -247,7 +224,7 @@ def _build_tuning(config: Config) -> Tuning:
         is_leases_on=config.storage.is_leases,
         is_strict=behaviour.is_strict,
         is_coalescing_on=config.monitoring.traces == "off",
-        is_local=not (config.backends.cassandra or config.backends.redis),
+        is_local=backend.is_local and not config.backends.redis,
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
         webhook_hosts=build_webhook_hosts(config),
         certificate_base_url=config.notifications.signing_cert_base_url,

@@ -306,9 +306,6 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
     async def close(self) -> None:
         """Completes accepted work. Idempotent."""
 
-    def open_backups(self) -> Backups:
-        """The store need not be open. Raises CqsError, which says what to use, if it is not backed up this way."""
-
     async def read_clock(self) -> ClockState:
         """What a node that had the store to itself last saved, as far as it is known; `now_ms` 0 = nothing is."""
 

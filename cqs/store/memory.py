@@ -9,13 +9,12 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Sequence
 from itertools import islice
-from typing import NoReturn
 
 from sortedcontainers import SortedDict
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import CqsError, StoreUnavailable
+from cqs.errors import StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.dedup import Claims
@@ -66,9 +65,6 @@ class MemoryStore:
     async def close(self) -> None:
         self._is_open = False
         self._claims.release_all()
-
-    def open_backups(self) -> NoReturn:
-        raise CqsError("A server in memory has no store to back up or restore: use `cqs export` and `cqs import`.")
 
     async def read_clock(self) -> ClockState:
         return ClockState(0)

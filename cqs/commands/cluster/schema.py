@@ -9,6 +9,7 @@ import click
 
 from cqs.commands.options import load_settings
 from cqs.commands.parameters import Seconds
+from cqs.config import Config
 from cqs.errors import ConfigError
 from cqs.util.net import parse_hosts
 
@@ -61,10 +62,10 @@ def apply(
     nothing but what --gc-grace asks for. Reads the same settings as `cqs serve`, such as CQS_CASSANDRA,
     CQS_CASSANDRA_KEYSPACE and CQS_CASSANDRA_PASSWORD_FILE.
     """
-    from cqs.runtime.backends import cassandra_options
+    from cqs.runtime.backends import find_backend
 
     names, port = _parse_hosts(hosts)
-    wanted = load_settings(
+    config = load_settings(
         {
             "config_path": config_path,
             "cassandra": names,
@@ -73,11 +74,14 @@ def apply(
             "cassandra_user": user,
             "cassandra_password_file": password_file,
         }
-    ).config.backends
+    ).config
     copies = _parse_replicas(replicas)
-    options = replace(cassandra_options(wanted), hosts=wanted.cassandra or _HERE, datacenter="", is_each=False)
+    wanted = replace(config.backends, cassandra=config.backends.cassandra or _HERE)
+    find_backend(Config(backends=wanted))  # Says what to install.
     from cqs.store.cassandra import schema
+    from cqs.store.cassandra.backend import build_options
 
+    options = replace(build_options(wanted), datacenter="", is_each=False)
     done = asyncio.run(schema.apply(options, copies, grace_s))
     click.echo(f"Keyspace {options.keyspace} at {options.place}: schema version {schema.VERSION} {done}.")
     if grace_s is not None:

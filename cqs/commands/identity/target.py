@@ -33,11 +33,11 @@ from cqs.clock import SystemClock
 from cqs.commands.endpoint import client_of
 from cqs.commands.options import load_settings
 from cqs.config import Config
+from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import CannotStart, CqsError, DataInUse, NoSuchIdentity
 from cqs.runtime.sockets import local_url
 from cqs.shapes.identities import ListUsersRequest, carries_secret
 from cqs.shapes.shape import Output, Shape
-from cqs.store.sqlite.schema import FILE_NAME
 from cqs.util.net import parse_address
 
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class Target(Protocol):
 def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_create: bool) -> Target:
     """`flags`: those that give settings. `may_create`: a missing data directory is no error. Raises ConfigError,
     CannotStart, click.UsageError."""
-    from cqs.runtime.backends import resolve_data_dir
+    from cqs.runtime.backends import build_backend
 
     if endpoint:
         if any(flags.values()):
@@ -60,8 +60,8 @@ def choose_target(endpoint: str | None, flags: Mapping[str, str | None], *, may_
         return _Endpoint(endpoint)
     loaded = load_settings(flags)
     config, folder = loaded.config, resolve_data_dir(loaded.config.storage)
-    is_elsewhere = bool(config.backends.cassandra) or config.storage.is_in_memory
-    is_present = is_elsewhere or (folder / FILE_NAME).exists()
+    backend = build_backend(config, SystemClock())
+    is_elsewhere, is_present = backend.is_shared or not backend.is_durable, backend.has_data()
     is_named = is_elsewhere or any(flags.values()) or loaded.origins["data_dir"] != "default"
     if not is_named and (endpoint := find_endpoint(os.environ)):
         if not is_present and (not may_create or _checks_signatures(_Endpoint(endpoint))):
@@ -123,7 +123,6 @@ class _Data:
 
     async def _perform(self, request: Shape) -> dict[str, Any]:
         from cqs.runtime import admin_socket
-        from cqs.runtime.backends import resolve_data_dir
         from cqs.runtime.identities import open_accounts
 
         config, clock, folder = self.config, SystemClock(), resolve_data_dir(self.config.storage)

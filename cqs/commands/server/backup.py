@@ -9,9 +9,10 @@ import click
 
 from cqs.clock import SystemClock
 from cqs.commands.options import load_settings
+from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import CqsError
-from cqs.runtime.backends import build_store, resolve_data_dir
-from cqs.runtime.identities import MASTER_KEY_FILE, find_key_problem
+from cqs.runtime.backends import build_backend
+from cqs.runtime.identities import find_key_problem
 from cqs.store.interface import BackupContents
 from cqs.util.plural import counted
 
@@ -30,7 +31,7 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
     if str(file) == "-":
         raise click.BadParameter("a backup is verified on disk, and can't go to standard output", param_hint="FILE")
     config = load_settings(given).config
-    backups = build_store(config, SystemClock()).open_backups()
+    backups = build_backend(config, SystemClock()).open_backups()
     contents = backups.write(file, partial(check_damage, is_allowed=allow_damaged))
     folder = resolve_data_dir(config.storage)
     key = "the setting master_key" if config.security.master_key else folder / MASTER_KEY_FILE

@@ -28,7 +28,7 @@ def command(form: str, **given: object) -> None:
     with loading():
         from cqs.clock import SystemClock
         from cqs.doctor.examine import examine
-        from cqs.doctor.finding import as_json, as_text, is_well
+        from cqs.util.finding import as_json, as_text, is_well
 
     findings = asyncio.run(examine(loaded, SystemClock()))
     click.echo(json.dumps(as_json(findings), indent=2) if form == "json" else as_text(findings))

@@ -9,9 +9,10 @@ import click
 from cqs.clock import SystemClock
 from cqs.commands.options import load_settings
 from cqs.commands.server.backup import check_damage, describe
+from cqs.config.data_dir import MASTER_KEY_FILE
 from cqs.errors import CqsError
-from cqs.runtime.backends import build_store, describe_data_location
-from cqs.runtime.identities import MASTER_KEY_FILE, find_key_problem
+from cqs.runtime.backends import build_backend
+from cqs.runtime.identities import find_key_problem
 from cqs.store.interface import BackupContents
 
 
@@ -38,8 +39,9 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
                 raise CqsError(f"{problem}. Nothing was restored; if the master key is lost, say --without-master-key.")
             click.echo(f"cqs: {problem}", err=True)
 
-    contents, kept = build_store(config, SystemClock()).open_backups().restore(file, check, may_replace=replace)
-    click.echo(f"restored {describe(contents)} to {describe_data_location(config)}")
+    backend = build_backend(config, SystemClock())
+    contents, kept = backend.open_backups().restore(file, check, may_replace=replace)
+    click.echo(f"restored {describe(contents)} to {backend.location}")
     if keys := [key.key_id for key in contents.identities.keys if key.is_enabled]:
         click.echo(f"cqs: revoke again what you have revoked since the backup; enabled are {' '.join(keys)}", err=True)
     if given["master_key_file"]:

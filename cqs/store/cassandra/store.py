@@ -10,11 +10,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import NoReturn
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import CqsError, StoreUnavailable, after_a_write
+from cqs.errors import StoreUnavailable, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.cassandra import checkpoints, schema
@@ -106,12 +105,6 @@ class CassandraStore:
         await self.partitions.rest()
         await self.marks.rest()
         await self.session.close()
-
-    def open_backups(self) -> NoReturn:
-        raise CqsError(
-            "Cassandra is backed up by `nodetool snapshot` on each of its nodes: see Back up and Restore in "
-            "docs/guides/operations.md. `cqs export` and `cqs import` copy the queues of one account."
-        )
 
     async def read_clock(self) -> ClockState:
         return ClockState(0)

@@ -24,7 +24,6 @@ from cqs.store.group_commit import CLOSED, CommitStats
 from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
 from cqs.store.sqlite import catalog, dedup, reader, schema, sql, startup_scan, topics
-from cqs.store.sqlite.backup import SqliteBackups
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
@@ -109,9 +108,6 @@ class SqliteStore:
         await self._executors.close()
         self._claims.release_all()
         self._folder.give_up()
-
-    def open_backups(self) -> SqliteBackups:
-        return SqliteBackups(self._folder.path, self._clock)
 
     async def read_clock(self) -> ClockState:
         """Older versions store none: then it is the time of the newest message."""

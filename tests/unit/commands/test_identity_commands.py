@@ -18,6 +18,7 @@ from cqs.clock import SystemClock
 from cqs.commands.identity import identity_command
 from cqs.config import load
 from cqs.errors import CannotStart, ConfigError, IdentityError
+from cqs.runtime.backends import build_backend
 from cqs.runtime.identities import load_identities, open_accounts
 from cqs.store.sqlite.store import SqliteStore
 from tests.integration.doctor_case import doctor
@@ -263,10 +264,12 @@ def test_a_master_key_that_decrypts_nothing_is_told_by_the_doctor(told: Callable
 
 async def _starts(folder: Path, **flags: str) -> str:
     """Returns why a server would not start on the folder; "" = it would."""
-    store = SqliteStore(folder, SystemClock())
+    config = load({"data_dir": str(folder), "sqlite_writer": "thread", **flags}, {}).config
+    backend = build_backend(config, SystemClock())
+    store = backend.store
     await store.open()
     try:
-        await load_identities(load({"data_dir": str(folder), **flags}, {}).config, store, SystemClock())
+        await load_identities(config, backend, SystemClock())
     except ConfigError as error:
         return str(error)
     finally:

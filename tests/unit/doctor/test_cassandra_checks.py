@@ -8,11 +8,11 @@ import pytest
 from cassandra import AuthenticationFailed, OperationTimedOut, ReadTimeout
 from cassandra.cluster import NoHostAvailable
 
-from cqs.doctor.cassandra_checks import assess_cluster
-from cqs.doctor.finding import Finding
 from cqs.store.cassandra import Options
+from cqs.store.cassandra.checks import assess_cluster
 from cqs.store.cassandra.driver.errors import describe_error
 from cqs.store.cassandra.probe import NodeProbe, ProbeResult
+from cqs.util.finding import Finding
 
 NODES = [NodeProbe(f"10.0.0.{number}", "", "dc1", "5.0.6", "batch") for number in (1, 2, 3)]
 COPIES = {"class": "org.apache.cassandra.locator.NetworkTopologyStrategy", "dc1": "3"}

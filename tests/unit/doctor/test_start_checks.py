@@ -11,12 +11,12 @@ from cqs.auth.encryption import read_or_make_master_key
 from cqs.clock import SystemClock
 from cqs.config import load
 from cqs.doctor.examine import examine
-from cqs.doctor.finding import Finding, Level
 from cqs.identity import Role
 from cqs.runtime.identities import open_accounts
 from cqs.store.sqlite import probe
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
+from cqs.util.finding import Finding, Level
 from tests.engine import ACCOUNT, make_bench
 from tests.patching import replace_in
 
@@ -161,7 +161,7 @@ async def test_files_of_another_user_are_an_error(tmp_path: Path, name: str, mon
     real = os.access
     replace_in(
         monkeypatch,
-        "cqs.doctor.host_checks",
+        "cqs.store.sqlite.backend" if name else "cqs.doctor.host_checks",
         "os.access",
         lambda path, mode: Path(path) != tmp_path / name and real(path, mode),
     )
@@ -179,7 +179,7 @@ async def test_a_folder_in_one_that_may_not_be_entered_is_an_error(
         def exists(self) -> bool:
             raise PermissionError(13, "Permission denied", str(self))
 
-    monkeypatch.setattr("cqs.runtime.backends.with_home", Forbidden)
+    monkeypatch.setattr("cqs.config.data_dir.with_home", Forbidden)
     replace_in(monkeypatch, "cqs.doctor.host_checks", "os.access", lambda path, mode: Path(path) != tmp_path)
 
     (found,) = await errors_of({"data_dir": str(tmp_path / "in" / "there")})

@@ -5,12 +5,12 @@ import pytest
 from cqs.clock import SystemClock
 from cqs.config import load
 from cqs.doctor.examine import examine
-from cqs.doctor.finding import Level
 from cqs.identity import Caller
 from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.topics import subscriptions
 from cqs.store.sqlite.store import SqliteStore
+from cqs.util.finding import Level
 from tests.engine import make_bench
 from tests.subscribers import FAILURE, LOOPBACK, MASKED, PLAIN, URL, fail, subscribe
 from tests.unit.service.topics.publishing import arn_of, create_topic, listen

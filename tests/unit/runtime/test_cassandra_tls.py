@@ -14,7 +14,7 @@ from cassandra.connection import DefaultEndPoint
 
 from cqs.config.settings import Backends
 from cqs.errors import ConfigError
-from cqs.runtime.backends import cassandra_options
+from cqs.store.cassandra.backend import build_options
 from cqs.store.cassandra.driver.names import find_certificate_name
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from tests.integration.doctor_case import doctor
@@ -33,7 +33,7 @@ async def node(tmp_path: Path) -> AsyncIterator[FakeNode]:
 
 async def refusal(node: FakeNode, wanted: Backends) -> str:
     """Why a connection fails; "" = it does not."""
-    options = cassandra_options(wanted)
+    options = build_options(wanted)
     reactor = build_connection_class(asyncio.get_running_loop(), partial(find_certificate_name, options))
     connect = partial(reactor.factory, protocol_version=4, compression=False, ssl_context=options.tls)
     try:
@@ -74,12 +74,12 @@ def test_a_name_that_has_no_address_does_not_hide_the_others(monkeypatch: pytest
 
     replace_in(monkeypatch, "cqs.store.cassandra.driver.names", "socket.getaddrinfo", resolve)
 
-    assert find_certificate_name(cassandra_options(Backends(cassandra=("gone", "here"))), "127.0.0.2") == "here"
+    assert find_certificate_name(build_options(Backends(cassandra=("gone", "here"))), "127.0.0.2") == "here"
 
 
 def test_there_is_no_tls_unless_a_setting_asks_for_it() -> None:
-    assert cassandra_options(Backends()).tls is None
-    assert cassandra_options(Backends(cassandra_tls_name="cassandra.example")).tls is not None
+    assert build_options(Backends()).tls is None
+    assert build_options(Backends(cassandra_tls_name="cassandra.example")).tls is not None
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ def test_there_is_no_tls_unless_a_setting_asks_for_it() -> None:
 )
 def test_unusable_files_are_refused_by_the_name_of_their_setting(given: dict[str, Any], words: str) -> None:
     with pytest.raises(ConfigError, match=words):
-        cassandra_options(Backends(**given))
+        build_options(Backends(**given))
 
 
 def test_the_doctor_reports_an_unusable_file_once(tmp_path: Path) -> None:

@@ -14,11 +14,12 @@ from cqs.config import Config
 from cqs.config.settings import Backends
 from cqs.errors import StoreUnavailable
 from cqs.journal.journal import Journal
-from cqs.runtime import readiness
 from cqs.runtime.backends import CacheServers
 from cqs.runtime.readiness import Readiness
+from cqs.store.backend import Health
+from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
-from cqs.store.interface import Store, StoreHost, StoreReport
+from cqs.store.interface import StoreHost, StoreReport
 from cqs.testing.clock import ManualClock
 from tests.engine import make_bench
 
@@ -33,14 +34,12 @@ class Place:
         self.coordination = MemoryCoordination(MemoryCluster(self.clock))
         self.coordination.now_ms = self.store_ms  # type: ignore[method-assign]
         self.coordination.is_reached = self.is_reached  # type: ignore[method-assign]
-        self.refusal = ""
+        self.refusal, self.health = "", Health()
         self.is_any_part_there = True
         self.membership = Membership(self.coordination, self.clock, Node(name="here", started_ms=0, beat_ms=0))
         cache = cast(CacheServers, SimpleNamespace(reports=self.reports))
         self.journal = SimpleNamespace(trouble="")
-        self.surroundings = Readiness(
-            Config(), cast(Store, object()), cache, self.membership, cast(Journal, self.journal)
-        )
+        self.surroundings = Readiness(lambda: self.health, cache, self.membership, cast(Journal, self.journal))
 
     async def is_reached(self) -> bool:
         return self.is_any_part_there
@@ -143,10 +142,11 @@ async def test_a_journal_that_can_not_be_written_is_a_trouble_until_it_can(place
     assert [event for event, _ in await place.check()] == ["trouble_over"]
 
 
-async def test_a_password_that_cassandra_refuses_is_named(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_password_that_cassandra_refuses_is_named(place: Place) -> None:
     hosts = (StoreHost(address="10.0.0.1"), StoreHost(address="10.0.0.2", refusal="user or password is wrong."))
-    monkeypatch.setattr(readiness, "store_report", lambda *_: StoreReport(hosts=hosts))
-    place.surroundings._config = Config(backends=Backends(cassandra=("10.0.0.1",)))
+    backend = CassandraBackend(Config(backends=Backends(cassandra=("10.0.0.1",))), place.clock)
+    backend.report = lambda: StoreReport(hosts=hosts)
+    place.health = backend.check_health()
 
     assert await place.check() == [("trouble", "Cassandra at 10.0.0.2: user or password is wrong.")]
     assert not place.surroundings.fatal
@@ -160,7 +160,7 @@ async def test_a_password_that_cassandra_refuses_is_named(place: Place, monkeypa
 async def test_messages_held_after_a_jump_of_the_clock_are_a_trouble() -> None:
     bench = await make_bench()
     engine, cache = bench.engine, SimpleNamespace(reports=Place().reports)
-    ready = Readiness(Config(), bench.store, cache, engine.cluster.membership, expiry=engine.coherence.expiry)
+    ready = Readiness(Health, cache, engine.cluster.membership, expiry=engine.coherence.expiry)
     queue = await bench.create("orders", retention_ms=60_000)
     await bench.send(queue, "one")
     bench.clock.set_ms(bench.clock.now_ms() + 600_000)

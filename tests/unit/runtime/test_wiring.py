@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from cqs.config import load
+from cqs.config.data_dir import resolve_data_dir
 from cqs.config.settings import Config, Journaling, Storage
 from cqs.errors import ConfigError
 from cqs.journal.options import JournalOptions
 from cqs.runtime import wiring
-from cqs.runtime.backends import resolve_data_dir
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 

@@ -13,7 +13,7 @@ from cassandra.cluster import Cluster
 from cqs.clock import SystemClock
 from cqs.config.load import load
 from cqs.errors import ConfigError
-from cqs.runtime.backends import build_store, store_report
+from cqs.runtime.backends import build_backend
 from cqs.store.cassandra.driver.connect import list_hosts
 from cqs.store.interface import StoreHost, StoreReport
 from cqs.store.sqlite.data_dir import list_files
@@ -23,12 +23,12 @@ from cqs.store.sqlite.schema import FILE_NAME
 def test_memory_lies_nowhere() -> None:
     config = load({"in_memory": True}, {}).config
 
-    assert store_report(config, build_store(config, SystemClock())) == StoreReport()
+    assert build_backend(config, SystemClock()).report() == StoreReport()
 
 
 def test_memory_and_cassandra_are_not_both_taken() -> None:
     with pytest.raises(ConfigError, match=r"in_memory: keeps messages in memory, but cassandra .* choose one"):
-        build_store(load({"in_memory": True, "cassandra": ["127.0.0.1"]}, {}).config, SystemClock())
+        build_backend(load({"in_memory": True, "cassandra": ["127.0.0.1"]}, {}).config, SystemClock())
 
 
 def test_a_path_that_is_no_unicode_is_told_with_escapes(tmp_path: Path) -> None:
@@ -43,11 +43,12 @@ def test_a_path_that_is_no_unicode_is_told_with_escapes(tmp_path: Path) -> None:
 
 async def test_sqlite_tells_its_files_that_are_there(tmp_path: Path) -> None:
     config = load({"data_dir": str(tmp_path), "sqlite_writer": "thread"}, {}).config
-    store = build_store(config, SystemClock())
-    assert store_report(config, store).files == ()
+    backend = build_backend(config, SystemClock())
+    store = backend.store
+    assert backend.report().files == ()
     await store.open()
     try:
-        told = {Path(one.path): one.size_bytes for one in store_report(config, store).files}
+        told = {Path(one.path): one.size_bytes for one in backend.report().files}
         there = {path: path.stat().st_size for path in told}
     finally:
         await store.close()

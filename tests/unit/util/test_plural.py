@@ -10,7 +10,7 @@ import pytest
 
 from cqs.admin.render.formats import counted as counted_with_commas
 from cqs.admin.render.formats import times
-from cqs.doctor.finding import Finding, Level, as_text
+from cqs.util.finding import Finding, Level, as_text
 from cqs.util.plural import counted, plural
 from tests.unit.sources import ROOT, sources
 

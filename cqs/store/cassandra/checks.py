@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from cqs.clock import Clock
-from cqs.doctor.finding import Finding, check_clock, error, ok, warning
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.probe import NodeProbe, ProbeResult, look
+from cqs.util.finding import Finding, check_clock, error, ok, warning
 from cqs.util.plural import counted, plural
 
 COPIES_MIN = 3

@@ -1,0 +1,19 @@
+"""The data folder, and what every server may keep in it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cqs.config.settings import Storage
+from cqs.config.values import with_home
+from cqs.errors import ConfigError
+
+MASTER_KEY_FILE = "master.key"
+
+
+def resolve_data_dir(storage: Storage) -> Path:
+    """Raises ConfigError if it is in a home and this user has none."""
+    try:
+        return with_home(storage.data_dir).absolute()
+    except ValueError as error:
+        raise ConfigError(f"data_dir: {storage.data_dir}: {error} Name another folder") from error

@@ -1,0 +1,56 @@
+"""Reads the certificates and keys that settings name."""
+
+from __future__ import annotations
+
+import ssl
+from pathlib import Path
+
+from cqs.config.settings import Backends
+from cqs.config.values import with_home
+from cqs.errors import ConfigError
+
+
+def build_cassandra_context(wanted: Backends) -> ssl.SSLContext | None:
+    """A context that verifies certificates and their names; None without TLS. Raises ConfigError."""
+    files = find_pair(wanted.cassandra_tls_cert, wanted.cassandra_tls_key, "cassandra_tls")
+    authorities = with_home(wanted.cassandra_tls_ca) if wanted.cassandra_tls_ca else None
+    if not (wanted.cassandra_tls or wanted.cassandra_tls_name or authorities or files):
+        return None
+    try:
+        context = ssl.create_default_context(cafile=authorities)
+    except OSError as error:
+        reason = "it has no PEM certificate" if isinstance(error, ssl.SSLError) else error.strerror
+        raise ConfigError(f"cassandra_tls_ca: file {authorities} can't be read: {reason}") from error
+    if files:
+        load_chain(context, *files, "cassandra_tls")
+    return context
+
+
+def find_pair(cert: str, key: str, prefix: str) -> tuple[Path, Path] | None:
+    """`prefix`: of the names of the two settings."""
+    if bool(cert) != bool(key):
+        missing = f"{prefix}_key" if cert else f"{prefix}_cert"
+        raise ConfigError(f"{missing}: not given; TLS needs both {prefix}_cert and {prefix}_key")
+    return (with_home(cert), with_home(key)) if cert else None
+
+
+def load_chain(context: ssl.SSLContext, cert: Path, key: Path, prefix: str) -> None:
+    for name, path in ((f"{prefix}_cert", cert), (f"{prefix}_key", key)):
+        try:
+            path.read_bytes()
+        except OSError as error:
+            raise ConfigError(f"{name}: file {path} can't be read: {error.strerror}") from error
+    try:
+        context.load_cert_chain(cert, key, password=_no_password)
+    except ssl.SSLError as error:
+        reason = error.reason.lower().replace("_", " ") if error.reason else "not PEM, or encrypted"
+        raise ConfigError(
+            f"{prefix}_cert: {cert} and {key} are not a certificate and its unencrypted PEM key ({reason})"
+        ) from error
+    except OSError as error:  # Replaced just now.
+        raise ConfigError(f"{prefix}_cert: {cert} or {key} can't be read: {error.strerror}") from error
+
+
+def _no_password() -> str:
+    """Fails instead of prompting: nobody could answer."""
+    raise ssl.SSLError(1, "the key is encrypted")

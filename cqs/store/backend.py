@@ -1,0 +1,160 @@
+"""A backend: one kind of store, with everything that the rest of the program needs to know about it.
+
+The server, the commands and the doctor ask the backend, and never which one it is. To add a store, give its folder a
+subclass, and list that in `cqs.runtime.backends`.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+from typing import ClassVar, NamedTuple
+
+from cqs.clock import Clock
+from cqs.config import Config
+from cqs.errors import CqsError
+from cqs.identity import Identities
+from cqs.queue import Queue
+from cqs.sharding.server_list import ServerList
+from cqs.store.coordination import Coordination
+from cqs.store.global_store import GlobalStore
+from cqs.store.identity import IdentityStore, MemoryIdentities
+from cqs.store.interface import Backups, Store, StoreReport
+from cqs.store.memory import MemoryStore
+from cqs.store.scans import StoreScans
+from cqs.topic import Topic
+from cqs.util.finding import Finding
+
+Gauge = Callable[[], float]
+
+
+class Catalogued(NamedTuple):
+    """What a starting server would find in its store."""
+
+    queues: list[Queue]
+    identities: Identities
+    topics: Sequence[Topic] = ()
+    servers: ServerList | None = None
+    """A cluster's list of Redis servers."""
+
+
+class Peers(NamedTuple):
+    """How nodes that serve one store at the same time find each other. `datacenter` "" = there is only one."""
+
+    coordination: Coordination
+    datacenter: str = ""
+    remote_datacenters: Sequence[str] = ()
+    global_store: GlobalStore | None = None
+
+
+class Health(NamedTuple):
+    """Problems, as sentences."""
+
+    trouble: str = ""
+    is_fatal: bool = False
+    """Because of `trouble`, nothing can be written at all."""
+    refusals: Sequence[str] = ()
+    """Of hosts that do not let this node in."""
+
+
+class Gauges(NamedTuple):
+    """Quick readers for metrics; None = this store has no such value."""
+
+    size_bytes: Gauge | None = None
+    disk_bytes: Gauge | None = None
+    disk_free_bytes: Gauge | None = None
+    backup_age_s: Gauge | None = None
+
+
+class Backend(ABC):
+    """Construction opens nothing, and raises ConfigError for settings that can't be used."""
+
+    name: ClassVar[str]
+    """In metrics and pages."""
+    title: ClassVar[str]
+    """In sentences."""
+    is_durable: ClassVar[bool] = True
+    is_shared: ClassVar[bool] = False
+    """Several servers and commands can reach the data at once, so all need the same master key."""
+    is_local: ClassVar[bool] = True
+    """`store` is a `LocalStore`."""
+    store: Store
+    """Not opened yet; it can be opened once."""
+    location: str
+    """Where the data is, for display; "" = nowhere."""
+
+    def __init__(self, config: Config, clock: Clock) -> None:
+        self._config, self._clock = config, clock
+
+    # For a server, once the store is open. Only coroutines make calls, and raise StoreUnavailable.
+
+    @abstractmethod
+    async def open_identities(self) -> IdentityStore: ...
+
+    def find_peers(self) -> Peers | None:
+        """None = this node has the store to itself."""
+        return None
+
+    def build_scans(self) -> StoreScans:
+        return StoreScans()
+
+    def report(self) -> StoreReport:
+        return StoreReport()
+
+    def check_health(self) -> Health:
+        return Health()
+
+    def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
+        """Also adds the observer to the store's group commit, if it has one."""
+        return Gauges()
+
+    # For commands and the doctor, which leave the store closed. A server may be using the data.
+
+    def has_data(self) -> bool:
+        """False if it is cheap to tell that no server has ever stored anything."""
+        return True
+
+    @asynccontextmanager
+    async def borrow_identities(self) -> AsyncIterator[IdentityStore]:
+        """Raises ConfigError, DataInUse, StoreUnavailable."""
+        await self.store.open()
+        try:
+            yield await self.open_identities()
+        finally:
+            await self.store.close()
+
+    @abstractmethod
+    def open_backups(self) -> Backups:
+        """Raises CqsError, which says what to use, if the store is not backed up this way."""
+
+    @abstractmethod
+    async def read_catalog(self) -> Catalogued:
+        """Changes nothing. Raises StoreUnavailable."""
+
+    def check_files(self) -> Sequence[Finding]:
+        """The doctor's checks of what the store keeps in the data folder."""
+        return ()
+
+    async def check_servers(self) -> Sequence[Finding]:
+        """The doctor's checks of the store's own servers."""
+        return ()
+
+
+class MemoryBackend(Backend):
+    name = title = "memory"
+    is_durable = False
+    location = ""
+
+    def __init__(self, config: Config, clock: Clock) -> None:
+        super().__init__(config, clock)
+        self.store = MemoryStore(clock)
+
+    async def open_identities(self) -> IdentityStore:
+        return MemoryIdentities()
+
+    def open_backups(self) -> Backups:
+        raise CqsError("A server in memory has no store to back up or restore: use `cqs export` and `cqs import`.")
+
+    async def read_catalog(self) -> Catalogued:
+        return Catalogued([], Identities(version=0))

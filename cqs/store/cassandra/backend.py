@@ -1,0 +1,83 @@
+"""The backend of a cluster: a Cassandra keyspace that any number of nodes serve at once."""
+
+from __future__ import annotations
+
+from cqs.clock import Clock
+from cqs.config import Config
+from cqs.config.settings import Backends
+from cqs.config.tls_files import build_cassandra_context
+from cqs.errors import CqsError
+from cqs.store.backend import Backend, Catalogued, Health, Peers
+from cqs.store.cassandra import checks, probe
+from cqs.store.cassandra.coordination import CassandraCoordination
+from cqs.store.cassandra.global_store import CassandraGlobalStore
+from cqs.store.cassandra.identity import CassandraIdentities
+from cqs.store.cassandra.options import Options
+from cqs.store.cassandra.store import CassandraStore
+from cqs.store.identity import IdentityStore
+from cqs.store.interface import Backups, StoreReport
+from cqs.store.scans import StoreScans
+from cqs.util.finding import Finding
+
+
+def build_options(wanted: Backends) -> Options:
+    """Raises ConfigError."""
+    return Options(
+        hosts=wanted.cassandra,
+        port=wanted.cassandra_port,
+        keyspace=wanted.cassandra_keyspace,
+        datacenter=wanted.cassandra_datacenter,
+        is_each=wanted.cassandra_writes == "each",
+        user=wanted.cassandra_user,
+        password=wanted.cassandra_password,
+        tls=build_cassandra_context(wanted),
+        tls_name=wanted.cassandra_tls_name,
+    )
+
+
+class CassandraBackend(Backend):
+    name, title = "cassandra", "Cassandra"
+    is_shared = True
+    is_local = False
+    store: CassandraStore
+
+    def __init__(self, config: Config, clock: Clock) -> None:
+        super().__init__(config, clock)
+        self._options = build_options(config.backends)
+        self.location = f"Cassandra at {', '.join(self._options.hosts)}"
+        self.store = CassandraStore(self._options, clock)
+
+    async def open_identities(self) -> IdentityStore:
+        return CassandraIdentities(self.store.session)
+
+    def find_peers(self) -> Peers:
+        store = self.store
+        coordination = CassandraCoordination(store.session, self._clock)
+        home = store.session.datacenter if len(store.datacenters) > 1 else ""
+        if not home:
+            return Peers(coordination)
+        remote = [one for one in store.datacenters if one != home]
+        return Peers(coordination, home, remote, CassandraGlobalStore(store, self._clock))
+
+    def build_scans(self) -> StoreScans:
+        takeovers = self.store.takeovers
+        return StoreScans(self.store.deep_scan, filter_confirmed=takeovers.certain, read_underreplicated=takeovers.seek)
+
+    def report(self) -> StoreReport:
+        return StoreReport(hosts=self.store.session.hosts())
+
+    def check_health(self) -> Health:
+        hosts = self.report().hosts
+        return Health(refusals=[f"Cassandra at {host.address}: {host.refusal}" for host in hosts if host.refusal])
+
+    def open_backups(self) -> Backups:
+        raise CqsError(
+            "Cassandra is backed up by `nodetool snapshot` on each of its nodes: see Back up and Restore in "
+            "docs/guides/operations.md. `cqs export` and `cqs import` copy the queues of one account."
+        )
+
+    async def read_catalog(self) -> Catalogued:
+        return Catalogued(*await probe.read_definitions(self._options, self._clock))
+
+    async def check_servers(self) -> list[Finding]:
+        return await checks.check_cassandra(self._options, self._clock)
