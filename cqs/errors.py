@@ -12,6 +12,7 @@ here, once each, as SQS writes them.
     │   ├── InvalidParameter  NotFound  SubscriptionLimitExceeded  TagLimitExceeded      of SNS only
     │   ├── Overloaded               a RequestThrottled: the call was shed, and had no effect
     │   └── ServiceUnavailable       503: nothing was done, or it is not known; the client should retry
+    │       └── NotServing           this server stands by, and did nothing; another may serve the call
     ├── CacheUnavailable             the cache can't be reached: serve from the store
     ├── StoreUnavailable             nothing was written
     │   ├── StoreBehind              the store has too much of this queue's work waiting
@@ -307,6 +308,10 @@ class MissingAuthenticationToken(SqsError):
 class ServiceUnavailable(SqsError):
     def __init__(self, text: str = "The service can't do this now and has not confirmed it. Try again.") -> None:
         super().__init__(text)
+
+
+class NotServing(ServiceUnavailable):
+    """The call was refused before it was looked at."""
 
 
 @contextmanager

@@ -4,6 +4,7 @@
                                                                                            │ SIGTERM, Ctrl-C
     exit 0 ─ close the store ─ end the loops ─ finish accepted requests ─ answer the pollers ─ refuse new ones
 
+A server of a pair goes through that once for each term in which it is active, and stands by in between.
 `cqs.runtime.backends` chooses the backends. A background loop that dies of a bug is started again.
 """
 
@@ -15,7 +16,7 @@ import random
 import signal
 import socket
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -28,7 +29,7 @@ from cqs.clock import Clock, SystemClock
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
 from cqs.config.data_dir import resolve_data_dir
-from cqs.errors import ConfigError, CqsError
+from cqs.errors import ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
 from cqs.metrics.declarations import (
     CACHE_TROUBLE,
@@ -51,6 +52,7 @@ from cqs.runtime import (
     logs,
     mounts,
     open_files,
+    standby,
     wiring,
 )
 from cqs.runtime.banner import Banner, announce
@@ -58,6 +60,7 @@ from cqs.runtime.identities import AuthServices, load_identities
 from cqs.runtime.readiness import Readiness
 from cqs.runtime.signals import Shutdown
 from cqs.runtime.sockets import open_sockets
+from cqs.runtime.standby import Standby
 from cqs.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.runtime.tls import Certificate, load_certificate
 from cqs.runtime.webhook_client import WebhookClient
@@ -71,11 +74,15 @@ from cqs.service.topics import kept
 from cqs.service.webhooks import assignment
 from cqs.service.webhooks.sender import Outlet
 from cqs.store.backend import Backend
+from cqs.store.election import Election
 from cqs.util.tasks import Loop, keep_running
 
 if TYPE_CHECKING:
     from cqs.tracing import Tracing
 
+HAND_OVER_S = 1.0
+"""How long the active server of a pair waits for requests in progress before it lets another take over."""
+RETRY_S = 1.0
 _log = structlog.get_logger("cqs.server")
 
 
@@ -111,12 +118,16 @@ def _run_one(
         loaded = worker.settings(loaded)
         logs.set_up(loaded.config.logging.log_level, loaded.config.logging.log_format, worker=worker.number)
 
+    is_announced = False
+
     def on_serving(_: Engine, banner: Banner) -> None:
+        nonlocal is_announced
         gc_tuning.freeze_survivors()
-        if worker is None:
-            announce(banner, loaded.config.logging.log_format)
-        else:
+        if worker is not None:
             worker.report_ready(banner)
+        elif not is_announced:
+            announce(banner, loaded.config.logging.log_format)
+        is_announced = True
 
     async def serve_until_signal() -> int:
         stop = Shutdown(_build_reload(loaded.config, certificate))
@@ -175,25 +186,48 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
 
 
 @dataclass(frozen=True, slots=True)
-class _Server:
-    """All parts of a server, once its data is open."""
+class _Process:
+    """The arguments of `serve`."""
 
     loaded: Loaded[Config]
     sockets: Sequence[socket.socket]
     certificate: Certificate | None
+    clock: Clock
+    stop: Shutdown
+    on_serving: Callable[[Engine, Banner], None]
+    worker: Worker | None
+
+
+@dataclass(slots=True)
+class _Pair:
+    """What a server of a pair keeps from one term to the next."""
+
+    election: Election
+    standby: Standby
+    term_over: asyncio.Event = field(default_factory=asyncio.Event)
+    is_starting: bool = True
+    """It has not stood by yet, so its operator is still watching, and a wrong setting may end it."""
+    is_declared: bool = False
+    declaration_trouble: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class _Server:
+    """All parts of a server, once its data is open."""
+
+    process: _Process
+    pair: _Pair | None
     backend: Backend
     engine: Engine
     auth: AuthServices
     mounts: mounts.Mounts
     tracing: Tracing | None
-    worker: Worker | None
     readiness: Readiness
     webhook_client: WebhookClient
-    on_serving: Callable[[Engine, Banner], None]
 
     def loops(self, stop: Shutdown) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
-        config = self.loaded.config
+        config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
@@ -214,10 +248,72 @@ async def serve(
 ) -> int:
     """Serves in the running event loop until `stop` is requested; returns the exit code. Queues go by `clock`, keys and
     signatures by the machine's, as clients do. `on_serving` is called once requests are accepted. Raises like `run`."""
-    config, rng = loaded.config, random.Random()
+    process = _Process(loaded, sockets, certificate, clock, stop, on_serving, worker)
+    backend = backends.build_backend(loaded.config, clock)
+    if backend.election is None:
+        code = await _serve_store(process, backend)
+    else:
+        waiting = Standby(loaded.config, backend, backend.election, sockets, certificate, on_serving)
+        try:
+            code = await _serve_terms(process, backend, _Pair(backend.election, waiting))
+        finally:
+            await backend.election.close()
+            await waiting.stop()
+    _log.info("stopped")
+    return code
+
+
+async def _serve_terms(process: _Process, backend: Backend, pair: _Pair) -> int:
+    """Stands by and serves in turns, until told to stop."""
+    stop, election, code = process.stop, pair.election, 0
+    await standby.join(process.loaded.config, backend, election)
+    pair.is_starting = await election.try_win()
+    while not code and not stop.requested.is_set():
+        if not pair.is_starting:
+            await pair.standby.start()
+            if await stop.interrupts(election.win()):
+                break
+        try:
+            code = await _serve_term(process, backend.begin_term(), pair)
+        except (StoreUnavailable, OutcomeUnknown) as error:
+            _log.warning("takeover_failed", reason=str(error))
+            await pair.standby.start()
+            await stop.interrupts(asyncio.sleep(RETRY_S))  # Leaves the next turn to another server.
+        pair.is_starting = False
+    return code
+
+
+async def _serve_term(process: _Process, backend: Backend, pair: _Pair) -> int:
+    async def hold() -> None:
+        if await process.stop.interrupts(pair.election.hold()):
+            await asyncio.sleep(HAND_OVER_S)
+            await backend.store.close()
+        pair.term_over.set()
+        await pair.election.resign()
+
+    pair.term_over.clear()
+    holding = asyncio.create_task(hold())
+    holding.add_done_callback(lambda _: pair.term_over.set())
+    try:
+        return await _serve_store(process, backend, pair)
+    finally:
+        await pair.election.resign()
+        holding.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await holding
+
+
+async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None = None) -> int:
+    """Opens the store, serves from it, and closes it."""
+    loaded, certificate, clock, stop, worker = (
+        process.loaded,
+        process.certificate,
+        process.clock,
+        process.stop,
+        process.worker,
+    )
+    config, store, rng = loaded.config, backend.store, random.Random()
     webhook_client = wiring.build_webhook_client(config)
-    backend = backends.build_backend(config, clock)
-    store = backend.store
     journal = wiring.build_journal(config, clock)
     tracing = wiring.build_tracing(config)
     cache = backends.CacheServers(config, clock, rng)
@@ -231,17 +327,20 @@ async def serve(
         engine = await wiring.engine_of(
             config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts
         )
-        if worker is None or worker.is_first:
+        if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
             await declared_users.declare(config, auth.accounts, engine)
-        else:  # As at SIGHUP, which it may have missed: a bad file must not keep a worker from being replaced.
+        else:  # As at SIGHUP, which it may have missed: a bad file must not keep it from replacing another.
             stop.reload_requested.set()
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
         engine.metrics.watch(STORE_LOST, lambda: len(engine.metrics.store_report().lost))
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
-        is_interrupted = await stop.interrupts(_fill(engine, loaded))
+        if pair is not None:
+            standby.follow(engine, pair.election, lambda: pair.election.refusal)
+        is_interrupted = await stop.interrupts(_fill(engine, loaded, pair))
         readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
+        readiness.sources["configuration"] = lambda: pair.declaration_trouble if pair else ""
         engine.metrics.list_troubles = readiness.list_first_texts
         mounted = await mounts.build_mounts(
             engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles
@@ -250,20 +349,7 @@ async def serve(
             await rpc.start()
             await drain.join(engine)
         await readiness.check()
-        server = _Server(
-            loaded,
-            sockets,
-            certificate,
-            backend,
-            engine,
-            auth,
-            mounted,
-            tracing,
-            worker,
-            readiness,
-            webhook_client,
-            on_serving,
-        )
+        server = _Server(process, pair, backend, engine, auth, mounted, tracing, readiness, webhook_client)
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
@@ -277,7 +363,6 @@ async def serve(
         await cache.close()
         if tracing is not None:
             await tracing.close()
-    _log.info("stopped")
     return code
 
 
@@ -306,15 +391,16 @@ async def _run(server: _Server, stop: Shutdown) -> int:
 
 
 async def _accept(server: _Server, stop: Shutdown) -> None:
-    """Serves until told to stop, then finishes accepted requests."""
-    engine, config = server.engine, server.loaded.config
+    """Serves until told to stop, or until its term is over; then finishes accepted requests."""
+    process, pair, engine = server.process, server.pair, server.engine
+    config, role = process.loaded.config, "active" if pair else ""
     http = HttpServer(
         wiring.build_dispatcher(engine, server.auth.credentials, config, server.tracing),
         why_not_ready=lambda: _why_not_ready(server, stop),
         troubles=lambda: server.readiness.troubles,
         mounts=server.mounts,
         limits=wiring.build_http_limits(config),
-        facts={"auth": config.security.auth},
+        facts={"auth": config.security.auth} | ({"role": role} if role else {}),
         front=mounts.console_url(config, "").removeprefix("/"),
     )
     engine.metrics.watch(CONNECTIONS, lambda: len(http.connections))
@@ -322,20 +408,32 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
     engine.metrics.watch(CROWDED_OUT, lambda: http.budget.shed_count)
     engine.metrics.watch(UNREAD_BYTES, lambda: http.connections.unread.held)
     engine.metrics.watch(CUT_OFF, lambda: http.connections.unread.aborted_count)
-    tls = None if server.certificate is None else server.certificate.context
-    stop_s_max = config.bounds.stop_timeout_ms / 1_000
-    await http.start(server.sockets, stop_s_max=stop_s_max, tls=tls, is_shared=server.worker is not None)
+    tls = None if process.certificate is None else process.certificate.context
+    stop_s_max, sockets = config.bounds.stop_timeout_ms / 1_000, process.sockets
+    if pair is not None:
+        await pair.standby.stop()
+        sockets = [one.dup() for one in sockets]  # They stay open for the next term.
+    await http.start(sockets, stop_s_max=stop_s_max, tls=tls, is_shared=process.worker is not None)
     try:
-        server.on_serving(
-            engine, mounts.build_banner(engine, config, server.backend, server.sockets[0].getsockname()[1])
-        )
-        await stop.requested.wait()
+        banner = mounts.build_banner(engine, config, server.backend.location, sockets[0].getsockname()[1])
+        process.on_serving(engine, replace(banner, role=role))
+        if pair is None:
+            await stop.requested.wait()
+        else:
+            await _wait_for_end(pair, stop)
     finally:
-        _log.info("stopping", polls=len(engine.waiters), connections=len(http.connections))
+        if stop.requested.is_set() or pair is None:
+            _log.info("stopping", polls=len(engine.waiters), connections=len(http.connections))
         engine.waiters.end_all()
         await http.stop()
         with contextlib.suppress(CqsError):
             await heartbeat.leave(engine)
+
+
+async def _wait_for_end(pair: _Pair, stop: Shutdown) -> None:
+    _log.info("active", takeovers=pair.election.takeovers)
+    if not await stop.interrupts(pair.term_over.wait()) and not stop.requested.is_set():
+        await pair.standby.start()
 
 
 def _why_not_ready(server: _Server, stop: Shutdown) -> str:
@@ -363,8 +461,21 @@ def _reload(certificate: Certificate | None) -> None:
         _log.info("certificate_reloaded")
 
 
-async def _fill(engine: Engine, loaded: Loaded[Config]) -> None:
+async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None) -> None:
     await bootstrap.start(engine)
+    if pair is None:
+        await _declare(engine, loaded)
+    elif not pair.is_declared:
+        try:
+            await _declare(engine, loaded)
+        except ConfigError as error:
+            if pair.is_starting:
+                raise
+            pair.declaration_trouble = f"Declared queues or topics were not applied: {error}"
+        pair.is_declared = True
+
+
+async def _declare(engine: Engine, loaded: Loaded[Config]) -> None:
     actor = Actor(who="configuration", account=loaded.config.behaviour.account, via=Via.CONFIG)
     record = partial(engine.change_log.record, actor, "ApplyConfig")
     await record(declared_queues.declare(engine, loaded.queues))

@@ -129,7 +129,10 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
     if troubled:
         whose = counted(troubled, "cache server is", "cache servers are")
         yield Alarm(DANGER, -1e17, f"{whose} unhealthy: the store answers for their queues, more slowly.", path, "See")
-    yield from _host_alarms(metrics.store_report().hosts, path)
+    report = metrics.store_report()
+    yield from _host_alarms(report.hosts, path)
+    if len(report.servers) == 1:
+        yield Alarm(WARNING, -1e17, "No server stands by: if this one fails, nothing is served.", path, "See")
     for datacenter, node in all_nodes:
         if node is None:
             yield Alarm(WARNING, -1e18, f"Data centre {datacenter}: no heartbeat from any of its nodes.", path, "See")

@@ -37,7 +37,14 @@ from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
 from cqs.cluster.view import ViewVersion
-from cqs.errors import MissingAuthenticationToken, Overloaded, RequestThrottled, ServiceUnavailable, SqsError
+from cqs.errors import (
+    MissingAuthenticationToken,
+    NotServing,
+    Overloaded,
+    RequestThrottled,
+    ServiceUnavailable,
+    SqsError,
+)
 from cqs.identity import Caller, Role
 from cqs.service.engine import Engine
 from cqs.service.receive import drop_contents
@@ -162,6 +169,8 @@ class Dispatcher:
                 reply = Reply(204, [(REQUEST_ID, request_id.encode()), *self.origins.preflight_headers(head)], b"")
             elif request.method not in (b"POST", b"GET"):
                 raise MethodNotAllowed
+            elif refusal := self.engine.cluster.membership.exclusion.refusal:
+                raise NotServing(refusal)
             else:
                 try:
                     caller = self.access.authenticate(request, head, codec.service)
@@ -172,7 +181,6 @@ class Dispatcher:
                     if request.method != b"GET" or codec.find_action(request, head) != _UNSIGNED_ACTION:
                         raise
                     caller = _ANONYMOUS
-                self.engine.cluster.membership.check_serving()
                 if self.rate_limiter is not None:
                     self.rate_limiter.check(caller)
                 operation, given = await codec.read(request, head)
@@ -262,9 +270,11 @@ class Dispatcher:
             entry, text = to_sns_error(error) if codec.service == "sns" else (to_wire_error(error), str(error))
         else:
             entry, text = UNAVAILABLE, _UNAVAILABLE_TEXT
-        if entry is UNAVAILABLE:
-            self._failures.log(error, request_id, action)
         reply = codec.write_error(entry, text, request_id)
+        if isinstance(error, NotServing):
+            reply.headers.append((b"X-CQS-Standby", b"true"))
+        elif entry is UNAVAILABLE:
+            self._failures.log(error, request_id, action)
         if isinstance(error, RequestThrottled):
             reply.headers.append((b"Retry-After", b"%d" % error.retry_after_s))
             self.admission.shed_count += isinstance(error, Overloaded)

@@ -22,7 +22,7 @@ Older versions never stand by, so beside them it is always this node that does.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from cqs.clock import Clock
 from cqs.store.coordination import Node
@@ -43,6 +43,8 @@ class Exclusion:
         """The name of a rival that served at the last heartbeat; "" = none did."""
         self.standby = ""
         """Why this node must join again before it serves, as a sentence; "" = it need not."""
+        self.fence: Callable[[], str] = str
+        """The refusal of an election, where the store has one (`cqs.store.election`)."""
 
     @property
     def is_leased(self) -> bool:
@@ -56,7 +58,7 @@ class Exclusion:
     @property
     def refusal(self) -> str:
         """Why this node may not serve now, as a sentence; "" = it may."""
-        return self.standby or (LAPSED if self.is_private and not self.is_leased else "")
+        return self.standby or self.fence() or (LAPSED if self.is_private and not self.is_leased else "")
 
     def renew(self, began_s: float, began_ms: int) -> None:
         """A heartbeat that began then, by both clocks, has found no rival."""

@@ -20,8 +20,19 @@ _KEYSPACE = values.text("keyspace", pattern=r"[a-z][a-z0-9_]{0,47}", expects="a 
 
 @dataclass(frozen=True, slots=True)
 class Backends:
-    """Backends: Redis, Cassandra and SQLite"""
+    """Backends: PostgreSQL, Redis, Cassandra and SQLite"""
 
+    postgres: str = setting(
+        "",
+        values.address(r"(postgres(ql)?://\S*)?", 'a URL such as "postgresql://cqs@db1,db2/cqs"'),
+        "PostgreSQL that stores everything, as a URL of libpq; the PG* variables supply what it lacks. Of the servers "
+        "with the same database and schema, one is active and the others stand by.",
+    )
+    postgres_schema: str = setting(
+        "cqs",
+        values.text("schema", pattern=r"(?!pg_)[a-z_][a-z0-9_]{0,62}", expects="a name such as cqs"),
+        "Schema of the tables; created if missing.",
+    )
     redis: tuple[str, ...] = setting(
         (),
         _REDIS,
@@ -44,7 +55,7 @@ class Backends:
         "Memory use above which a Redis server is given no more message bodies; at most half of its maxmemory.",
     )
     cassandra: tuple[str, ...] = setting(
-        (), _HOSTS, "Cassandra nodes that store the messages. Empty: SQLite in data_dir stores them."
+        (), _HOSTS, "Cassandra nodes that store the messages. Empty: postgres, or else SQLite in data_dir, stores them."
     )
     cassandra_port: int = setting(9042, values.integer(1, 65_535), "Port of the Cassandra nodes.")
     cassandra_keyspace: str = setting("cqs", _KEYSPACE, "Keyspace; `cqs schema apply` creates it.")
@@ -236,7 +247,7 @@ class Storage:
     data_dir: str = setting(
         "~/.local/share/cqs",
         values.path("folder", "the path of a folder", is_needed=True),
-        "Directory of the SQLite database; created if missing.",
+        "Directory of the SQLite database, the journal and the log of changes; created if missing.",
     )
     is_in_memory: bool = setting(False, values.switch(), "Keep everything in memory; nothing survives a restart.")
     body_memory: int = setting(
@@ -315,7 +326,7 @@ class Security:
         values.text("keys", pattern=_MASTER_KEYS, expects="32 bytes in base64, or several such separated by commas",
                     is_secret=True),
         "Encrypts the secrets of access keys. With several, the first encrypts and any decrypts. Empty: generated in "
-        "data_dir.",
+        "data_dir. Servers that share a store need the same.",
     )  # fmt: skip
     users_file: str = setting(
         "",

@@ -204,6 +204,12 @@ def addresses(pattern: str, expects: str) -> Kind:
     return replace(listed(pattern, expects), is_secret=True, mask=mask)
 
 
+def address(pattern: str, expects: str) -> Kind:
+    """One URL that may hold a password."""
+    kind = text("URL", pattern=pattern, expects=expects, is_secret=True)
+    return replace(kind, mask=lambda given: without_login(str(given)) if given else "")
+
+
 def without_login(url: str) -> str:
     """The URL with its user and password masked; all but its scheme, where it is not of the usual form."""
     scheme, mark, rest = url.partition("://")

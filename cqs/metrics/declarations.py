@@ -190,7 +190,9 @@ QUEUE_STALLED = _declare(
 )
 QUEUES = _declare("cqs_queues", Kind.GAUGE, "Number of queues.", scope=Scope.SHARED)
 MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tasks.", scope=Scope.SHARED)
-STORE_SIZE = _declare("cqs_store_size_bytes", Kind.GAUGE, "Size of the SQLite files.", scope=Scope.SHARED)
+STORE_SIZE = _declare(
+    "cqs_store_size_bytes", Kind.GAUGE, "Size of the SQLite files, or of the tables in PostgreSQL.", scope=Scope.SHARED
+)
 DISK_SIZE = _declare(
     "cqs_disk_size_bytes", Kind.GAUGE, "Size of the file system that holds the SQLite files.", scope=Scope.SHARED
 )
@@ -233,16 +235,16 @@ STORE_SECONDS = _seconds(
 )  # fmt: skip
 STORE_ERRORS = _declare("cqs_store_errors_total", Kind.COUNTER, "Failed calls to the store.", labels=("call",))
 COMMIT_JOBS = _declare(
-    "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit (only with SQLite).",
+    "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit (not with Cassandra).",
     bounds=(1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0),
 )  # fmt: skip
 COMMIT_WAIT = _seconds(
     "commit_wait",
-    "How long the first write of a commit waited for it to start (only with SQLite).",
+    "How long the first write of a commit waited for it to start (not with Cassandra).",
     bounds=_STORE_BOUNDS,
 )
 COMMIT_SECONDS = _seconds(
-    "commit_duration", "Duration of commits, including the disk sync (only with SQLite).", bounds=_STORE_BOUNDS
+    "commit_duration", "Duration of commits, including the disk sync (not with Cassandra).", bounds=_STORE_BOUNDS
 )
 
 FILL_SECONDS = _seconds(
@@ -266,7 +268,16 @@ DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues served from the store u
 STORE_TROUBLE = _declare(
     "cqs_store_out_of_reach",
     Kind.GAUGE,
-    "1 while this node's heartbeats do not reach Cassandra: some or all sends and receives fail.",
+    "1 while this node's heartbeats do not reach Cassandra or PostgreSQL: some or all sends and receives fail.",
+)
+ACTIVE = _declare("cqs_active", Kind.GAUGE, "1 on the active server of a pair, 0 on a standby (only with PostgreSQL).")
+STANDBYS = _declare(
+    "cqs_standby_servers", Kind.GAUGE, "Servers that stand by and reach the database (only with PostgreSQL)."
+)
+TAKEOVERS = _declare(
+    "cqs_takeovers_total",
+    Kind.COUNTER,
+    "How often any server has become active; the same on all of them (only with PostgreSQL).",
 )
 STORE_LOST = _declare(
     "cqs_store_hosts_lost",

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import msgspec
 
+from cqs.errors import UnsupportedOperation
 from cqs.service.engine import Engine
 
 _DRAIN, _IS_DRAINED = "drain", "drained"
@@ -24,7 +25,9 @@ class Drained(msgspec.Struct, frozen=True):
 
 
 async def drain(engine: Engine) -> Drained:
-    """Takes the node out of service. Idempotent."""
+    """Takes the node out of service. Idempotent. Raises UnsupportedOperation where that would leave none ready."""
+    if engine.tuning.is_elected:
+        raise UnsupportedOperation("The active server of a pair can't be drained. Stop it: SIGTERM hands over at once.")
     answers = await engine.workers.ask(_DRAIN, _ON)
     here = _apply(engine, _ON)
     return Drained(here + sum(map(int, answers.values())), 1 + len(answers))

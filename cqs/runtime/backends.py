@@ -1,10 +1,10 @@
 """Builds the chosen backends: the store for messages, and the cache for their hot state.
 
-    store    memory (--in-memory) │ Cassandra (--cassandra) │ SQLite
+    store    memory (--in-memory) │ Cassandra (--cassandra) │ PostgreSQL (--postgres) │ SQLite
     cache    Redis (--redis, or --redis spawn for a private one) │ memory
 
 A node on Cassandra is one of those that share the keyspace, and needs Redis to share the hot state with them. Any other
-node is standalone.
+node is standalone; on PostgreSQL, for as long as it is the active one.
 """
 
 from __future__ import annotations
@@ -61,6 +61,13 @@ _STORES = (
         "cqs.store.cassandra.backend",
         "CassandraBackend",
         "the Cassandra driver is not installed",
+    ),
+    _Entry(
+        "postgres",
+        lambda config: config.backends.postgres,
+        "cqs.store.postgres.backend",
+        "PostgresBackend",
+        "the PostgreSQL driver is not installed",
     ),
 )
 _DEFAULT = _Entry("data_dir", lambda config: True, "cqs.store.sqlite.backend", "SqliteBackend")

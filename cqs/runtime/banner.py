@@ -35,6 +35,8 @@ class Banner:
     """Its URL, "" if it is off."""
     is_local: bool = True
     """It listens on loopback only."""
+    role: str = ""
+    """In a pair: active or standby."""
 
     @property
     def access(self) -> str:
@@ -73,7 +75,8 @@ class Banner:
             ("data", data),
             ("mode", _MODES[self.auth]),
             ("access", self.access),
-            ("queues", str(self.queue_count)),
+            *((("role", self.role),) if self.role else ()),
+            *((("queues", str(self.queue_count)),) if self.role != "standby" else ()),
             *((("console", self.console),) if self.console else ()),
             ("AWS CLI", self.aws_cli),
             ("boto3", self.boto3),
@@ -89,6 +92,7 @@ class Banner:
             "data": self.data or "memory",
             "auth": self.auth,
             "queues": self.queue_count,
+            **({"role": self.role} if self.role else {}),
         }
 
     def fields(self) -> dict[str, object]:

@@ -18,7 +18,7 @@ import structlog
 
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
-from cqs.auth.encryption import KEY_BYTES, Cipher, parse_master_key, read_or_make_master_key
+from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed, parse_master_key, read_or_make_master_key
 from cqs.auth.passwords import Passwords
 from cqs.clock import Clock
 from cqs.config import Config
@@ -45,14 +45,37 @@ class AuthServices:
 async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
     """Loads the identities of the open store. Raises ConfigError, StoreUnavailable."""
     identities = await backend.open_identities()
-    problem = find_key_problem(config, await identities.identities())
-    if problem and config.security.auth != "open":
-        raise ConfigError(problem)
+    problem = check_master_key(config, await identities.identities())
     services = _build_services(config, identities, clock)
     await services.credentials.refresh()
     if problem:
         _log.warning("access_keys_undecryptable", reason=problem)
     return services
+
+
+def check_master_key(config: Config, stored: Identities) -> str:
+    """Raises ConfigError unless a server can start with these access keys. Returns a problem that it can bear."""
+    problem = find_key_problem(config, stored)
+    if problem and config.security.auth != "open":
+        raise ConfigError(problem)
+    return problem
+
+
+def make_sample(config: Config) -> bytes:
+    """Nothing, encrypted with the configured master key; empty without one. Raises ConfigError if one is needed."""
+    is_given = config.security.master_key or config.security.auth != "open"
+    return Cipher(_master_keys(config)).encrypt(b"", "") if is_given else b""
+
+
+def check_sample(config: Config, sample: bytes, server: str) -> None:
+    """Raises ConfigError unless this server could read the access keys that the one with this sample creates."""
+    if not sample:
+        return
+    with suppress(DecryptionFailed):
+        if config.security.master_key:
+            Cipher(_master_keys(config)).decrypt(sample, "")
+            return
+    raise ConfigError(f"master_key: it is not that of the running server {server}; give both the same one")
 
 
 def find_key_problem(config: Config, identities: Identities) -> str:
@@ -91,7 +114,7 @@ def copy_accounts(config: Config, stored: Identities, clock: Clock) -> Accounts:
 
 @asynccontextmanager
 async def open_accounts(config: Config, clock: Clock) -> AsyncIterator[Accounts]:
-    """The accounts for a command: of a data folder while no server uses it, of a cluster at any time. Raises
+    """The accounts for a command: of a data folder while no server uses it, of a shared store at any time. Raises
     ConfigError, CannotStart, DataInUse, StoreUnavailable."""
     if config.storage.is_in_memory:
         raise ConfigError(

@@ -27,7 +27,6 @@ from cqs.runtime.banner import Banner
 from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine
 from cqs.service.topics import signing
-from cqs.store.backend import Backend
 from cqs.store.interface import Store
 
 if TYPE_CHECKING:  # static tools know the console only by the name of its folder
@@ -81,12 +80,12 @@ def console_url(config: Config, endpoint: str) -> str:
     return endpoint + PREFIX if config.monitoring.is_console else ""
 
 
-def build_banner(engine: Engine, config: Config, backend: Backend, port: int) -> Banner:
+def build_banner(engine: Engine, config: Config, location: str, port: int) -> Banner:
     """The startup facts of a server on this port."""
     endpoint = local_url(config.listening, port)
     return Banner(
         endpoint=endpoint,
-        data=backend.location,
+        data=location,
         auth=config.security.auth,
         region=config.behaviour.region,
         account=config.behaviour.account,

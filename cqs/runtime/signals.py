@@ -33,14 +33,16 @@ class Shutdown:
         if reload is not None:
             self._loop.add_signal_handler(signal.SIGHUP, self._on_reload, reload)
 
-    async def interrupts(self, work: Coroutine[object, object, None]) -> bool:
+    async def interrupts(self, work: Coroutine[object, object, object]) -> bool:
         """Runs the work unless told to stop first; then it is cancelled, and the result is True."""
         task = asyncio.ensure_future(work)
         stopping = asyncio.ensure_future(self.requested.wait())
-        await asyncio.wait((task, stopping), return_when=asyncio.FIRST_COMPLETED)
-        stopping.cancel()
-        if not task.done():
+        try:
+            await asyncio.wait((task, stopping), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            stopping.cancel()
             task.cancel()
+        if not task.done():
             await asyncio.wait((task,))
             return True
         task.result()

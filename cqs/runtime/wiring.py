@@ -225,6 +225,7 @@ def _build_tuning(config: Config, backend: Backend) -> Tuning:
         is_strict=behaviour.is_strict,
         is_coalescing_on=config.monitoring.traces == "off",
         is_local=backend.is_local and not config.backends.redis,
+        is_elected=backend.election is not None,
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
         webhook_hosts=build_webhook_hosts(config),
         certificate_base_url=config.notifications.signing_cert_base_url,

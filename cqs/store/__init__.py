@@ -1,1 +1,1 @@
-"""The durable store: its contracts, group commit, and its backends in memory, SQLite and Cassandra."""
+"""The durable store: its contracts, group commit, and its backends in memory, SQLite, PostgreSQL and Cassandra."""

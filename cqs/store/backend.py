@@ -18,6 +18,7 @@ from cqs.identity import Identities
 from cqs.queue import Queue
 from cqs.sharding.server_list import ServerList
 from cqs.store.coordination import Coordination
+from cqs.store.election import Election
 from cqs.store.global_store import GlobalStore
 from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.store.interface import Backups, Store, StoreReport
@@ -83,9 +84,15 @@ class Backend(ABC):
     """Not opened yet; it can be opened once."""
     location: str
     """Where the data is, for display; "" = nowhere."""
+    election: Election | None = None
+    """Where only one of several servers may serve at a time."""
 
     def __init__(self, config: Config, clock: Clock) -> None:
         self._config, self._clock = config, clock
+
+    def begin_term(self) -> Backend:
+        """After the election was won: the same backend, with a store that lasts for this term."""
+        return self
 
     # For a server, once the store is open. Only coroutines make calls, and raise StoreUnavailable.
 

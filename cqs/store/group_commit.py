@@ -9,8 +9,9 @@ into the next. There is no timer: a lone job starts at the end of the loop itera
 any others of that iteration. Each commit costs one thread or process switch in each direction, and one future per
 caller.
 
-The executor is a thread (`cqs.store.sqlite.executors`) or a process (`cqs.store.sqlite.writer_process`). The store's
-reader uses the same class: reads that arrive while one query runs share the next.
+The executor is a thread (`cqs.store.sqlite.executors`) or a process (`cqs.store.sqlite.writer_process`), or a
+connection (`cqs.store.postgres.writer`). SQLite's reader uses the same class: reads that arrive while one query runs
+share the next.
 """
 
 from __future__ import annotations

@@ -353,11 +353,24 @@ class StoreFile(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int
 
 
+class PairServer(msgspec.Struct, frozen=True, kw_only=True):
+    """A server that takes part in an election (`cqs.store.election`)."""
+
+    name: str
+    url: str = ""
+    version: str = ""
+    key_sample: bytes = b""
+    """Nothing, encrypted with its master key; empty = it was given none."""
+    is_active: bool = False
+    is_me: bool = False
+
+
 class StoreReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Both empty = the data is in this process's memory."""
+    """All empty = the data is in this process's memory."""
 
     hosts: tuple[StoreHost, ...] = ()
     files: tuple[StoreFile, ...] = ()
+    servers: tuple[PairServer, ...] = ()
 
     @property
     def lost(self) -> list[StoreHost]:

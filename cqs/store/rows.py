@@ -1,4 +1,4 @@
-"""Converts a message to a row of a durable store's table `messages`, and back. Shared by SQLite and Cassandra.
+"""Converts a message to a row of a durable store's table `messages`, and back. Shared by all of them.
 
     id ║ queue ║ tail ║ sequence ║ sent_ms ║ visible_ms ║ grp ║ checksum ║ meta ║ body
                                   NULL when it is             CRC-32 of all   msgpack map of what differs

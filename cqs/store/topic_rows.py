@@ -1,4 +1,4 @@
-"""Converts a topic to rows of a durable store's table `topics`, and back. Shared by SQLite and Cassandra.
+"""Converts a topic to rows of a durable store's table `topics`, and back. Shared by all of them.
 
     account ║ name ║ subscription ║ version ║ definition
     …         orders  ''            8137…     JSON of the topic, without its subscriptions

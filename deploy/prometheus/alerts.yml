@@ -33,6 +33,37 @@ groups:
           summary: "{{ $value }} nodes have vanished"
           description: "Fewer nodes send heartbeats than for most of the last two hours."
           runbook: docs/guides/alerts.md#cqsnodesvanished
+      # A database that fails makes both servers stand by, so both still answer a scrape.
+      - alert: CqsNoActiveServer
+        expr: >-
+          max by (job) (cqs_active) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No server of the pair is active"
+          description: "All calls get ServiceUnavailable. Most often PostgreSQL is down, or waits for its standby."
+          runbook: docs/guides/alerts.md#cqsnoactiveserver
+      - alert: CqsNoStandby
+        expr: >-
+          max by (instance) (cqs_standby_servers == 0 and cqs_active == 1) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No server stands by for {{ $labels.instance }}"
+          description: "If this server fails, nothing is served."
+          runbook: docs/guides/alerts.md#cqsnostandby
+      - alert: CqsTakeoversFrequent
+        expr: >-
+          max by (job) (increase(cqs_takeovers_total[15m])) > 5
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The pair has changed its active server {{ $value | humanize }} times in 15 minutes"
+          description: "Each change interrupts calls. Servers crash, or their connections to PostgreSQL break."
+          runbook: docs/guides/alerts.md#cqstakeoversfrequent
       - alert: CqsDegraded
         expr: >-
           max by (instance, reason) (cqs_trouble) == 1

@@ -13,6 +13,7 @@ from cqs.testing.clock import ManualClock
 from tests import cassandra_server, redis_server
 from tests.contract.cassandra.home import make_keyspace
 from tests.contract.redis.address import point
+from tests.postgres_server import run_postgres
 
 
 @pytest.fixture
@@ -46,6 +47,13 @@ def address(tmp_path: Path, processes: list[redis_server.RedisProcess]) -> Path:
     path = tmp_path / "redis"
     point(path, processes[0])
     return path
+
+
+@pytest.fixture(scope="session")
+def postgres() -> Iterator[str]:
+    """The host of one PostgreSQL for all tests, each of which takes a schema of its own."""
+    with run_postgres() as host:
+        yield host
 
 
 @pytest.fixture(scope="session")

@@ -82,6 +82,7 @@ _KEY_MATERIAL = {
     "cqs.store.memory",
     "cqs.store.sqlite",
     "cqs.store.cassandra",
+    "cqs.store.postgres",
     "cqs.auth.encryption",
     "cqs.auth.accounts",
     "admin.security.session",

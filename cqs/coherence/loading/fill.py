@@ -144,14 +144,19 @@ class Filler:
                 with contextlib.suppress(CacheUnavailable):
                     await create_empty_shard(self.cache, self.epochs, shard)
 
-    async def refill_all(self) -> None:
+    async def refill_all(self, *, is_waiting: bool = True) -> None:
         """For the start of a standalone node: drops every shard, and fills those of queues that hold messages; the
-        others are idle. One whose cache is unreachable is filled later. Raises StoreUnavailable, OutcomeUnknown."""
+        others are idle. One whose cache is unreachable is filled later. Unless `is_waiting`, the cache is new, and all
+        are filled in the background. Raises StoreUnavailable, OutcomeUnknown."""
         storage_ids, problem = await self.store.list_nonempty(), ""
         found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
         nonempty = [queue for queue in found if queue is not None]
         self.idle.begin(nonempty)
         for queue in nonempty:
+            if not is_waiting:
+                self.activity.add(queue)
+                self.start(queue)
+                continue
             try:
                 await self.cache.drop(shard_of(queue))
                 await self.fill(queue, UNLIMITED)

@@ -49,6 +49,23 @@ CASES = {
         },
         {80: ['job="shrunk"'], 90: []},
     ),
+    "CqsNoActiveServer": Case(
+        {'cqs_active{job="cqs", instance="a"}': "1x5 0x20", 'cqs_active{job="cqs", instance="b"}': "0x5 1x5 0x5 1"},
+        {10: [], 15: ['job="cqs"'], 18: []},
+    ),
+    "CqsNoStandby": Case(
+        {
+            'cqs_active{instance="a"}': "1x30",
+            'cqs_standby_servers{instance="a"}': "1x4 0x10 1x10",
+            'cqs_active{instance="cut off"}': "0x30",
+            'cqs_standby_servers{instance="cut off"}': "0x30",
+        },
+        {8: [], 12: ['instance="a"'], 16: []},
+    ),
+    "CqsTakeoversFrequent": Case(
+        {'cqs_takeovers_total{job="cqs", instance="a"}': "1x20 3x20 3+1x10 13x30"},
+        {30: [], 52: ['job="cqs"'], 70: []},
+    ),
     "CqsDegraded": Case(
         {
             'cqs_trouble{instance="a", worker="1", reason="lasting"}': "1x60 stale",

@@ -1,0 +1,53 @@
+"""The contract by which servers that share a store choose the one that is active. The others stand by.
+
+The time for which one server is active is a *term*. Each term starts like a new process, with a new store and an empty
+cache, since another server may have changed anything before it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from cqs.store.interface import PairServer
+
+
+class Election(Protocol):
+    """Belongs to one event loop. Only `open` raises for a store that fails; the others put that into `refusal`."""
+
+    @property
+    def servers(self) -> Sequence[PairServer]:
+        """The live ones by name, this one included, as last read."""
+
+    @property
+    def takeovers(self) -> int:
+        """How many terms have begun since the store was created, as last read."""
+
+    @property
+    def refusal(self) -> str:
+        """Why this server may not serve at this instant, as a sentence; "" = it may. Cheap."""
+
+    @property
+    def trouble(self) -> str:
+        """What would go wrong at a takeover, as a sentence; "" = nothing."""
+
+    @property
+    def is_store_reached(self) -> bool: ...
+
+    async def open(self, me: PairServer) -> None:
+        """Prepares the store, announces this server, and reads the others. Raises StoreUnavailable."""
+
+    async def try_win(self) -> bool:
+        """One look: begins a term if no other server is active."""
+
+    async def win(self) -> None:
+        """Returns when a term has begun."""
+
+    async def hold(self) -> None:
+        """Keeps the term alive; returns when it is over."""
+
+    async def resign(self) -> None:
+        """Ends the term, so that another server need not wait. Idempotent."""
+
+    async def close(self) -> None:
+        """Resigns and leaves. Idempotent."""

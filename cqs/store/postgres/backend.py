@@ -1,0 +1,90 @@
+"""The backend of a pair: a schema in PostgreSQL, served by whichever server has won its election."""
+
+from __future__ import annotations
+
+import copy
+import os
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+from cqs.clock import Clock, SystemClock
+from cqs.config import Config
+from cqs.errors import ConfigError, CqsError
+from cqs.identity import Identities
+from cqs.store.backend import Backend, Catalogued, Gauges, Health
+from cqs.store.identity import IdentityStore
+from cqs.store.interface import Backups, StoreReport
+from cqs.store.postgres import checks, schema, url
+from cqs.store.postgres.catalog import PostgresCatalog
+from cqs.store.postgres.connection import Connection
+from cqs.store.postgres.election import PostgresElection
+from cqs.store.postgres.identity import PostgresIdentities
+from cqs.store.postgres.records import Records
+from cqs.store.postgres.store import PostgresStore
+from cqs.util.finding import Finding
+
+
+class PostgresBackend(Backend):
+    name, title = "postgres", "PostgreSQL"
+    is_shared = True
+    store: PostgresStore
+    election: PostgresElection
+
+    def __init__(self, config: Config, clock: Clock) -> None:
+        super().__init__(config, clock)
+        if config.backends.redis:
+            raise ConfigError("redis: with postgres the active server has its cache in memory; leave redis out")
+        database = self._database = url.parse(config.backends.postgres, config.backends.postgres_schema, os.environ)
+        self.location = f"PostgreSQL at {database.place}, schema {database.schema}"
+        self.election = PostgresElection(database, SystemClock())
+        self.store = PostgresStore(database, self.election.term, clock)
+
+    def begin_term(self) -> PostgresBackend:
+        backend = copy.copy(self)
+        backend.store = PostgresStore(self._database, self.election.term, self._clock)
+        return backend
+
+    async def open_identities(self) -> IdentityStore:
+        return PostgresIdentities(self.store.pool)
+
+    def report(self) -> StoreReport:
+        return StoreReport(servers=tuple(self.election.servers))
+
+    def check_health(self) -> Health:
+        failing = self.store.writer.failing
+        return Health(f"The last send failed. {failing}" if failing else self.election.trouble)
+
+    def build_gauges(self, observe_commit: Callable[[int, int, int], None]) -> Gauges:
+        self.store.commits.observers.append(observe_commit)
+        return Gauges(size_bytes=lambda: self.store.maintenance.size_bytes)
+
+    @asynccontextmanager
+    async def _connect(self) -> AsyncIterator[Connection]:
+        connection = Connection(self._database)
+        try:
+            yield connection
+        finally:
+            await connection.close()
+
+    @asynccontextmanager
+    async def borrow_identities(self) -> AsyncIterator[IdentityStore]:
+        async with self._connect() as connection:
+            await schema.create_or_check(connection, self._database.schema)
+            yield PostgresIdentities(connection)
+
+    def open_backups(self) -> Backups:
+        raise CqsError(
+            f"PostgreSQL is backed up by its own tools, such as `pg_dump --schema {self._database.schema}`: see "
+            "docs/guides/pair.md. `cqs export` and `cqs import` copy the queues of one account."
+        )
+
+    async def read_catalog(self) -> Catalogued:
+        async with self._connect() as connection:
+            if not await schema.has_tables(connection, self._database.schema):
+                return Catalogued([], Identities(version=0))
+            catalog = PostgresCatalog(Records(connection.call, connection.call), self._clock)
+            identities = await PostgresIdentities(connection).identities()
+            return Catalogued(await catalog.queues(), identities, await catalog.list_topics())
+
+    async def check_servers(self) -> list[Finding]:
+        return await checks.check_postgres(self._database, self._clock)

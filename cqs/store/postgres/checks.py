@@ -1,0 +1,134 @@
+"""The doctor's checks of PostgreSQL: each host, durability, replication, vacuum, the schema, and the pair's servers.
+
+They need no privilege. Whether a standby is synchronous is shown only to members of pg_monitor; for others, a standby
+that is connected while `synchronous_standby_names` is set counts as one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from cqs.clock import Clock
+from cqs.errors import StoreUnavailable
+from cqs.store.postgres import schema
+from cqs.store.postgres.connection import Connection, ReadOnly, connect
+from cqs.store.postgres.url import Database, Host
+from cqs.util.finding import Finding, check_clock, error, ok, warning
+from cqs.util.plural import counted
+
+SNAPSHOT_AGE_MAX = 100_000
+"""Transactions: a few minutes of a busy server."""
+SNAPSHOT_S_MAX = 300
+
+_FACTS = """SELECT current_setting('server_version') AS version, current_setting('fsync') AS fsync,
+    current_setting('synchronous_commit') AS synchronous_commit, current_setting('autovacuum') AS autovacuum,
+    current_setting('synchronous_standby_names') AS standby_names, clock_timestamp() AS now,
+    (SELECT count(*) FROM pg_stat_replication WHERE coalesce(sync_state, 'sync') IN ('sync', 'quorum')) AS standbys,
+    (SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND now() - query_start > '2s') AS waiting,
+    coalesce(
+        (SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = $1),
+        has_database_privilege(current_database(), 'CREATE')
+    ) AS may_create"""
+_OLDEST = """SELECT * FROM (
+    SELECT 'process ' || pid, greatest(age(backend_xmin), age(backend_xid)), extract(epoch FROM now() - xact_start)
+    FROM pg_stat_activity WHERE (datname = current_database() OR datname IS NULL) AND query NOT LIKE 'autovacuum:%'
+    UNION ALL SELECT 'the replication slot ' || slot_name, age(xmin), NULL FROM pg_replication_slots
+    UNION ALL SELECT 'the prepared transaction ' || gid, age(transaction), extract(epoch FROM now() - prepared)
+    FROM pg_prepared_xacts WHERE database = current_database()
+) AS held (holder, age, seconds) WHERE age > $1 OR (age IS NOT NULL AND seconds > $2) ORDER BY age DESC LIMIT 1"""
+_SERVERS = """SELECT name, id = (SELECT server FROM "{0}".owner) FROM "{0}".servers
+    WHERE seen > now() - interval '5s' ORDER BY name"""
+
+
+async def check_postgres(database: Database, clock: Clock) -> list[Finding]:
+    """A host that does not answer is only a warning while another is the primary."""
+    primaries: list[Host] = []
+    problems: dict[Host, StoreUnavailable] = {}
+    for host in database.hosts:
+        try:
+            (await connect(database, host))[0].terminate()
+            primaries.append(host)
+        except StoreUnavailable as failure:
+            problems[host] = failure
+    to_do = "start it, or correct the setting postgres"
+    if not primaries:
+        return [error(f"postgres {host}", str(failure), to_do) for host, failure in problems.items()]
+    found = [
+        ok(f"postgres {host}", "a standby")
+        if isinstance(one, ReadOnly)
+        else warning(f"postgres {host}", str(one), to_do)
+        for host, one in problems.items()
+    ]
+    part, connection = f"postgres {primaries[0]}", Connection(replace(database, hosts=primaries[:1]))
+    try:
+        found += await _check_primary(part, connection, database.schema, clock)
+        found += await _check_single_primary(database, primaries)
+    except StoreUnavailable as failure:
+        found.append(error(part, str(failure), "correct it: no server starts on this database"))
+    finally:
+        await connection.close()
+    return found
+
+
+async def _check_single_primary(database: Database, primaries: list[Host]) -> list[Finding]:
+    """Several names, or poolers, may lead to one server."""
+    started = set()
+    for host in primaries if len(primaries) > 1 else ():
+        connection = Connection(replace(database, hosts=[host]))
+        try:
+            started.add((await connection.query("SELECT pg_postmaster_start_time()"))[0][0])
+        finally:
+            await connection.close()
+    told = "these are different databases that all take writes, so each could have an active server"
+    to_do = "stop the former primary, or make it a standby"
+    return [error(f"postgres {', '.join(map(str, primaries))}", told, to_do)] if len(started) > 1 else []
+
+
+async def _check_primary(part: str, connection: Connection, name: str, clock: Clock) -> list[Finding]:
+    has_tables = await schema.has_tables(connection, name)
+    (facts,) = await connection.query(_FACTS, name)
+    wrong = [*check_clock(part, facts["now"].timestamp() * 1_000 - clock.now_ms()), *_check_settings(part, facts)]
+    if not has_tables and not facts["may_create"]:
+        to_do = f"CREATE SCHEMA {name} AUTHORIZATION the user, or GRANT CREATE ON DATABASE"
+        wrong.append(error(part, f"the user may not create the tables in schema {name}", to_do))
+    for holder, age, seconds in await connection.query(_OLDEST, SNAPSHOT_AGE_MAX, SNAPSHOT_S_MAX):
+        since = f"{seconds:.0f} s" if seconds else counted(age, "transaction")
+        told = f"{holder} has held a snapshot for {since}: deleted messages can't be vacuumed, and the tables grow"
+        wrong.append(warning(part, told, "end it; long transactions of an application belong in another database"))
+    state = "in order" if has_tables else "will be created"
+    found = wrong or [ok(part, f"PostgreSQL {facts['version']} with a synchronous standby, schema {name} {state}")]
+    return [*found, _check_servers(await connection.query(_SERVERS.format(name)))] if has_tables else found
+
+
+def _check_settings(part: str, facts: Any) -> Iterator[Finding]:
+    commit = facts["synchronous_commit"]
+    if facts["fsync"] == "off":
+        yield warning(part, "fsync is off: a crash of its machine can lose or corrupt anything", "set fsync = on")
+    if commit == "off":
+        told = "synchronous_commit is off: a crash loses the last acknowledged messages"
+        yield warning(part, told, "ALTER ROLE ... SET synchronous_commit = on")
+    elif not facts["standby_names"] or commit == "local":
+        yield warning(
+            part,
+            "replication is asynchronous, or there is none: a failover loses the last acknowledged messages",
+            "set synchronous_standby_names and synchronous_commit = on, unless your provider replicates the disk",
+        )
+    elif not facts["standbys"] or facts["waiting"]:
+        told = "commits wait for a synchronous standby that does not answer: nothing is served"
+        yield error(part, told, "start the standby, or go on without it by emptying synchronous_standby_names")
+    if facts["autovacuum"] == "off":
+        yield warning(part, "autovacuum is off: the space of deleted messages is never used again", "turn it on")
+
+
+def _check_servers(servers: Any) -> Finding:
+    active = [name for name, is_active in servers if is_active]
+    standbys = [name for name, is_active in servers if not is_active]
+    if not servers:
+        return warning("pair", "no server is running", "start two")
+    if not active:
+        return error("pair", f"no server is active; standing by: {', '.join(standbys)}", "see their /ready and logs")
+    if not standbys:
+        return warning("pair", f"{active[0]} is active, and no server stands by", "start one on another machine")
+    return ok("pair", f"{active[0]} is active; standing by: {', '.join(standbys)}")

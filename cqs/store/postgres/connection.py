@@ -1,0 +1,191 @@
+"""One connection to the primary, made again whenever it was lost.
+
+No statement is ever cancelled. The driver's cancellation can hang, and PostgreSQL answers a commit that is cancelled
+while it waits for its standby with success and a warning. So a call runs to its end even if its caller leaves, a
+deadline closes the socket, and a warning makes the outcome unknown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, cast
+
+import asyncpg
+
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.postgres import errors
+from cqs.store.postgres.url import Database, Host
+
+CALL_S = 10.0
+VERSION_MIN = 14
+Rows = Sequence[Any]
+
+_FACTS = """SELECT pg_backend_pid(), current_setting('transaction_read_only') = 'on',
+    current_setting('default_transaction_isolation'), current_setting('server_encoding')"""
+
+
+class ReadOnly(StoreUnavailable):
+    """The host is a standby, or does not take writes for another reason."""
+
+
+async def connect(database: Database, host: Host) -> tuple[asyncpg.Connection, bool]:
+    """A connection to a host that can keep the tables, and whether it has its session to itself. Through a pooler it
+    has not: that announces a process id of its own. Raises StoreUnavailable."""
+    driver = None
+    try:
+        driver = await asyncpg.connect(
+            host=host.name, port=host.port, timeout=database.connect_s, statement_cache_size=0, **database.arguments
+        )
+        deadline = asyncio.get_running_loop().call_later(database.connect_s, driver.terminate)
+        try:
+            return driver, await _check_host(driver, host)
+        finally:
+            deadline.cancel()
+    except BaseException as error:
+        if driver is not None:
+            driver.terminate()
+        if isinstance(error, errors.DRIVER_ERRORS):
+            raise StoreUnavailable(f"PostgreSQL at {host}: {errors.describe(error)}") from error
+        raise
+
+
+async def _check_host(driver: asyncpg.Connection, host: Host) -> bool:
+    pid, is_read_only, isolation, encoding = await driver.fetchrow(_FACTS)
+    is_direct, major = bool(pid == driver.get_server_pid()), driver.get_server_version().major
+    if is_read_only:
+        raise ReadOnly(f"PostgreSQL at {host} is read-only: list the primary too, or promote a standby.")
+    if major < VERSION_MIN:
+        raise StoreUnavailable(f"PostgreSQL at {host} has version {major}, and {VERSION_MIN} or newer is needed.")
+    if encoding not in ("UTF8", "SQL_ASCII"):
+        raise StoreUnavailable(f"PostgreSQL at {host}: the database has the encoding {encoding}; create one with UTF8.")
+    if isolation != "read committed":
+        change = "SET default_transaction_isolation = 'read committed'"
+        if not is_direct:
+            raise StoreUnavailable(f"PostgreSQL at {host} isolates as {isolation}: ALTER ROLE ... {change}.")
+        await driver.execute(change)
+    return is_direct
+
+
+class Connection:
+    """Belongs to one event loop. Calls take turns. They raise StoreUnavailable, and writes also OutcomeUnknown."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+        self._driver: asyncpg.Connection | None = None
+        self._statements: dict[str, Any] | None = None
+        """Those that are prepared; None = the session is shared, so none can be."""
+        self._lock = asyncio.Lock()
+        self._tasks: set[asyncio.Task[Rows | Exception]] = set()
+        self._warning = ""
+        self._is_closed = False
+        self.host = database.hosts[0]
+
+    async def call(self, function: str, *values: object, is_write: bool = False, timeout_s: float = CALL_S) -> Rows:
+        """Runs a function of schema.sql."""
+        marks = ", ".join(f"${number + 1}" for number in range(len(values)))
+        sql = f'SELECT * FROM "{self._database.schema}".{function}({marks})'
+        return await self._shield(lambda driver: self._fetch(driver, sql, values), is_write, timeout_s)
+
+    async def query(self, sql: str, *values: object) -> Rows:
+        """Runs a statement that only reads."""
+        return await self._shield(lambda driver: driver.fetch(sql, *values), False, CALL_S)
+
+    async def run_script(self, sql: str) -> None:
+        """Runs statements as one transaction."""
+        await self._shield(lambda driver: driver.execute(sql), True, CALL_S)
+
+    async def close(self) -> None:
+        """Breaks off the calls under way. Idempotent."""
+        self._is_closed = True
+        if self._driver is not None:
+            self._driver.terminate()
+        for task in self._tasks:
+            task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def _shield(self, run: Callable[[Any], Awaitable[Rows]], is_write: bool, timeout_s: float) -> Rows:
+        task = asyncio.create_task(self._run(run, is_write, timeout_s))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        await asyncio.wait((task,))
+        if task.cancelled():
+            raise (OutcomeUnknown if is_write else StoreUnavailable)("The connection to PostgreSQL was closed.")
+        if isinstance(result := task.result(), Exception):
+            raise result
+        return result
+
+    async def _run(self, run: Callable[[Any], Awaitable[Rows]], is_write: bool, timeout_s: float) -> Rows | Exception:
+        async with self._lock:
+            try:
+                driver = await self._reach()
+            except StoreUnavailable as error:
+                return error
+            loop, self._warning = asyncio.get_running_loop(), ""
+            deadline = loop.call_later(timeout_s, driver.terminate)
+            try:
+                rows = await run(driver)
+            except errors.DRIVER_ERRORS as error:
+                is_late = driver.is_closed() and loop.time() >= deadline.when() - 0.01
+                failure = errors.translate(TimeoutError() if is_late else error, self.host, is_write=is_write)
+                failure.__cause__ = error
+                if type(failure) in (StoreUnavailable, OutcomeUnknown):  # The host may no longer be the primary.
+                    driver.terminate()
+                return failure
+            finally:
+                deadline.cancel()
+            if self._warning and is_write:
+                return OutcomeUnknown(f"PostgreSQL at {self.host}: {self._warning}. {errors.WAITING}")
+            return rows
+
+    async def _reach(self) -> asyncpg.Connection:
+        if self._is_closed:
+            raise StoreUnavailable("The connection to PostgreSQL was closed.")
+        if self._driver is not None and not self._driver.is_closed():
+            return self._driver
+        hosts, problems = self._database.hosts, []
+        for host in list(hosts):
+            try:
+                self._driver, is_direct = await connect(self._database, host)
+            except StoreUnavailable as error:
+                problems.append(str(error))
+                continue
+            hosts.sort(key=host.__ne__)
+            self.host, self._statements = host, {} if is_direct else None
+            self._driver.add_log_listener(self._note_warning)
+            return self._driver
+        raise StoreUnavailable(" ".join(problems))
+
+    def _note_warning(self, driver: object, message: asyncpg.PostgresLogMessage) -> None:
+        """Those about replication are told by their source, since their text may be translated."""
+        if getattr(message, "server_source_filename", "") == "syncrep.c" and message.severity_en == "WARNING":
+            self._warning = message.message
+
+    async def _fetch(self, driver: asyncpg.Connection, sql: str, values: Sequence[object]) -> Rows:
+        if self._statements is None:
+            return cast(Rows, await driver.fetch(sql, *values))
+        if sql not in self._statements:
+            self._statements[sql] = await driver.prepare(sql)
+        return cast(Rows, await self._statements[sql].fetch(*values))
+
+
+class Pool:
+    """Connections for calls that need no order."""
+
+    def __init__(self, database: Database, size: int) -> None:
+        self._all = [Connection(database) for _ in range(size)]
+        self._free: asyncio.Queue[Connection] = asyncio.Queue()
+        for connection in self._all:
+            self._free.put_nowait(connection)
+
+    async def call(self, function: str, *values: object, is_write: bool = False) -> Rows:
+        connection = await self._free.get()
+        try:
+            return await connection.call(function, *values, is_write=is_write)
+        finally:
+            self._free.put_nowait(connection)
+
+    async def close(self) -> None:
+        for connection in self._all:
+            await connection.close()

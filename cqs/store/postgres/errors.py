@@ -1,0 +1,71 @@
+"""Turns the driver's errors into the store's, with the reason and the remedy."""
+
+from __future__ import annotations
+
+import os
+import ssl
+
+import asyncpg
+
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+
+DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
+WAITING = "If it has a synchronous standby, check that this is running: commits wait for it."
+_FENCED, _LOCKED, _DISK_FULL = "CQ001", "55P03", "53100"
+_ADVICE = {
+    "28P01": "Correct the user or the password in the setting postgres.",
+    "28000": "Correct the user, or let it in (pg_hba.conf, sslmode).",
+    "3D000": "Create the database, or correct its name in the setting postgres.",
+    "25006": "The host is read-only: list the primary in the setting postgres, or promote a standby.",
+    "42501": "The user must own the schema, or have CREATE on the database.",
+    "53300": "Raise max_connections, or use PgBouncer.",
+    _DISK_FULL: "The database's disk is full: free space there.",
+    _LOCKED: f"An earlier commit has not ended. {WAITING}",
+}
+
+
+class Fenced(StoreUnavailable):
+    """The term in which this write was made is over."""
+
+
+class Locked(StoreUnavailable):
+    """Another transaction holds a row of the election."""
+
+
+class DiskFull(StoreUnavailable):
+    """Deletes may still work."""
+
+
+_KINDS: dict[str, type[StoreUnavailable]] = {_FENCED: Fenced, _LOCKED: Locked, _DISK_FULL: DiskFull}
+
+
+def describe(error: Exception) -> str:
+    """As sentences. Leaves out the error's detail, which may quote a row."""
+    if isinstance(error, asyncpg.PostgresError):
+        return f"{str(error.args[0]).rstrip('.')}. {_ADVICE.get(error.sqlstate, '')}".rstrip()
+    if isinstance(error, TimeoutError):
+        return "no answer in time."
+    if isinstance(error, ssl.SSLError):
+        return f"TLS failed: {error}. Check sslmode and sslrootcert."
+    if isinstance(error, ConnectionError) and error.errno:
+        return f"{os.strerror(error.errno).lower()}."
+    return f"{str(error).rstrip('.')}."
+
+
+def is_rolled_back(error: Exception) -> bool:
+    """Whether the server has refused the statement, and the connection is sound. A pooler reports the loss of its own
+    connection in class 08, and the driver in 08 too; 57 and 58 may strike in the midst of a commit."""
+    return (
+        isinstance(error, asyncpg.PostgresError)
+        and getattr(error, "severity_en", None) == "ERROR"
+        and error.sqlstate[:2] not in ("08", "57", "58", "XX")
+    )
+
+
+def translate(error: Exception, host: object, *, is_write: bool) -> StoreUnavailable | OutcomeUnknown:
+    text = f"PostgreSQL at {host}: {describe(error)}"
+    if is_rolled_back(error):
+        return _KINDS.get(getattr(error, "sqlstate", ""), StoreUnavailable)(text)
+    if is_write and isinstance(error, TimeoutError):
+        text = f"{text} {WAITING}"
+    return OutcomeUnknown(text) if is_write else StoreUnavailable(text)

@@ -1,0 +1,93 @@
+"""Accounts, users and keys as records. They belong to no term, so commands change them while any server is active.
+
+Every change is conditional on the version of all identities. Its other conditions are checked on the records of that
+version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+import msgspec
+
+from cqs.identity import AccessKey, Account, Declarations, Identities, User
+from cqs.store import identity
+from cqs.store.definitions import Definitions
+from cqs.store.identity import MemoryIdentities, locate
+from cqs.store.postgres.connection import Connection, Pool, Rows
+from cqs.store.postgres.records import Record, Records
+
+_VERSION = "identities", "version"
+_accounts, _users, _keys = Definitions(Account), Definitions(User), Definitions(AccessKey)
+_declarations = Definitions(Declarations)
+
+
+class PostgresIdentities:
+    """An `IdentityStore`."""
+
+    def __init__(self, calls: Connection | Pool) -> None:
+        async def write(function: str, *values: object) -> Rows:
+            return await calls.call(function, None, *values, is_write=True)
+
+        self._records = Records(calls.call, write)
+
+    async def identities_version(self) -> int:
+        return int(await self._records.read(*_VERSION) or 0)
+
+    async def identities(self) -> Identities:
+        found = await self._records.list_rows("identities", "account", "user", "key", "declarations")
+
+        def select(wanted: str) -> list[tuple[str, str]]:
+            return [(key, text) for kind, key, _, text in found if kind == wanted]
+
+        return Identities(
+            version=next((int(text) for _, text in select("identities")), 0),
+            accounts=tuple(_accounts.all(select("account"))),
+            users=tuple(_users.all(select("user"))),
+            keys=tuple(_keys.all(select("key"))),
+            declarations=next(iter(_declarations.all(select("declarations"))), Declarations()),
+        )
+
+    async def save_account(self, account: Account) -> bool:
+        return await self._change(partial(MemoryIdentities.save_account, account=account))
+
+    async def save_user(self, user: User) -> bool:
+        return await self._change(partial(MemoryIdentities.save_user, user=user))
+
+    async def save_key(self, key: AccessKey) -> bool:
+        return await self._change(partial(MemoryIdentities.save_key, key=key))
+
+    async def drop_user(self, name: str) -> bool:
+        return await self._change(partial(MemoryIdentities.drop_user, name=name))
+
+    async def drop_key(self, key_id: str) -> bool:
+        return await self._change(partial(MemoryIdentities.drop_key, key_id=key_id))
+
+    async def save_all(self, version: int, records: Sequence[identity.Record]) -> bool:
+        return await self._write(version, records, ())
+
+    async def _change(self, change: Callable[[MemoryIdentities], Awaitable[bool]]) -> bool:
+        """Makes the change on a copy, and writes the difference."""
+        while True:
+            before = await self.identities()
+            copy = MemoryIdentities(before)
+            if not await change(copy):
+                return False
+            old, new = _index(before), _index(await copy.identities())
+            written = [record for place, record in new.items() if old.get(place) != record]
+            if await self._write(before.version, written, [place for place in old if place not in new]):
+                return True
+
+    async def _write(self, version: int, records: Sequence[identity.Record], gone: Sequence[tuple[str, str]]) -> bool:
+        return await self._records.replace(
+            str(version) if version else None,
+            Record(*_VERSION, str(version + 1)),
+            *(Record(*locate(record)[:2], msgspec.json.encode(record).decode()) for record in records),
+            *(Record(*place, None) for place in gone),
+        )
+
+
+def _index(identities: Identities) -> dict[tuple[str, str], identity.Record]:
+    records: list[identity.Record] = [*identities.accounts, *identities.users, *identities.keys]
+    return {locate(record)[:2]: record for record in records}

@@ -1,0 +1,77 @@
+"""Deletes, in small steps and beside the writer, what purges, deleted queues and ended deduplication windows leave.
+
+A failing step is logged and tried again. What is unfinished at the end of a term is found by the next one. The space is
+then reclaimed by PostgreSQL's autovacuum.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+
+import structlog
+
+from cqs import ids
+from cqs.clock import Clock
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.dedup import EXPIRED_BATCH_MAX, Claims
+from cqs.store.interface import DROPPED_KEPT_MS
+from cqs.store.postgres.connection import Pool, Rows
+from cqs.store.postgres.election import Term
+from cqs.util.aio import with_timeout
+
+STEP_S, PRUNE_S = 1.0, 15.0
+_log = structlog.get_logger("cqs.store")
+
+
+class Maintenance:
+    """Belongs to the event loop."""
+
+    def __init__(self, pool: Pool, term: Term, claims: Claims, clock: Clock) -> None:
+        self._pool, self._term, self._claims, self._clock = pool, term, claims, clock
+        self._garbage: dict[int, int] = {}
+        """By storage id: the id from which messages are left."""
+        self._expired: list[int] = []
+        self._wake = asyncio.Event()
+        self._prune_s = 0.0
+        self.size_bytes = float("nan")
+        """Of the tables and their indexes, as last measured."""
+
+    def sweep(self, storage_ids: Iterable[int]) -> None:
+        """Messages of these storage ids are garbage."""
+        self._garbage |= dict.fromkeys(storage_ids, 0)
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Until the term is over."""
+        while not self._term.reason:
+            self._wake.clear()
+            try:
+                if await self.step():
+                    continue
+            except (StoreUnavailable, OutcomeUnknown) as error:
+                _log.warning("store_upkeep_failed", reason=str(error), retry_s=STEP_S)
+            with suppress(TimeoutError):
+                await with_timeout(STEP_S, self._wake.wait())
+
+    async def step(self) -> bool:
+        """Does a little of everything; returns whether more may be left."""
+        if (now_s := asyncio.get_running_loop().time()) >= self._prune_s:
+            self._prune_s = now_s + PRUNE_S
+            ((self.size_bytes,),) = await self._pool.call("measure_tables")
+            await self._write("prune_records", self._clock.now_ms() - DROPPED_KEPT_MS)
+        expired = self._expired = self._expired or self._claims.pop_expired().addresses
+        if expired:
+            await self._write("delete_claims", list(map(ids.key_of, expired)), list(map(ids.tail_of, expired)))
+            self._expired = []
+        if self._garbage:
+            storage_id, first_id = next(iter(self._garbage.items()))
+            ((last_id,),) = await self._write("delete_garbage", storage_id, first_id)
+            self._garbage.pop(storage_id, None)
+            if last_id is not None:
+                self._garbage[storage_id] = last_id + 1
+        return len(expired) == EXPIRED_BATCH_MAX or bool(self._garbage)
+
+    async def _write(self, function: str, *values: object) -> Rows:
+        return await self._pool.call(function, self._term.token, *values, is_write=True)

@@ -1,0 +1,62 @@
+"""The table of all small things. A record is changed on the condition that it still has the value that was read.
+
+kind                key             part              value
+queue               account/name                      JSON (`cqs.store.definitions`)
+dropped             account/name                      when the queue was deleted, in ms
+move task           account/name    handle            JSON
+topic               account/name    subscription      JSON (`cqs.store.topic_rows`)
+topic version       account/name                      a number
+checkpoint          its name                          text
+account, user, key, declarations    their name        JSON (`cqs.store.identity`)
+identities          version                           a number
+meta                secret, signing key, clock, sequence
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import NamedTuple
+
+from cqs.store.postgres.connection import Rows
+
+
+class Record(NamedTuple):
+    """To write: a `value` of None deletes, and then a `part` of None stands for all."""
+
+    kind: str
+    key: str
+    value: str | None
+    part: str | None = ""
+
+
+class Records:
+    """`read` and `write` run a function of schema.sql; `write` supplies the token."""
+
+    def __init__(self, read: Callable[..., Awaitable[Rows]], write: Callable[..., Awaitable[Rows]]) -> None:
+        self._read, self._write = read, write
+
+    async def list_rows(self, *kinds: str, key: str | None = None) -> Rows:
+        """Kind, key, part and value, in that order and as of one moment."""
+        return await self._read("read_records", kinds, None if key is None else _escape(key))
+
+    async def read(self, kind: str, key: str) -> str | None:
+        """For a kind without parts."""
+        found = await self.list_rows(kind, key=key)
+        return found[0][3] if found else None
+
+    async def write(self, *records: Record) -> None:
+        await self._write("write_records", False, None, *_to_columns(records))
+
+    async def replace(self, old: str | None, *records: Record) -> bool:
+        """Writes all or none: none unless the first one's value is `old`, where None = it does not exist."""
+        return bool((await self._write("write_records", True, old, *_to_columns(records)))[0][0])
+
+
+def _to_columns(records: Sequence[Record]) -> list[Sequence[str | None]]:
+    kinds, keys, values, parts = zip(*records, strict=True)
+    return [kinds, list(map(_escape, keys)), parts, values]
+
+
+def _escape(key: str) -> str:
+    """PostgreSQL's text can't hold U+0000. Only names that a caller made up can."""
+    return key.replace("\\", "\\\\").replace("\0", "\\0")

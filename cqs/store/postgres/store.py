@@ -1,0 +1,288 @@
+"""The store of one term, as the service sees it. Once the term is over every call fails, reads included."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
+from itertools import starmap
+from typing import Any, cast
+
+import structlog
+
+from cqs import ids
+from cqs.clock import Clock, SystemClock
+from cqs.errors import CqsError, StoreUnavailable
+from cqs.message import Message
+from cqs.queue import Queue
+from cqs.store import rows
+from cqs.store.dedup import Claims
+from cqs.store.group_commit import CLOSED, GroupCommit
+from cqs.store.interface import Claim, Held, Lease, Move, Stored, Wanted, check_target
+from cqs.store.lease_buffer import LeaseBuffer
+from cqs.store.postgres.catalog import PostgresCatalog, to_key
+from cqs.store.postgres.connection import Connection, Pool, Rows
+from cqs.store.postgres.election import Term
+from cqs.store.postgres.maintenance import Maintenance
+from cqs.store.postgres.records import Records
+from cqs.store.postgres.url import Database
+from cqs.store.postgres.writer import Append, Call, Delete, Job, Leases, QueueLease, Relocate, Writer, encode
+from cqs.util.tasks import keep_running
+
+READERS = 3
+PAGE = 1_000
+COMMIT_BYTES_MAX = 8 << 20
+RETRY_S = 1.0
+_ROW_WEIGHT = 512
+_log = structlog.get_logger("cqs.store")
+
+
+class PostgresStore(PostgresCatalog):
+    """A `LocalStore`. Belongs to one event loop; can be opened once."""
+
+    rows = 1
+    reads_confirm = True
+
+    def __init__(self, database: Database, term: Term, clock: Clock) -> None:
+        super().__init__(Records(self._read, self._write), clock)
+        self._term = term
+        self.pool = Pool(database, READERS)
+        self.writer = Writer(Connection(database), term)
+        self.commits: GroupCommit[Job, object] = GroupCommit(self.writer, commit_weight_max=COMMIT_BYTES_MAX)
+        self._claims = Claims(clock, self._find_claimed)
+        self.maintenance = Maintenance(self.pool, term, self._claims, clock)
+        self._leases_soon = LeaseBuffer(lambda leases: self.commits.post(Leases(leases), _ROW_WEIGHT * len(leases)))
+        self._has_claims = asyncio.Event()
+        """Set when the windows of earlier terms are loaded, or never will be."""
+        self._sequence_floor = 0
+        self._tasks: list[asyncio.Task[None]] = []
+        self._is_open = False
+
+    async def open(self) -> None:
+        assert not self._tasks, "a store is opened once"
+        await self.commits.open()
+        self._is_open = True
+        self._sequence_floor = int(await self._records.read("meta", "sequence") or 0)
+        nonempty, queues = await self.list_nonempty(), await self.queues()
+        if len(queues) == len(await self.list_names()):  # The messages of an unreadable queue are no garbage.
+            living = {shard.storage_id for queue in queues for shard in queue.list_shards()}
+            self.maintenance.sweep(set(nonempty) - living)
+        loops = self._load_claims(), keep_running(SystemClock(), self.maintenance.run), self._break_off()
+        self._tasks = list(map(asyncio.create_task, loops))
+
+    async def _load_claims(self) -> None:
+        """There may be a million, and only sends to FIFO queues and topics wait for them."""
+        start = 0
+        while not self._term.reason:
+            try:
+                page = await self._read("scan_claims", ids.key_of(start), ids.tail_of(start), PAGE * 5)
+            except CqsError as error:
+                _log.warning("retrying", step="read the deduplication ids", reason=str(error), after_ms=RETRY_S * 1_000)
+                await asyncio.sleep(RETRY_S)
+                continue
+            for key, tail, storage_id, sequence, expires_ms, scope, dedup_id in page:
+                held = Held(ids.pack(key, tail), sequence, expires_ms)
+                self._claims.load((storage_id, scope.decode(), dedup_id.decode()), held)
+                start = held.address + 1
+            if len(page) < PAGE * 5:
+                self._has_claims.set()
+                return
+
+    async def _break_off(self) -> None:
+        """When the term ends, no caller waits for a database that may never answer."""
+        await self._term.ended.wait()
+        self._has_claims.set()
+        await self.writer.close()
+        await self.pool.close()
+
+    async def close(self) -> None:
+        if self._is_open:
+            self._leases_soon.flush()
+            self._is_open = False
+        self._has_claims.set()
+        await self.commits.close()
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self.pool.close()
+        self._claims.release_all()
+
+    def _check(self) -> None:
+        if not self._is_open:
+            raise StoreUnavailable(CLOSED)
+        self._term.check()
+
+    async def _read(self, function: str, *values: object) -> Rows:
+        self._check()
+        found = await self.pool.call(function, *values)
+        self._term.check()  # It may have seen a commit whose outcome is unknown.
+        return found
+
+    async def _write(self, function: str, *values: object) -> Rows:
+        return cast(Rows, await self._submit(Call(function, values), _ROW_WEIGHT))
+
+    async def _submit(self, job: Job, weight: int) -> object:
+        self._check()
+        return await self.commits.submit(job, weight)
+
+    def _retire(self, queue: Queue, *, is_dropped: bool) -> None:
+        self.maintenance.sweep(shard.storage_id for shard in queue.list_shards())
+        for shard in queue.list_shards() if is_dropped else ():
+            self._claims.forget(shard.shard_uid)
+
+    async def list_nonempty(self) -> list[int]:
+        return [storage_id for storage_id, _ in await self._read("list_nonempty")]
+
+    async def highest_address(self) -> int:
+        key = max((key for _, key in await self._read("list_nonempty")), default=None)
+        return 0 if key is None else ids.pack(key + 1, 0) - 1
+
+    async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
+        if queue.settings.is_fifo:
+            await self._append_claimed(queue, messages, [message.address for message in messages])
+        else:
+            await self.append_all([(queue, messages)])
+
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        found = [row for queue, messages in parts for row in encode(queue.storage_id, messages)]
+        await self._submit(Append(found), _weigh(found))
+
+    async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
+        await self._append_claimed(queue, (), addresses)
+
+    async def _append_claimed(self, queue: Queue, messages: Sequence[Message], addresses: Sequence[int]) -> None:
+        try:
+            found = encode(queue.storage_id, messages)
+            await self._submit(Append(found, self._claims.pending(addresses)), _weigh(found) + _ROW_WEIGHT)
+        except BaseException:
+            self._claims.doubt(addresses)
+            raise
+        self._claims.confirm(addresses)
+
+    async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
+        await self._has_claims.wait()
+        self._check()
+        self._claims.raise_sequence(queue.shard_uid, self._sequence_floor)
+        return await self._claims.claim(queue, wanted, window_ms)
+
+    async def release(self, queue: Queue, addresses: Sequence[int]) -> None:
+        self._claims.doubt(addresses)
+        self._claims.confirm(await self._find_claimed(queue.storage_id, addresses))
+        self._claims.release(addresses)
+
+    async def _find_claimed(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
+        """A claim is written in its message's commit, and outlives the message. The append of a caller who has left may
+        still be under way, so this waits for the writes accepted so far."""
+        await self._submit(Leases(()), _ROW_WEIGHT)
+        found: set[int] = set()
+        for address in addresses:
+            page = await self._read("scan_claims", ids.key_of(address), ids.tail_of(address), 1)
+            found.update(ids.pack(row[0], row[1]) for row in page if row[2] == storage_id)
+        return found.intersection(addresses)
+
+    async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
+        await self.delete_all([(queue, addresses)])
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        weight = 0
+        for _, addresses in parts:
+            self._leases_soon.discard(addresses)
+            weight += _ROW_WEIGHT * len(addresses)
+        await self._submit(Delete([(queue.storage_id, addresses) for queue, addresses in parts]), weight)
+
+    async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        addresses, found = [one.old_address for one in moves], encode(target.storage_id, (one.message for one in moves))
+        self._leases_soon.discard(addresses)
+        while True:
+            present, definition = await self._read_queue(target.key)
+            check_target(present, target)
+            job = Relocate(source.storage_id, addresses, to_key(target.key), definition, found)
+            if (arrived := cast("list[bool] | None", await self._submit(job, _weigh(found)))) is not None:
+                return [one.message for one, is_there in zip(moves, arrived, strict=True) if is_there]
+
+    async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
+        found: dict[int, Message] = {}
+        for row in await self._read("read_messages", queue.storage_id, list(map(ids.key_of, addresses))):
+            group = None if row[6] is None else row[6].decode(errors="replace")
+            if (message := rows.decode(cast(rows.Row, (*row[:6], group, *row[7:])))) is None:
+                _log.warning("message_damaged", id=row[0], storage_id=row[1], reason="checksum")
+            else:
+                found[message.address] = message
+        return [found[address] for address in addresses if address in found]
+
+    async def _describe(self, queue: Queue, addresses: Sequence[int], *, has_leases: bool = False) -> dict[int, Stored]:
+        found = await self._read("describe_messages", queue.storage_id, list(map(ids.key_of, addresses)))
+        return {one.address: one for one in starmap(partial(_to_stored, has_leases), found)}
+
+    async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
+        found = await self._describe(queue, addresses)
+        return [found[address] for address in addresses if address in found]
+
+    async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
+        return set(await self._describe(queue, addresses)).intersection(addresses)
+
+    async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
+        found = await self._describe(queue, addresses, has_leases=True)
+        return [found[address].lease if address in found else None for address in addresses]
+
+    async def _read_page(self, queue: Queue, start: int, limit: int, *, has_leases: bool) -> list[Stored]:
+        found = await self._read("scan_messages", queue.storage_id, ids.key_of(start), ids.tail_of(start), limit)
+        return list(starmap(partial(_to_stored, has_leases), found))
+
+    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
+        return [] if row else await self._read_page(queue, start, limit, has_leases=False)
+
+    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
+        return [0] if 0 in rows else []
+
+    async def scan(
+        self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
+    ) -> AsyncIterator[list[Stored]]:
+        while start < end:
+            found = await self._read_page(queue, start, PAGE, has_leases=has_leases)
+            start = found[-1].address + 1 if len(found) == PAGE else end
+            if page := [one for one in found if one.address < end]:
+                yield page
+
+    async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
+        self._leases_soon.overtake(leases)
+        await self._submit(Leases(_locate(queue, leases)), _ROW_WEIGHT * len(leases))
+
+    def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
+        if self._is_open and not self._term.reason:
+            self._leases_soon.add(_locate(queue, leases))
+
+
+def _weigh(found: Sequence[rows.Row]) -> int:
+    return sum(_ROW_WEIGHT + len(row[9]) + len(row[8] or b"") for row in found)
+
+
+def _locate(queue: Queue, leases: Sequence[Lease]) -> list[Lease]:
+    storage_id = queue.storage_id
+    return [
+        QueueLease(
+            one.address, one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number, 0, storage_id
+        )
+        for one in leases
+    ]
+
+
+def _to_stored(
+    has_leases: bool,
+    key: int,
+    tail: int,
+    sequence: int,
+    sent_ms: int | None,
+    visible_ms: int,
+    group: bytes | None,
+    *lease: Any,
+) -> Stored:
+    address = ids.pack(key, tail)
+    return Stored(
+        address,
+        ids.ms_of(address) if sent_ms is None else sent_ms,
+        visible_ms,
+        None if group is None else group.decode(errors="replace"),
+        sequence,
+        Lease(address, *lease) if has_leases and lease[0] is not None else None,
+    )

@@ -1,0 +1,128 @@
+"""Reads libpq's connection URL and the `PG*` variables. No error repeats any part of a URL, which may be a password.
+
+The hosts are told apart here, so that each has its own time to answer and the last good one is tried first. The
+driver gets one host at a time, and reads the remaining variables, the password file and the service file itself.
+"""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+from urllib.parse import unquote, urlencode
+
+from cqs.errors import ConfigError
+from cqs.util.net import with_port
+
+CONNECT_S = 3
+_URL = re.compile(r"postgres(?:ql)?://(?:([^/?]*)@)?([^/?@]*)(?:/([^?@]*))?(?:\?([^@]*))?")
+_HOST = re.compile(r"(?:\[([^]]*)\]|([^:]*))(?::([0-9]*))?")
+_FOR_DRIVER = {
+    *("sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslcrl", "sslnegotiation", "passfile", "service"),
+    *("ssl_min_protocol_version", "ssl_max_protocol_version", "krbsrvname", "gsslib"),
+}
+_OWN = {"host", "port", "user", "password", "dbname", "connect_timeout", "application_name", "options"}
+_CHOICES = {
+    "sslmode": ("disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
+    "target_session_attrs": ("read-write", "primary", "any"),
+    "channel_binding": ("prefer", "disable"),
+    "gssencmode": ("prefer", "disable"),
+}
+_VARIABLES = {
+    "host": "PGHOST",
+    "port": "PGPORT",
+    "dbname": "PGDATABASE",
+    "connect_timeout": "PGCONNECT_TIMEOUT",
+    "application_name": "PGAPPNAME",
+    "options": "PGOPTIONS",
+    "sslmode": "PGSSLMODE",
+    "sslrootcert": "PGSSLROOTCERT",
+    "channel_binding": "PGCHANNELBINDING",
+    "gssencmode": "PGGSSENCMODE",
+}
+_UNSUPPORTED = re.compile(r"(keepalives|tcp_user|hostaddr|load_balance|require|ssl|client_enc|fallback_app)[a-z_]*")
+
+
+class Host(NamedTuple):
+    """None = the driver's default."""
+
+    name: str | None
+    port: int | None
+
+    def __str__(self) -> str:
+        return with_port(self.name or "the default host", self.port or 5432)
+
+
+@dataclass(eq=False)
+class Database:
+    """How to reach the tables. All connections of a server share one."""
+
+    hosts: list[Host]
+    """The one that last accepted a connection comes first."""
+    schema: str
+    connect_s: float
+    arguments: dict[str, Any] = field(repr=False)
+    """For the driver's `connect`."""
+
+    def __post_init__(self) -> None:
+        self.place = ", ".join(map(str, self.hosts))
+
+
+def parse(url: str, schema: str, environ: Mapping[str, str]) -> Database:
+    """Raises ConfigError."""
+    given = {name: environ[variable] for name, variable in _VARIABLES.items() if environ.get(variable)} | _split(url)
+    for name, value in given.items():
+        if name in _CHOICES and value not in _CHOICES[name]:
+            raise ConfigError(f"postgres: {name} must be one of {', '.join(_CHOICES[name])}")
+        if name not in {*_FOR_DRIVER, *_OWN, *_CHOICES}:
+            what = (
+                f"the parameter {name} is not supported" if _UNSUPPORTED.fullmatch(name) else "a parameter is unknown"
+            )
+            known = ", ".join(sorted({*_FOR_DRIVER, *_OWN, *_CHOICES}))
+            raise ConfigError(f"postgres: {what}; the URL may have {known}")
+    settings = {"application_name": "cqs"} | {
+        one: given[one] for one in ("application_name", "options") if one in given
+    }
+    arguments: dict[str, Any] = {"server_settings": settings, "target_session_attrs": "any"}
+    if given.get("sslrootcert") == "system":
+        if given.setdefault("sslmode", "verify-full") != "verify-full" or "sslcert" in given:
+            raise ConfigError("postgres: sslrootcert=system needs sslmode=verify-full, and no sslcert")
+        del given["sslrootcert"]
+        arguments["ssl"] = ssl.create_default_context()
+    arguments["dsn"] = "postgresql://?" + urlencode({name: given[name] for name in _FOR_DRIVER if name in given})
+    arguments |= {"user": given.get("user"), "password": given.get("password"), "database": given.get("dbname")}
+    connect_s = _read_number(given.get("connect_timeout", ""), "connect_timeout", 3_600) or CONNECT_S
+    return Database(_pair(given.get("host", ""), given.get("port", "")), schema, connect_s, arguments)
+
+
+def _split(url: str) -> dict[str, str]:
+    """The URL's parts by the names of libpq's parameters, without the empty ones."""
+    match = _URL.fullmatch(url)
+    hosts = [_HOST.fullmatch(one) for one in match[2].split(",")] if match else []
+    if match is None or not all(hosts):
+        raise ConfigError(
+            "postgres: expected a URL such as postgresql://user:password@host1:5432,host2:5432/database, in which any "
+            "other @ : / ? or % is percent-encoded"
+        )
+    user, _, password = (match[1] or "").partition(":")
+    parts = {"user": user, "password": password, "dbname": match[3] or ""}
+    parts["host"] = ",".join(one[1] or one[2] or "" for one in hosts if one)
+    parts["port"] = ",".join(one[3] or "" for one in hosts if one)
+    for pair in filter(None, (match[4] or "").split("&")):
+        name, _, parts[name] = pair.partition("=")
+    return {name: unquote(value) for name, value in parts.items() if value.strip(",") or name not in _OWN}
+
+
+def _pair(names: str, ports: str) -> list[Host]:
+    hosts, numbers = names.split(","), [_read_number(one, "a port", 65_535) for one in ports.split(",")]
+    if len(numbers) not in (1, len(hosts)):
+        raise ConfigError(f"postgres: there are {len(numbers)} ports for {len(hosts)} hosts")
+    return [Host(name or None, numbers[place % len(numbers)]) for place, name in enumerate(hosts)]
+
+
+def _read_number(text: str, what: str, highest: int) -> int | None:
+    if text and not (re.fullmatch(r"[0-9]{1,5}", text) and 0 < int(text) <= highest):
+        raise ConfigError(f"postgres: {what} must be a number from 1 to {highest}")
+    return int(text) if text else None

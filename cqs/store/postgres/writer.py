@@ -1,0 +1,196 @@
+"""The executor of the group commit: all appends, leases and deletes of a batch in one statement, then its other calls.
+
+As in every store, a delete wins over an append or lease of its message in the same commit, and over a later append. A
+write that is fenced, or whose outcome is unknown, ends the term (`cqs.store.postgres.election`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Sequence
+
+import msgspec
+
+from cqs import ids
+from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.message import Message
+from cqs.store import rows
+from cqs.store.dedup import SEQUENCE_MS_SHIFT
+from cqs.store.interface import Held, Key, Lease
+from cqs.store.postgres.connection import Connection, Rows
+from cqs.store.postgres.election import Term
+from cqs.store.postgres.errors import DiskFull, Fenced
+from cqs.store.tombstones import Tombstones
+from cqs.util.tasks import report_failure
+
+SEQUENCES_AHEAD = 1_000 << SEQUENCE_MS_SHIFT
+"""The stored bound of FIFO sequences is raised by a second's worth, so that few commits rewrite its row."""
+_NO_COLUMNS: list[Sequence[object]] = [()] * len(rows.COLUMNS.split(","))
+_GROUP = 6
+
+
+class QueueLease(Lease, frozen=True, gc=False):
+    storage_id: int = 0
+
+
+class Append(msgspec.Struct, frozen=True):
+    rows: Sequence[rows.Row]
+    claims: Sequence[tuple[Key, Held]] = ()
+
+
+class Leases(msgspec.Struct, frozen=True):
+    leases: Sequence[Lease]
+    """Each is a QueueLease."""
+
+
+class Delete(msgspec.Struct, frozen=True):
+    parts: Sequence[tuple[int, Sequence[int]]]
+    """Addresses by storage id."""
+
+
+class Relocate(msgspec.Struct, frozen=True):
+    """Result: that of `move_messages` in schema.sql."""
+
+    source_id: int
+    addresses: Sequence[int]
+    target: str
+    definition: str
+    rows: Sequence[rows.Row]
+
+
+class Call(msgspec.Struct, frozen=True):
+    """Any other function of schema.sql that takes the token first. Result: its rows."""
+
+    function: str
+    values: Sequence[object]
+
+
+Job = Append | Leases | Delete | Relocate | Call
+
+
+def encode(storage_id: int, messages: Iterable[Message]) -> list[rows.Row]:
+    """Raises StoreUnavailable, so that such a message fails alone."""
+    try:
+        return [rows.encode(storage_id, message) for message in messages]
+    except (UnicodeEncodeError, OverflowError) as error:
+        raise StoreUnavailable(f"A message can't be stored: {error}.") from error
+
+
+class Writer:
+    """An `Executor`. Belongs to the event loop."""
+
+    def __init__(self, connection: Connection, term: Term) -> None:
+        self._connection, self._term = connection, term
+        self._tombstones = Tombstones()
+        self._task: asyncio.Task[None] | None = None
+        self._sequence_bound = 0
+        self.failing = ""
+        """Why the last commit with a send failed; "" = it did not."""
+
+    async def open(self) -> None:
+        """Connects at the first write."""
+
+    def give(self, jobs: Sequence[Job], done: Callable[[Sequence[object]], None]) -> None:
+        self._task = asyncio.create_task(self._run(jobs, done))
+
+    def hurry(self) -> None:
+        """Every statement has a deadline anyway."""
+
+    async def close(self) -> None:
+        await self._connection.close()
+
+    async def _run(self, jobs: Sequence[Job], done: Callable[[Sequence[object]], None]) -> None:
+        try:
+            results = await self._write_all(jobs)
+        except Exception as error:
+            self._term.end(reason := f"A write failed: {report_failure(error)}.")
+            results = [OutcomeUnknown(reason)] * len(jobs)
+        done(results)
+
+    async def _write_all(self, jobs: Sequence[Job]) -> list[object]:
+        appended = others = await self._try_commit([job for job in jobs if isinstance(job, Append | Leases | Delete)])
+        if isinstance(appended, DiskFull) and any(isinstance(job, Append) for job in jobs):
+            others = await self._try_commit([job for job in jobs if isinstance(job, Leases | Delete)])
+        results: list[object] = []
+        for job in jobs:
+            if isinstance(job, Relocate | Call):
+                results.append(await self._try_alone(job))
+            else:
+                results.append(appended if isinstance(job, Append) else others)
+        return results
+
+    async def _try_commit(self, jobs: Sequence[Job]) -> CqsError | None:
+        if not jobs:
+            return None
+        found, gone, sequence = list[rows.Row](), list[int](), 0
+        claims, texts, leases, deletes = list[int](), list[bytes](), list[int](), list[int]()
+        for job in jobs:
+            if isinstance(job, Append):
+                found += [row for row in job.rows if ids.pack(row[0], row[2]) not in self._tombstones]
+                for (storage_id, scope, dedup_id), held in job.claims:
+                    claims += ids.key_of(held.address), ids.tail_of(held.address), storage_id
+                    claims += held.sequence, held.expires_ms
+                    texts += scope.encode(), dedup_id.encode()
+                    sequence = max(sequence, held.sequence)
+            elif isinstance(job, Leases):
+                for one in job.leases:
+                    assert isinstance(one, QueueLease)
+                    leases += one.storage_id, ids.key_of(one.address), ids.tail_of(one.address), one.hidden_until_ms
+                    leases += one.receive_count, one.first_receive_ms, one.receive_number
+            elif isinstance(job, Delete):
+                for storage_id, addresses in job.parts:
+                    gone += addresses
+                    deletes += _flatten(storage_id, addresses)
+        bound = self._find_bound(found, sequence)
+        try:
+            await self._call("write_messages", *_to_columns(found), bound, claims, texts, leases, deletes)
+        except CqsError as error:
+            if found:
+                self.failing = str(error)
+            return error
+        if found:
+            self.failing = ""
+        self._sequence_bound = bound or self._sequence_bound
+        self._tombstones.add(gone)
+        return None
+
+    async def _try_alone(self, job: Relocate | Call) -> object:
+        try:
+            if isinstance(job, Call):
+                return await self._call(job.function, *job.values)
+            old, columns = _flatten(job.source_id, job.addresses), _to_columns(job.rows)
+            bound = self._find_bound(job.rows, 0)
+            ((arrived,),) = await self._call("move_messages", job.target, job.definition, old, *columns, bound)
+        except CqsError as error:
+            return error
+        if arrived is not None:
+            self._tombstones.add(job.addresses)
+        return arrived
+
+    def _find_bound(self, found: Sequence[rows.Row], sequence: int) -> int | None:
+        """The bound of sequences to store with these rows; None = the stored one is high enough."""
+        sequence = max([sequence, *(row[3] for row in found)])
+        return min(sequence + SEQUENCES_AHEAD, (1 << 63) - 1) if sequence > self._sequence_bound else None
+
+    async def _call(self, function: str, *values: object) -> Rows:
+        self._term.check()
+        try:
+            return await self._connection.call(function, self._term.token, *values, is_write=True)
+        except Fenced:
+            self._term.end("Another server has taken over.")
+            raise
+        except OutcomeUnknown as error:
+            self._term.end(f"The outcome of a commit is unknown. {error}")
+            raise
+
+
+def _flatten(storage_id: int, addresses: Iterable[int]) -> list[int]:
+    return [number for address in addresses for number in (storage_id, ids.key_of(address), ids.tail_of(address))]
+
+
+def _to_columns(found: Sequence[rows.Row]) -> list[Sequence[object]]:
+    if not found:
+        return _NO_COLUMNS
+    columns: list[Sequence[object]] = list(zip(*found, strict=True))
+    columns[_GROUP] = [None if (group := row[6]) is None else group.encode() for row in found]
+    return columns

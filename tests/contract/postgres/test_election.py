@@ -1,0 +1,285 @@
+"""Two servers on one schema: who may write, who may serve, and what a lost answer does."""
+
+import asyncio
+import random
+
+import pytest
+
+from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.postgres import connection, election
+from cqs.store.postgres.errors import DiskFull, Fenced
+from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
+from tests.drills.link import End, Link
+from tests.needs import needs
+
+pytestmark = needs("pg_ctlcluster")
+LEASE_MS, TAKEOVER_MS = int(election.LEASE_S * 1_000), int(election.TAKEOVER_S * 1_000)
+
+
+async def until(is_so):
+    async with asyncio.timeout(60):
+        while not is_so():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+@pytest.fixture
+async def link(home):
+    link = Link(End(host="127.0.0.1"), End(path=f"{home.host}/.s.PGSQL.5432"), random.Random(1))
+    await link.start()
+    link.url = f"postgresql://postgres@127.0.0.1:{link.near.port}/postgres"
+    yield link
+    await link.stop()
+
+
+@pytest.fixture
+async def hold(monkeypatch):
+    monkeypatch.setattr(election, "RENEW_S", 0.01)
+    monkeypatch.setattr(election, "POLL_S", 0.01)
+    tasks = []
+    yield lambda one: tasks.append(asyncio.create_task(one.hold()))
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def test_of_servers_that_start_at_once_on_an_empty_database_one_is_active(home):
+    servers = await asyncio.gather(*(home.join() for _ in range(4)))
+
+    won = await asyncio.gather(*(one.try_win() for one in servers))
+
+    assert sum(won) == 1
+    assert [not one.refusal for one in servers] == won
+
+
+async def test_a_standby_takes_over_only_after_the_lease_has_lapsed(home):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+    assert not await second.try_win()
+    assert second.refusal == "This server stands by. The active server is server 1."
+
+    home.election_clock.advance_ms(LEASE_MS)
+    assert "could not renew" in first.refusal
+    assert not await second.try_win()
+
+    home.election_clock.advance_ms(TAKEOVER_MS - LEASE_MS)
+    assert await second.try_win()
+    assert (second.refusal, second.takeovers) == ("", 2)
+
+
+async def test_a_suspended_machine_has_no_lease(home):
+    first = await home.join()
+    assert await first.try_win()
+
+    home.election_clock.set_ms(home.election_clock.now_ms() + LEASE_MS)
+
+    assert first.refusal
+
+
+async def test_a_lapsed_lease_is_renewed_while_nobody_has_taken_over(home, hold):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+    assert not await second.try_win()
+    home.election_clock.advance_ms(TAKEOVER_MS)
+
+    hold(first)
+    await until(lambda: not first.refusal)
+
+    assert not await second.try_win()
+    assert first.takeovers == 1
+
+
+async def test_a_renewal_after_the_last_look_prevents_the_takeover(home):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+    assert not await second.try_win()
+
+    home.ask("UPDATE servers SET beat = beat + 1")
+
+    assert not await second._take()
+
+
+async def test_a_replaced_server_learns_of_it_and_can_win_again(home, hold):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+    await home.take_over(second)
+
+    hold(first)
+    await until(lambda: first.term.reason)
+    assert first.term.reason == "Another server has taken over."
+
+    await second.resign()
+    assert await first.try_win()
+
+
+WRITES = {
+    "append": lambda store, queue, message, make: store.append(queue, make.messages(1)),
+    "delete": lambda store, queue, message, make: store.delete(queue, [message.address]),
+    "lease": lambda store, queue, message, make: store.lease(queue, [lease_of(message)]),
+    "move": lambda store, queue, message, make: store.move(queue, queue, [moved(make, message)]),
+    "create": lambda store, queue, message, make: store.create(make.queue("other")),
+    "purge": lambda store, queue, message, make: store.save(purged(queue)),
+    "drop": lambda store, queue, message, make: store.drop(queue, 1),
+}
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+async def test_a_replaced_server_writes_nothing(home, make, write):
+    old = await home.open()
+    queue, message = await old.create(make.queue()), make.message()
+    await old.append(queue, [message])
+    new = await home.open()
+    before = home.ask("TABLE messages"), home.ask("TABLE records")
+
+    with pytest.raises(Fenced):
+        await write(old, queue, message, make)
+
+    assert (home.ask("TABLE messages"), home.ask("TABLE records")) == before
+    with pytest.raises(StoreUnavailable, match="no longer active"):
+        await old.read(queue, [message.address])
+    assert await new.read(queue, [message.address]) == [message]
+
+
+async def test_every_write_that_races_a_takeover_is_seen_by_the_successor_or_refused(home, make):
+    old = await home.open()
+    queue, acknowledged = await old.create(make.queue()), []
+
+    async def send():
+        with pytest.raises(StoreUnavailable):
+            while True:
+                await old.append(queue, messages := make.messages(3))
+                acknowledged.extend(addresses_of(messages))
+
+    senders = [asyncio.create_task(send()) for _ in range(5)]
+    await until(lambda: acknowledged)
+    seen = await held(await home.open(), queue)
+    await asyncio.gather(*senders)
+
+    assert seen == sorted(acknowledged)
+
+
+async def test_a_transaction_that_a_dead_machine_left_open_is_ended(home):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+    assert not await second.try_win()
+    home.election_clock.advance_ms(TAKEOVER_MS)
+    abandoned = home.connect()
+    abandoned.execute("SELECT fence(%s)", [first.term.token])
+
+    assert not await second.try_win()
+    assert "An earlier commit has not ended" in second.refusal
+    async with asyncio.timeout(60):
+        await second.win()
+    abandoned.close()
+
+
+async def test_a_commit_without_an_answer_ends_the_term_and_the_next_one_knows_its_outcome(home, make, link):
+    store = await home.open(link.url)
+    queue, wanted = await store.create(make.fifo()), make.wanted("once")
+    (claim,) = await store.claim(queue, [wanted], WINDOW_MS)
+    with home.connect() as blocker:
+        blocker.execute("LOCK claims IN SHARE MODE")
+        sending = asyncio.create_task(
+            store.append(queue, [make.message(address=claim.address, sequence=claim.sequence)])
+        )
+        await until(lambda: home.ask("SELECT 1 FROM pg_locks WHERE NOT granted AND relation = 'claims'::regclass"))
+        link.drop_share = 1
+
+    with pytest.raises(OutcomeUnknown):
+        await sending
+    link.drop_share = 0
+    with pytest.raises(StoreUnavailable, match="outcome of a commit is unknown"):
+        await store.filter_stored(queue, [claim.address])
+    assert await home.elections[0].try_win()
+
+    (again,) = await (await home.open()).claim(queue, [make.wanted("once")], WINDOW_MS)
+    assert (again.address, again.is_new) == (claim.address, False)
+
+
+async def test_a_server_that_is_cut_off_stands_by_and_its_callers_stop_waiting(home, make, link, hold, monkeypatch):
+    joined = await home.join(link.url)
+    assert await joined.try_win()
+    monkeypatch.setattr(election, "ANSWER_S", 0.05)
+    link.cut()
+    home.election_clock.advance_ms(LEASE_MS)
+
+    hold(joined)
+    await until(lambda: joined.term.reason)
+
+    assert "no answer in time" in joined.refusal
+    assert not joined.is_store_reached
+    link.mend()
+    monkeypatch.undo()
+    assert await joined.try_win()
+
+
+async def test_a_caller_that_leaves_does_not_cancel_its_statement(home):
+    await home.join()
+    one = connection.Connection(home.locate())
+    with home.connect() as blocker:
+        blocker.execute("LOCK records")
+        call = asyncio.create_task(one.call("write_records", None, False, None, ["k"], ["k"], [""], ["v"]))
+        await until(lambda: home.ask("SELECT 1 FROM pg_locks WHERE NOT granted AND relation = 'records'::regclass"))
+        call.cancel()
+
+    assert [row[3] for row in await one.call("read_records", ["k"], "k")] == ["v"]
+    await one.close()
+
+
+async def test_with_a_full_disk_sends_fail_and_deletes_work(home, make):
+    store = await home.open()
+    queue, message = await store.create(make.queue()), make.message()
+    await store.append(queue, [message])
+    home.ask(
+        "CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS "
+        "$$ BEGIN RAISE 'could not extend file' USING ERRCODE = 'disk_full'; END $$;"
+        "CREATE TRIGGER is_full BEFORE INSERT ON messages FOR EACH ROW EXECUTE FUNCTION fill()"
+    )
+
+    sent, deleted = await asyncio.gather(
+        store.append(queue, make.messages(1)), store.delete(queue, [message.address]), return_exceptions=True
+    )
+
+    assert (type(sent), deleted, await held(store, queue)) == (DiskFull, None, [])
+    assert "disk is full" in store.writer.failing
+    home.ask("DROP TRIGGER is_full ON messages")
+    await store.append(queue, make.messages(1))
+    assert not store.writer.failing
+
+
+@pytest.mark.parametrize(
+    ("change", "text"),
+    [
+        ("UPDATE schema_version SET version = 2", "has version 2, and this cqs-server reads 1"),
+        ("DROP TABLE schema_version", "of another program: choose another postgres_schema"),
+    ],
+)
+async def test_tables_of_another_version_or_program_are_refused(home, change, text):
+    await home.join()
+    home.ask(change)
+
+    with pytest.raises(StoreUnavailable, match=text):
+        await home.join()
+
+
+async def test_a_user_needs_only_a_schema_and_may_default_to_serializable(home, make):
+    user = f"u{home.schema}"
+    home.ask(f"CREATE ROLE {user} LOGIN; ALTER ROLE {user} SET default_transaction_isolation = serializable")
+    address = f"postgresql://{user}@/postgres?host={home.host}"
+    with pytest.raises(StoreUnavailable, match="must own the schema, or have CREATE"):
+        await home.join(address)
+
+    home.ask(f"CREATE SCHEMA {home.schema} AUTHORIZATION {user}")
+    joined = await home.join(address)
+
+    assert await joined.try_win()
+    assert (await joined._connection.query("SHOW transaction_isolation"))[0][0] == "read committed"
+
+
+async def test_hosts_that_are_down_or_read_only_are_passed_over_and_named(home, link):
+    user = f"u{home.schema}"
+    home.ask(f"CREATE ROLE {user} LOGIN; ALTER ROLE {user} SET default_transaction_read_only = on")
+    hosts = f"%2Fnowhere,127.0.0.1:{link.near.port}"
+
+    assert await (await home.join(f"postgresql://postgres@{hosts}/postgres")).try_win()
+    with pytest.raises(StoreUnavailable, match=r"at /nowhere:5432: .* at 127\.0\.0\.1:\d+ is read-only"):
+        await home.join(f"postgresql://{user}@{hosts}/postgres")

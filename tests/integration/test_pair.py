@@ -1,0 +1,124 @@
+"""Two `cqs serve` processes on one PostgreSQL. The drills do the same under load."""
+
+import base64
+import json
+import os
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack
+from urllib.error import HTTPError
+
+import pytest
+
+from tests.integration.process import refused, serving, until
+from tests.needs import needs
+from tests.postgres_server import create_database, run_postgres
+
+pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
+KEY, OTHER_KEY = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    with run_postgres() as host:
+        yield host
+
+
+@pytest.fixture
+def settings(postgres, tmp_path):
+    url = f"postgresql://postgres:hidden@/{create_database(postgres)}?host={postgres}"
+    return {"CQS_POSTGRES": url, "CQS_DATA_DIR": str(tmp_path), "CQS_MASTER_KEY": KEY}
+
+
+@pytest.fixture
+def start(settings):
+    with ExitStack() as stack:
+        yield lambda name, *flags: stack.enter_context(serving("--node-name", name, *flags, **settings))
+
+
+def until_active(server):
+    until(lambda: server.get("/ready")[0] == 200)
+
+
+def run(settings, *words):
+    done = subprocess.run(
+        [sys.executable, "-m", "cqs", *words], env=os.environ | settings, capture_output=True, text=True
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+def test_a_standby_refuses_and_names_the_active_server_until_that_hands_over(start, settings):
+    first, second = start("first"), start("second", "--queues", "declared")
+    url = first.call("CreateQueue", QueueName="jobs.fifo", Attributes={"FifoQueue": "true"})["QueueUrl"]
+    sends = [{"MessageBody": text, "MessageGroupId": text, "MessageDeduplicationId": text} for text in "ab"]
+    sent = [first.call("SendMessage", QueueUrl=url, **one) for one in sends]
+    (held,) = first.call("ReceiveMessage", QueueUrl=url, VisibilityTimeout=600)["Messages"]
+
+    status, ready = second.get("/ready")
+    assert (status, json.loads(ready)["reason"]) == (503, "This server stands by. The active server is first.")
+    with pytest.raises(HTTPError) as refusal:
+        second.call("SendMessage", QueueUrl=url, **sends[0])
+    with refusal.value as answer:
+        assert (answer.status, answer.headers["X-CQS-Standby"]) == (503, "true")
+    assert second.get("/health")[0] == 200
+    assert "The active server is first." in second.get("/ADMIN/nodes")[1]
+    assert "cqs_active 0.0" in second.get("/metrics")[1]
+    until(lambda: {"cqs_active 1.0", "cqs_standby_servers 1.0"} <= set(first.get("/metrics")[1].splitlines()))
+    assert "second" in first.get("/ADMIN/nodes")[1]
+    told = run(settings, "doctor", "--port", "0")[1]
+    assert "pair: first is active; standing by: second" in told
+    assert "fsync is off" in told
+    assert "replication is asynchronous" in told
+    with pytest.raises(HTTPError, match="400") as refusal:
+        first.call("DrainNode")
+    refusal.value.close()
+
+    code, log = first.stop()
+    until_active(second)
+
+    assert code == 0
+    assert "hidden" not in log + json.dumps(first.lines) + told + run(settings, "config")[1].replace("stay hidden", "")
+    assert second.call("SendMessage", QueueUrl=url, **sends[0])["MessageId"] == sent[0]["MessageId"]
+    waiting = second.call("ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=10, WaitTimeSeconds=20)["Messages"]
+    assert [one["Body"] for one in waiting] == ["b"]
+    second.call("DeleteMessage", QueueUrl=url, ReceiptHandle=held["ReceiptHandle"])
+    assert second.call("GetQueueUrl", QueueName="declared")
+    assert "cqs_standby_servers 0.0" in second.get("/metrics")[1]
+    assert "No server stands by" in second.get("/ADMIN")[1]
+
+
+def test_a_paused_server_wakes_as_a_standby_and_later_serves_what_the_other_left(start):
+    first, second = start("first"), start("second")
+    url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]
+    first.call("SendMessage", QueueUrl=url, MessageBody="deleted meanwhile")
+
+    first.process.send_signal(signal.SIGSTOP)
+    until_active(second)
+    second.consume(url, 1)
+    second.call("SendMessage", QueueUrl=url, MessageBody="sent meanwhile")
+    first.process.send_signal(signal.SIGCONT)
+
+    with pytest.raises(OSError, match=r"503|reset|closed") as refusal:
+        first.call("ReceiveMessage", QueueUrl=url)
+    if isinstance(refusal.value, HTTPError):
+        refusal.value.close()
+    until(lambda: "The active server is second" in first.get("/ADMIN")[1])
+    second.stop()
+    until_active(first)
+    found = first.call("ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=10, WaitTimeSeconds=20)["Messages"]
+    assert [one["Body"] for one in found] == ["sent meanwhile"]
+
+
+def test_a_wrong_master_key_stops_the_start(start, settings):
+    wrong = settings | {"CQS_MASTER_KEY": OTHER_KEY}
+    first = start("first", "--auth", "signed")
+    code, text = refused("--port", "0", **wrong)
+    assert (code, "not that of the running server first" in text) == (2, True)
+
+    assert run(settings, "user", "add", "ann")[0] == run(settings, "key", "add", "ann")[0] == 0
+    first.stop()
+
+    code, text = refused("--port", "0", "--auth", "signed", **wrong)
+    assert (code, "does not decrypt access key" in text) == (2, True)
+    assert "master_key: not given" in refused("--port", "0", "--auth", "signed", **settings | {"CQS_MASTER_KEY": ""})[1]

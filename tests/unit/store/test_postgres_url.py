@@ -1,0 +1,62 @@
+"""What is read from a URL of PostgreSQL and from the PG* variables."""
+
+import pytest
+
+from cqs.clock import SystemClock
+from cqs.config.load import load
+from cqs.errors import ConfigError
+from cqs.runtime.backends import build_backend
+from cqs.store.postgres.url import parse
+
+
+@pytest.mark.parametrize(
+    ("url", "environ", "hosts"),
+    [
+        ("postgresql://a,b:6432,[::1]:7/db", {}, [("a", None), ("b", 6432), ("::1", 7)]),
+        ("postgres://a,b/db", {"PGPORT": "7", "PGHOST": "c"}, [("a", 7), ("b", 7)]),
+        ("postgresql://", {"PGHOST": "a,b", "PGPORT": "1,2"}, [("a", 1), ("b", 2)]),
+        ("postgresql:///db?host=/run/pg&port=7", {}, [("/run/pg", 7)]),
+        ("postgresql://%2Frun%2Fpg/db", {}, [("/run/pg", None)]),
+        ("postgresql:///db", {}, [(None, None)]),
+    ],
+)
+def test_hosts(url, environ, hosts):
+    assert parse(url, "cqs", environ).hosts == hosts
+
+
+def test_the_url_wins_over_the_variables():
+    environ = {"PGSSLMODE": "disable", "PGCONNECT_TIMEOUT": "9", "PGAPPNAME": "queue"}
+
+    found = parse("postgresql://u%40x:p%2F+@w@h/d?sslmode=verify-full&target_session_attrs=read-write", "cqs", environ)
+
+    assert [found.arguments[name] for name in ("user", "password", "database")] == ["u@x", "p/+@w", "d"]
+    assert found.arguments["dsn"].endswith("?sslmode=verify-full")
+    assert (found.connect_s, found.arguments["server_settings"]) == (9, {"application_name": "queue"})
+
+
+@pytest.mark.parametrize(
+    ("rest", "text"),
+    [
+        ("u:1/secret@h/db", "percent-encoded"),
+        ("u:1?secret@h/db", "percent-encoded"),
+        ("u:secret/db", "percent-encoded"),
+        ("h/db?secret", "a parameter is unknown"),
+        ("h/db?keepalives_idle=5", "keepalives_idle is not supported"),
+        ("h/db?sslmode=secret", "sslmode must be one of"),
+        ("h/db?channel_binding=require", "channel_binding must be one of"),
+        ("h/db?target_session_attrs=standby", "target_session_attrs must be one of"),
+        ("h:99999/db", "a port must be"),
+        ("h/db?host=a,b,c&port=1,2", "2 ports for 3 hosts"),
+    ],
+)
+def test_what_can_not_be_used_is_refused_without_being_shown(rest, text):
+    with pytest.raises(ConfigError, match=text) as refusal:
+        parse(f"postgresql://{rest}", "cqs", {})
+
+    assert "secret" not in str(refusal.value)
+
+
+@pytest.mark.parametrize("other", [{"in_memory": True}, {"cassandra": "a"}, {"redis": "spawn"}])
+def test_postgres_goes_with_no_other_backend(other):
+    with pytest.raises(ConfigError, match=rf"{next(iter(other))}: .*postgres"):
+        build_backend(load({"postgres": "postgresql://h/db", **other}, {}).config, SystemClock())
