@@ -7,13 +7,16 @@ PIP_INSTALL := -m pip install --quiet --disable-pip-version-check
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help run cluster cluster-2dc check test test-all simulate lint docs site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
+.PHONY: help run pair cluster cluster-2dc check test test-all simulate lint docs site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' Makefile
 
 run: $(VENV)/.serve ## set up and serve on 127.0.0.1:9324 (CQS_HOST, CQS_PORT, CQS_DATA_DIR, CQS_CONFIG ...)
 	@[ -n "$$CQS_DATA_DIR" ] || grep -Eqs '^ *"?data_dir' "$$CQS_CONFIG" || export CQS_DATA_DIR=.cqs; exec $(VENV)/bin/cqs serve
+
+pair: $(VENV)/.pair ## run a pair: PostgreSQL with a standby, 2 servers and HAProxy (needs postgresql and haproxy)
+	@exec $(PY) -m deploy.pair
 
 cluster: $(VENV)/.cluster ## run a cluster: 3 Cassandra nodes, 2 Redis servers and 2 API nodes (needs java, mvn and redis-server)
 	@exec $(PY) -m deploy.cluster
@@ -92,6 +95,11 @@ $(VENV)/.serve: pyproject.toml
 	@$(PY) $(PIP_INSTALL) --editable .
 	@touch $@
 
+$(VENV)/.pair: $(VENV)/.serve
+	@echo "Installing the client of PostgreSQL into $(VENV) ..." >&2
+	@$(PY) $(PIP_INSTALL) --editable '.[postgres]'
+	@touch $@
+
 $(VENV)/.cluster: $(VENV)/.serve
 	@echo "Installing the clients of Redis and Cassandra into $(VENV) ..." >&2
 	@$(PY) $(PIP_INSTALL) --editable '.[redis,cassandra]'
@@ -101,7 +109,7 @@ $(VENV)/.dev: pyproject.toml
 	@.ci/venv $(VENV)
 	@echo "Installing CQS and its tests' tools into $(VENV) ..." >&2
 	@$(PY) $(PIP_INSTALL) --editable '.[dev]'
-	@touch $@ $(VENV)/.serve $(VENV)/.cluster $(VENV)/.docs
+	@touch $@ $(VENV)/.serve $(VENV)/.pair $(VENV)/.cluster $(VENV)/.docs
 
 $(VENV)/.docs: $(VENV)/.serve
 	@echo "Installing Sphinx into $(VENV) ..." >&2

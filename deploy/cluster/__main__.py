@@ -6,30 +6,20 @@ are two, and how to use the cluster; it also reports later problems.
 
 from __future__ import annotations
 
-import signal
 import sys
-import textwrap
 import time
 from contextlib import ExitStack
-from types import FrameType
 
 from cqs.errors import CqsError
 from deploy.cluster import jars
-from deploy.cluster.api_node import ApiFailed, ApiNode
+from deploy.cluster.api_node import ApiFailed
 from deploy.cluster.cluster import ONE_DATACENTER, TWO_DATACENTERS, Cluster
+from deploy.cluster.foreground import Asked, Process, listen, report_ended
 from deploy.cluster.jars import CassandraFailed
-from deploy.cluster.ports import STOP_SIGNALS, signals_held
-from deploy.cluster.redis_process import RedisProcess
-from deploy.cluster.ring import Node
+from deploy.cluster.ports import signals_held
 
-Server = ApiNode | RedisProcess | Node
 _LOOK_S = 1.0
-_AGAIN_S = 0.05
 _USAGE = "usage: python -m deploy.cluster [--two-datacenters]"
-
-
-class _Asked(BaseException):
-    """Raised by a stop signal."""
 
 
 def main(arguments: list[str]) -> int:
@@ -47,7 +37,7 @@ def main(arguments: list[str]) -> int:
             cluster.start()
             _tell(cluster)
             _watch(cluster)
-    except _Asked:
+    except Asked:
         return 0
     except (CassandraFailed, ApiFailed, CqsError, AssertionError, OSError) as error:
         print(f"the cluster did not start: {error}", file=sys.stderr)
@@ -55,32 +45,9 @@ def main(arguments: list[str]) -> int:
     return 0
 
 
-def listen() -> None:
-    """From now on a stop signal raises. Where Python ignores what is raised, in a finalizer or a callback of an import,
-    it is raised again a moment later: there is no second signal."""
-    for number in STOP_SIGNALS:
-        signal.signal(number, _hear)
-    signal.signal(signal.SIGALRM, _hear)
-    sys.unraisablehook = _ignored
-
-
-def _ignored(lost: sys.UnraisableHookArgs) -> None:
-    if lost.exc_type is _Asked:
-        signal.setitimer(signal.ITIMER_REAL, _AGAIN_S)
-    else:
-        sys.__unraisablehook__(lost)
-
-
-def _hear(number: int, frame: FrameType | None) -> None:
-    """The first signal ends the cluster; `make` and a terminal may send more, which are ignored."""
-    for each in STOP_SIGNALS:
-        signal.signal(each, signal.SIG_IGN)
-    raise _Asked
-
-
-def _list_servers(cluster: Cluster) -> dict[str, Server]:
+def _list_servers(cluster: Cluster) -> dict[str, Process]:
     """By their lines of standard output."""
-    named: list[tuple[str, Server]] = [(f"api {node.endpoint}", node) for node in cluster.apis]
+    named: list[tuple[str, Process]] = [(f"api {node.endpoint}", node) for node in cluster.apis]
     named += [(f"redis 127.0.0.1:{redis.port}", redis) for redis in cluster.redises]
     named += [(f"cassandra {node.address}:{node.port}", node) for node in cluster.ring.nodes]
     return {f"{name} pid {server.pid}": server for name, server in named}
@@ -111,11 +78,9 @@ def _watch(cluster: Cluster) -> None:
     while True:
         time.sleep(_LOOK_S)
         for line, server in list(running.items()):
-            if (code := server.exit_code) is not None:
+            if server.exit_code is not None:
                 del running[line]
-                how = f"signal {-code}" if code < 0 else f"exit code {code}"
-                log = textwrap.indent(server.end_of_log(), "    ")
-                print(f"{line} ended ({how}) and is not restarted. Its log ends:\n{log}", file=sys.stderr, flush=True)
+                report_ended(line, server, "is not restarted")
 
 
 if __name__ == "__main__":

@@ -73,10 +73,10 @@ class ApiNode:
                 preexec_fn=ends_with_parent(),
             )
 
-    def wait(self, seconds: float = START_S) -> None:
-        """Returns when /ready reports ready. Raises ApiFailed."""
+    def wait(self, seconds: float = START_S, path: str = "/ready") -> None:
+        """Returns when `path` answers 200. Raises ApiFailed."""
         deadline = time.monotonic() + seconds
-        while not self.is_ready():
+        while not self.is_ready(path):
             if self.has_ended():
                 raise ApiFailed(f"{self.name} ended: {self.end_of_log()}")
             if time.monotonic() > deadline:
@@ -88,8 +88,8 @@ class ApiNode:
         self.launch()
         self.wait()
 
-    def is_ready(self) -> bool:
-        with contextlib.suppress(URLError, OSError), urlopen(f"{self.endpoint}/ready", timeout=5) as answer:
+    def is_ready(self, path: str = "/ready") -> bool:
+        with contextlib.suppress(URLError, OSError), urlopen(f"{self.endpoint}{path}", timeout=5) as answer:
             return bool(answer.status == 200)
         return False
 

@@ -156,7 +156,7 @@ cluster.listen()
 Finalized()
 try:
     time.sleep(600)
-except cluster._Asked:
+except cluster.Asked:
     print("asked")
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, cwd=ROOT, timeout=100)
