@@ -8,7 +8,7 @@ queue.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from time import perf_counter_ns
 from typing import TypeVar
@@ -30,6 +30,8 @@ from cqs.util.fair_semaphore import Permit
 T = TypeVar("T")
 _TAKES_MAX = 100
 """Per poll, for the case that all messages taken are dead letters or damaged, or that the window has run dry."""
+_TOP_UP_S_MAX = 2.0
+"""How long a poll waits for such a window, however slow the store is and however many others take what arrives."""
 
 
 class ReceiveRequest(msgspec.Struct, frozen=True, gc=False):
@@ -152,7 +154,7 @@ async def _poll_any_shard(
 async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest) -> Polled:
     """Its duration counts for the queue if it found messages."""
     started_ns, read_path = perf_counter_ns(), engine.coherence.read_path
-    for _ in range(_TAKES_MAX):
+    for _ in _limit_takes(engine):
         taken = await read_path.take(queue, take)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
@@ -172,7 +174,7 @@ async def _pop_shard(
 ) -> Polled:
     """As `_poll_shard`."""
     started_ns, coherence = perf_counter_ns(), engine.coherence
-    for _ in range(_TAKES_MAX):
+    for _ in _limit_takes(engine):
         async with coherence.pop_path.pin():
             began_s = engine.clock.monotonic_s()
             taken = await coherence.pop_path.take(queue, take)
@@ -189,6 +191,15 @@ async def _pop_shard(
         if popped:
             return _deliver(engine, queue, request, popped, started_ns, is_from_store=False)
     return Polled([])
+
+
+def _limit_takes(engine: Engine) -> Iterator[None]:
+    yield
+    until_s = engine.clock.monotonic_s() + _TOP_UP_S_MAX
+    for _ in range(_TAKES_MAX - 1):
+        if engine.clock.monotonic_s() >= until_s:
+            return
+        yield
 
 
 def _report_nothing(take: TakeRequest, taken: Taken) -> Polled:

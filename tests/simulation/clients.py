@@ -246,11 +246,15 @@ class Clients:
             await self._change(delivery, handle, self._rng.choice((0, 1_000)), leases.Kind.REQUEUE)
             return False
         if chance < 0.2 and self._world.plan.datacenters == 1:
-            await self._change(delivery, handle, LONG_MS, leases.Kind.EXTEND)
+            is_in_doubt = await self._change(delivery, handle, LONG_MS, leases.Kind.EXTEND) is None
             await self._pause(1.0)
-            while (is_deleted := await self._delete(delivery, handle)) is None:
+            while True:
+                # A change that failed may be in the cache alone. A node without the cache then refuses the handle.
+                is_final = self._world.is_calm or not is_in_doubt
+                is_deleted = await self._delete(delivery, handle)
+                if is_deleted or (is_deleted is not None and is_final):
+                    return is_deleted
                 await self._pause(0.5)
-            return is_deleted
         if chance < 0.32:
             await self._pause(self._visibility_ms / 2_000)
             await self._change(delivery, handle, self._visibility_ms + 2_000, leases.Kind.EXTEND)
@@ -265,11 +269,11 @@ class Clients:
         work = in_pool if delivery.queue == POOL else partial(delete.delete, handle=handle)
         return await self._attempt(call, self._history.deletes, "delete", work)
 
-    async def _change(self, delivery: Delivery, handle: str, timeout_ms: int, kind: leases.Kind) -> None:
+    async def _change(self, delivery: Delivery, handle: str, timeout_ms: int, kind: leases.Kind) -> bool | None:
         call = Change(queue=delivery.queue, began=self._loop.ms, of=delivery, timeout_ms=timeout_ms)
         in_pool = partial(_change_lease, handle=handle, kind=kind, for_ms=timeout_ms)
         work = in_pool if delivery.queue == POOL else partial(visibility.change, handle=handle, timeout_ms=timeout_ms)
-        await self._attempt(call, self._history.changes, f"hide for {timeout_ms}", work)
+        return await self._attempt(call, self._history.changes, f"hide for {timeout_ms}", work)
 
     async def _attempt(self, call: Delete | Change, calls: list, what: str, work) -> bool | None:
         """True: done. False: refused. None: it failed, and may have been done."""

@@ -195,7 +195,7 @@ class ReadPath:
         shard, now_ms = shard_of(queue), self.clock.now_ms()
         leases = self.fallback_leases.get_active(shard, now_ms)
         is_suspect = self.marks.is_suspect(shard)
-        may_be_purged = self.cluster.homes is not None and self.registry_sync.is_stale(queue.key)
+        may_be_purged = (is_suspect or self.cluster.homes is not None) and self.registry_sync.is_stale(queue.key)
         if not (leases or is_suspect or may_be_purged):
             return taken
         try:

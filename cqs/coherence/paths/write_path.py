@@ -331,6 +331,10 @@ class WritePath:
             outcomes = await self.cache.fence(shard_of(queue), tickets, hold_ms)
         except CacheUnavailable:
             outcomes = [Outcome.GONE] * len(tickets)
+        if Outcome.STALE in outcomes and self.marks.is_suspect(shard_of(queue)):
+            await self.marks.read()  # If the mark has gone, the cache may be giving the message to another receiver.
+            if not self.marks.is_suspect(shard_of(queue)):
+                return await self.fence(queue, tickets, hold_ms)
         doubted = (Outcome.GONE, Outcome.STALE) if self.marks.is_suspect(shard_of(queue)) else (Outcome.GONE,)
         unknown = [ticket for ticket, outcome in zip(tickets, outcomes, strict=True) if outcome in doubted]
         stored = iter(await self.fallback.check_leases(queue, unknown) if unknown else ())

@@ -347,6 +347,21 @@ async def test_a_node_that_was_stopped_acknowledges_nothing_behind_a_purge_that_
     assert [message.body for message in await a.stored(a.engine.registry.find(queue.key))] == ["again"]
 
 
+async def test_a_node_that_was_stopped_delivers_nothing_from_a_shard_that_a_purge_could_not_drop(monkeypatch):
+    async def find_all(_, addresses):
+        """As Cassandra, which keeps the rows of a purged queue for a while."""
+        return set(addresses)
+
+    town, a, b, queue = await two_nodes()
+    monkeypatch.setattr(town.store, "filter_stored", find_all)
+    await a.send(queue, "purged")
+    town.cache.fail("drop", CacheUnavailable("lost"), times=2)
+
+    await town.wait_for(queues.purge(a.engine, queue), "a", is_working=False)
+
+    assert await b.bodies(queue) == []
+
+
 async def test_news_of_it_stops_neither_other_news_nor_the_rest_of_the_beat() -> None:
     town, a, b, queue = await two_nodes()
     other = await a.create("other")

@@ -227,3 +227,16 @@ async def test_delayed_messages_give_their_memory_back_to_a_server_that_is_almos
     await settle(bench)
 
     assert ((await bench.counts(queue)).delayed, await count_cached(bench, queue)) == (1_200, CAPACITY_MIN)
+
+
+async def test_a_receive_stops_waiting_for_a_window_that_others_keep_empty(bench, monkeypatch):
+    queue, waits = await bench.create("orders"), []
+
+    async def wait_for_more(*_):
+        waits.append(bench.clock.advance_ms(1_000))
+        return True
+
+    monkeypatch.setattr(bench.engine.coherence.read_path, "wait_for_more", wait_for_more)
+
+    assert await bench.receive(queue) == []
+    assert len(waits) == 3

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from cqs.errors import CacheUnavailable, OutcomeUnknown
+from cqs.cache.interface import Ticket
+from cqs.errors import CacheUnavailable, OutcomeUnknown, ReceiptHandleExpired
 from cqs.service import revisibility
 from cqs.service.delete import delete
 from cqs.service.visibility import change
@@ -121,3 +122,15 @@ async def test_it_is_stored_for_a_lease_that_the_cache_has_missed():
     await settle(town, queue, MINUTE_MS)
 
     assert await a.bodies(queue) == []
+
+
+async def test_a_node_that_has_not_read_the_marks_lately_believes_an_unmarked_cache():
+    """Its own clock may be behind, and the cache may be giving the message to another receiver."""
+    town, _, b, queue, handle = await hold_one("orders.fifo")
+    receipt = b.engine.receipts.read(handle, queue.uid)
+    await town.cache.hide(shard_of(queue), Ticket(receipt.address, receipt.receive_number), 0)
+    town.clock.advance_ms(2_000)
+    assert b.engine.coherence.marks.is_suspect(shard_of(queue))
+
+    with pytest.raises(ReceiptHandleExpired):
+        await delete(b.engine, queue, handle)
