@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Self, TypeVar, Unpack, cast
 
 from cqs.client.actions import Actions
@@ -16,14 +16,14 @@ T = TypeVar("T")
 
 
 class AsyncClient(Actions):
-    """Calls one server or cluster, from one event loop at a time; close it before that loop ends. Each call under way
-    has its own connection. A cancelled call that was waiting for its batch is not made; otherwise it may have had its
-    effect."""
+    """Calls one server, pair or cluster, from one event loop at a time; close it before that loop ends. Each call
+    under way has its own connection. A cancelled call that was waiting for its batch is not made; otherwise it may have
+    had its effect."""
 
-    def __init__(self, endpoint: str | None = None, **options: Unpack[Options]) -> None:
+    def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         """Raises ConfigError for an option that can't be used."""
         super().__init__(Settings(endpoint, options))
-        self.endpoint = self._settings.endpoint
+        self.endpoint = self._settings.join_endpoints()
         self._idle: dict[str, list[_Connection]] = {}
         self._refreshing: asyncio.Task[None] | None = None
         self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
@@ -68,7 +68,8 @@ class AsyncClient(Actions):
         idle = self._idle.setdefault(route.endpoint, [])
         connection = await self._connect(route, idle)
         try:
-            response = await connection.exchange(request, timeout_s)
+            connection.write(request)
+            response = await self._failover.watch(route, timeout_s, connection.read)
         except BaseException as error:
             connection.close()
             if isinstance(error, OSError):
@@ -129,7 +130,9 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._answered: asyncio.Future[None] | None = None
+        self._answered = asyncio.Event()
+        self._answered.set()
+        self._error: OSError | None = None
         self._used_s = 0.0
         self._fd = -1
 
@@ -140,15 +143,20 @@ class _Connection(asyncio.Protocol):
             return False
         return self._loop.time() - self._used_s < IDLE_S_MAX and not is_closed(self._fd)
 
-    async def exchange(self, request: bytes, timeout_s: float) -> Response:
+    def write(self, request: bytes) -> None:
         """Raises OSError."""
         if self._transport.is_closing():
             raise ConnectionResetError
         self._response = Response()
-        self._answered = self._loop.create_future()
+        self._answered.clear()
         self._transport.write(request)
+
+    async def read(self, timeout_s: float) -> Response:
+        """Raises OSError. May be called again after a timeout."""
         async with asyncio.timeout(timeout_s):
-            await self._answered
+            await self._answered.wait()
+        if self._error is not None:
+            raise self._error
         self._used_s = self._loop.time()
         return self._response
 
@@ -161,20 +169,20 @@ class _Connection(asyncio.Protocol):
         self._fd = transport.get_extra_info("socket").fileno()
 
     def data_received(self, data: bytes) -> None:
-        if self._answered is None or self._answered.done():
+        if self._answered.is_set():
             self.close()
             return
         try:
             self._response.feed(data)
         except OSError as error:
-            self._answered.set_exception(error)
-        else:
-            if self._response.is_complete:
-                self._answered.set_result(None)
+            self._error = error
+        if self._error is not None or self._response.is_complete:
+            self._answered.set()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        if self._answered is not None and not self._answered.done():
+        if not self._answered.is_set():
             if isinstance(exc, OSError):
-                self._answered.set_exception(exc)
+                self._error = exc
+                self._answered.set()
             else:
                 self.data_received(b"")

@@ -9,7 +9,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Awaitable, Callable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from contextvars import ContextVar
 from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack, cast
 
@@ -62,14 +62,14 @@ def _block(method: Callable[Concatenate[Actions, P], Coroutine[Any, Any, T]]) ->
 
 
 class Client:
-    """Calls one server or cluster, from any number of threads, whose calls are gathered. Each call under way has its
-    own connection. A forked process opens its own."""
+    """Calls one server, pair or cluster, from any number of threads, whose calls are gathered. Each call under way has
+    its own connection. A forked process opens its own."""
 
-    def __init__(self, endpoint: str | None = None, **options: Unpack[Options]) -> None:
+    def __init__(self, endpoint: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         """Raises ConfigError for an option that can't be used."""
         self._settings = Settings(endpoint, options)
         self._actions = _BlockingActions(self._settings)
-        self.endpoint = self._settings.endpoint
+        self.endpoint = self._settings.join_endpoints()
 
     def __enter__(self) -> Self:
         return self
@@ -83,12 +83,14 @@ class Client:
 
     def call_and_disconnect(self, action: str, **members: object) -> None:
         """Sends the request and closes the connection without reading the response. Raises CallFailed."""
-        request = build_request(self._settings, action, encode_members(members))
-        with self._get_actions().connect(self._settings) as connection:
+        actions = self._get_actions()
+        route = finish(actions._failover.choose())
+        request = build_request(route, action, encode_members(members))
+        with actions.connect(route) as connection:
             try:
                 connection.sendall(request)
             except OSError as error:
-                raise build_failure(self._settings, error, was_sent=True) from error
+                raise build_failure(route, error, was_sent=True) from error
 
     def _get_actions(self) -> _BlockingActions:
         if self._actions.pid != os.getpid():
@@ -220,11 +222,16 @@ class _BlockingActions(Actions):
 
     async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
         idle, connection, response = self._idle.setdefault(route.endpoint, []), self.connect(route), Response()
+
+        async def read(wait_s: float) -> None:
+            connection.settimeout(_shorten(wait_s))
+            while not response.is_complete:
+                response.feed(connection.recv(_READ_BYTES))
+
         try:
             connection.settimeout(_shorten(timeout_s))
             connection.sendall(request)
-            while not response.is_complete:
-                response.feed(connection.recv(_READ_BYTES))
+            await self._failover.watch(route, timeout_s, read)
         except OSError as error:
             raise build_failure(route, error, was_sent=True) from error
         finally:

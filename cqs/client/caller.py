@@ -3,6 +3,7 @@
 | the attempt | is repeated |
 |---|---|
 | never reached the server, or was throttled | always |
+| was refused by a standby | always; for the length of a takeover, without counting as one |
 | is in doubt: no response, or status 5xx | only if doing it twice is as good as doing it once |
 | was refused | never |
 
@@ -13,18 +14,29 @@ from __future__ import annotations
 
 import random
 import time
+import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, TypeVar
 
 from cqs.client import sns
 from cqs.client.errors import CallFailed
+from cqs.client.failover import Failover
 from cqs.client.options import Settings
 from cqs.client.routing import Routes
-from cqs.client.wire import TIMEOUT_S, Response, build_failure, build_request, decode_result
+from cqs.client.wire import (
+    TIMEOUT_S,
+    Response,
+    build_failure,
+    build_ready_request,
+    build_request,
+    check_ready,
+    decode_result,
+)
 from cqs.shapes.cluster import DescribeClusterResult
 
 _BACKOFF_S_FIRST, _BACKOFF_S_MAX = 0.2, 5.0
+_STANDBY_PAUSE_S_MAX = 0.5
 _REPEATABLE = (
     *("Get", "Describe", "List", "Peek", "HealthCheck", "DrainNode", "CreateQueue", "Set", "TagQueue", "UntagQueue"),
     *("ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "ExportMessages", "ContinueImport"),
@@ -33,7 +45,7 @@ _REPEATABLE = (
 _ROUTED = ("SendMessage", "ReceiveMessage", "PopMessages", "DeleteMessage", "ChangeMessageVisibility", "ChangeLeases")
 """Prefixes of the actions that go to a node. Others are rare, concern the node called, or return URLs with its host."""
 _ASK_VERSION = "X-CQS-View: ?\r\n"
-_DESCRIBE_S = 2.0
+_DESCRIBE_S, _READY_S = 2.0, 1.0
 T = TypeVar("T")
 
 
@@ -49,11 +61,13 @@ class Caller(ABC):
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._routes = Routes(settings)
+        weak = weakref.proxy(self)  # In a cycle, a client that is dropped would keep its connections for a while.
+        self._failover = Failover(settings.endpoints, lambda route: weak._ask_ready(route))
+        self._routes = {one: Routes(one) for one in settings.endpoints}
 
     @abstractmethod
     async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response:
-        """One attempt. Raises CallFailed without a response."""
+        """One attempt, whose wait `_failover` watches. Raises CallFailed without a response."""
 
     @abstractmethod
     async def _sleep(self, seconds: float) -> None: ...
@@ -73,9 +87,8 @@ class Caller(ABC):
     async def call_sns(self, action: str, /, **members: object) -> dict[str, Any]:
         """Calls an action of SNS at the endpoint, with members by their wire names. A call in doubt is not repeated.
         Raises CallFailed."""
-        settings = self._settings
 
-        async def attempt() -> dict[str, Any]:
+        async def attempt(settings: Settings) -> dict[str, Any]:
             response = await self._exchange(settings, sns.build_request(settings, action, members), TIMEOUT_S)
             return sns.decode_result(settings, response, action)
 
@@ -85,45 +98,53 @@ class Caller(ABC):
         self, action: str, queue_url: str, body: bytes, result: type[T], *, may_repeat: bool, wait_s: float = 0
     ) -> T:
         """`queue_url` "" = none. Raises as `_repeat`."""
-        settings, timeout_s = self._settings, TIMEOUT_S + wait_s
+        timeout_s = TIMEOUT_S + wait_s
 
-        async def attempt() -> T:
+        async def attempt(settings: Settings) -> T:
             if settings.is_zero_hop and action.startswith(_ROUTED):
-                return await self._attempt_at_node(action, queue_url, body, result, timeout_s)
+                return await self._attempt_at_node(settings, action, queue_url, body, result, timeout_s)
             response = await self._exchange(settings, build_request(settings, action, body), timeout_s)
             return decode_result(settings, response, result)
 
         return await self._repeat(attempt, may_repeat=may_repeat)
 
-    async def _repeat(self, attempt: Callable[[], Awaitable[T]], *, may_repeat: bool) -> T:
+    async def _repeat(self, attempt: Callable[[Settings], Awaitable[T]], *, may_repeat: bool) -> T:
         """Raises the last attempt's CallFailed, which is in doubt if any attempt was."""
         attempts_left, is_in_doubt, backoff_s = self._settings.attempts, False, _BACKOFF_S_FIRST
+        wait_until_s = 0.0
         while True:
             try:
-                return await attempt()
+                return await self._failover.attempt(attempt)
             except CallFailed as error:
                 error.is_in_doubt = is_in_doubt = is_in_doubt or error.is_in_doubt
+                if error.is_standby:
+                    wait_until_s = wait_until_s or time.monotonic() + self._settings.takeover_s
+                    if time.monotonic() < wait_until_s:
+                        await self._sleep(random.uniform(0, _STANDBY_PAUSE_S_MAX))
+                        continue
                 attempts_left -= 1
                 if not attempts_left or not error.is_transient or (is_in_doubt and not may_repeat):
                     raise
             await self._sleep(random.uniform(0, backoff_s))
             backoff_s = min(2 * backoff_s, _BACKOFF_S_MAX)
 
-    async def _attempt_at_node(self, action: str, queue_url: str, body: bytes, result: type[T], timeout_s: float) -> T:
+    async def _attempt_at_node(
+        self, given: Settings, action: str, queue_url: str, body: bytes, result: type[T], timeout_s: float
+    ) -> T:
         """One attempt: it passes over nodes that take no connection, and so writes the request at most once."""
-        routes, passed = self._routes, []
+        routes, passed = self._routes[given], []
         if routes.is_refresh_due:
             self._start_refresh()
         while True:
             route = routes.pick(queue_url, is_send=action.startswith("SendMessage"))
             if route in passed:
-                route = self._settings
+                route = given
             try:
                 response = await self._exchange(route, build_request(route, action, body, _ASK_VERSION), timeout_s)
                 break
             except BaseException as error:  # Also a cancellation: the caller may have given up on a node that hangs.
                 routes.note_failure(route)
-                if route is self._settings or not isinstance(error, CallFailed) or error.is_in_doubt:
+                if route is given or not isinstance(error, CallFailed) or error.is_in_doubt:
                     raise
                 passed.append(route)
         routes.note_version(response.view_version)
@@ -132,8 +153,11 @@ class Caller(ABC):
         return decode_result(route, response, result)
 
     async def _refresh(self) -> None:
-        await self._routes.refresh(self._describe)
-        self._disconnect(self._routes.list_endpoints())
+        await self._routes[self._failover.current].refresh(self._describe)
+        self._disconnect([url for routes in self._routes.values() for url in routes.list_endpoints()])
+
+    async def _ask_ready(self, route: Settings) -> None:
+        check_ready(route, await self._exchange(route, build_ready_request(route), _READY_S))
 
     async def _describe(self, route: Settings) -> DescribeClusterResult:
         """Leaves no connection open, since it may outlast `close`."""

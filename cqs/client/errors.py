@@ -14,7 +14,8 @@ class CallFailed(CqsError):
     """The server refused the call or could not be reached.
 
     `code` is AWS's error code and `status` the HTTP status; "" and 0 without a response. `is_in_doubt`: the call may
-    have had its effect. `is_transient`: the same call may succeed later.
+    have had its effect. `is_transient`: the same call may succeed later. `is_standby`: the server stands by, and did
+    nothing.
     """
 
     def __init__(self, text: str, code: str = "", status: int = 0) -> None:
@@ -23,6 +24,7 @@ class CallFailed(CqsError):
         self.status = status
         self.is_in_doubt = status >= 500 or status == 200
         self.is_transient = status >= 500 or status in (408, 429) or code in _THROTTLED
+        self.is_standby = False
 
     @property
     def is_not_found(self) -> bool:

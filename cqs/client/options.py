@@ -6,7 +6,7 @@ import copy
 import os
 import re
 import ssl
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TypedDict
 from urllib.parse import urlsplit
 
@@ -16,6 +16,7 @@ from cqs.errors import ConfigError
 _ENDPOINT_DEFAULT = "http://127.0.0.1:9324"
 _ATTEMPTS_DEFAULT = 5
 _CONNECT_S, _NODE_CONNECT_S = 30.0, 1.0
+_TAKEOVER_S = 10.0
 _PRODUCER_LENGTH_MAX = 128
 ZERO_HOP_VARIABLE = "CQS_ZERO_HOP"
 
@@ -45,10 +46,21 @@ def find_endpoint(environ: Mapping[str, str]) -> str | None:
     return environ.get("AWS_ENDPOINT_URL_SQS") or environ.get("AWS_ENDPOINT_URL") or environ.get("CQS_ENDPOINT")
 
 
-class Settings:
-    """Options, completed and checked."""
+def split_endpoints(endpoint: str | Sequence[str]) -> list[str]:
+    """The URLs, unchecked. A comma that no scheme follows is part of a URL."""
+    urls = re.split(r"\s*,\s*(?=\w+://)", endpoint if isinstance(endpoint, str) else ",".join(endpoint))
+    return list(dict.fromkeys(url.rstrip("/") for url in urls))
 
-    def __init__(self, endpoint: str | None, options: Options) -> None:
+
+def widen_endpoint(server: str, endpoint: str | None) -> str:
+    """The endpoint for a queue whose URL names `server`: all of `endpoint`, if that is one of them."""
+    return endpoint if endpoint and server in split_endpoints(endpoint) else server
+
+
+class Settings:
+    """Options, completed and checked, for one endpoint."""
+
+    def __init__(self, endpoint: str | Sequence[str] | None, options: Options) -> None:
         """Raises ConfigError for a value that can't be used, and TypeError for an unknown keyword."""
         if unknown := options.keys() - Options.__optional_keys__:
             raise TypeError(f"unexpected keyword argument {min(unknown)!r}")
@@ -57,8 +69,10 @@ class Settings:
             endpoint = find_endpoint(environ) or _ENDPOINT_DEFAULT
         self._ca_file = options.get("ca_file") or environ.get("AWS_CA_BUNDLE")
         self.tls: ssl.SSLContext | None = None
-        self._set_endpoint(endpoint)
-        self.connect_s = _CONNECT_S
+        first, *others = split_endpoints(endpoint)
+        self._set_endpoint(first)
+        self.has_others = bool(others)
+        self.connect_s = _NODE_CONNECT_S if others else _CONNECT_S
         self.region = (
             _check("region", options.get("region") or "")
             or _read(environ, "AWS_REGION")
@@ -68,15 +82,28 @@ class Settings:
         self.keys = options.get("keys") or _read_keys(environ)
         if self.keys is not None:
             _check("keys", self.keys.key_id + self.keys.token)
-        self.attempts = _read_attempts(options.get("attempts"), environ)
+        attempts = _read_attempts(options.get("attempts"), environ)
+        self.attempts = attempts or _ATTEMPTS_DEFAULT
+        self.takeover_s = _TAKEOVER_S if others or attempts is None else 0.0
+        """How long a call waits for a standby to take over, without using up attempts."""
         self.auto_create = options.get("auto_create", True)
         self.is_zero_hop = _read_zero_hop(options.get("zero_hop"), environ)
         self.producer = _check("producer", options.get("producer") or "")
         if len(self.producer) > _PRODUCER_LENGTH_MAX:
             raise ConfigError(f"producer: can't be used; expected at most {_PRODUCER_LENGTH_MAX} characters")
+        self._others = [self.redirect(url) for url in others]
+
+    @property
+    def endpoints(self) -> list[Settings]:
+        """Those for each endpoint that was given, these first."""
+        return [self, *self._others]
+
+    def join_endpoints(self) -> str:
+        return ",".join(one.endpoint for one in self.endpoints)
 
     def redirect(self, url: str) -> Settings:
-        """The same for a node, which is given up sooner because there are others. Raises ConfigError."""
+        """The same for a node or a further endpoint, which is given up sooner since there are others.
+        Raises ConfigError."""
         node = copy.copy(self)
         node._set_endpoint(url)
         node.connect_s = _NODE_CONNECT_S
@@ -91,6 +118,8 @@ class Settings:
         except ValueError as error:
             raise wrong from error
         if parts.scheme not in ("http", "https") or not host or not _fits_header(parts.netloc + parts.path):
+            raise wrong
+        if "," in host or parts.path.startswith("/,"):
             raise wrong
         is_tls = parts.scheme == "https"
         self.endpoint = endpoint.rstrip("/")
@@ -121,10 +150,12 @@ def _read_keys(environ: Mapping[str, str]) -> Keys | None:
     return Keys(key_id, secret, token) if key_id and secret else None
 
 
-def _read_attempts(given: int | None, environ: Mapping[str, str]) -> int:
+def _read_attempts(given: int | None, environ: Mapping[str, str]) -> int | None:
     name, text = "attempts", str(given)
     if given is None:
-        name, text = "AWS_MAX_ATTEMPTS", environ.get("AWS_MAX_ATTEMPTS") or str(_ATTEMPTS_DEFAULT)
+        name, text = "AWS_MAX_ATTEMPTS", environ.get("AWS_MAX_ATTEMPTS", "")
+        if not text:
+            return None
     if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
         raise ConfigError(f"{name}: {text!r} can't be used; expected a whole number from 1 to 999")
     return int(text)

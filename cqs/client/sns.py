@@ -39,7 +39,7 @@ def decode_result(settings: Settings, response: Response, action: str) -> dict[s
     if not code:
         raise foreign
     message = root.findtext("{*}Error/{*}Message") or code
-    refusal = build_refusal(settings, message, code, status)
+    refusal = build_refusal(settings, message, code, response)
     is_sqs_only = code in _NOT_SERVED or "correct service: 'sqs'" in message
     raise refusal.hinted("the server may have no SNS") if is_sqs_only else refusal
 

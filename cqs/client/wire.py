@@ -63,6 +63,10 @@ def build_post(settings: Settings, service: str, headers: Mapping[str, str], bod
     return f"POST {settings.path} HTTP/1.1\r\n{fields}{unsigned}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
 
+def build_ready_request(settings: Settings) -> bytes:
+    return f"GET {settings.path}ready HTTP/1.1\r\nHost: {settings.authority}\r\n\r\n".encode()
+
+
 class Response:
     """One response, parsed as it arrives. The `on_` methods are httptools' callbacks."""
 
@@ -70,6 +74,7 @@ class Response:
         self.status = 0
         self.code = ""
         self.view_version = ""
+        self.is_standby = False
         self.body = b""
         self.is_complete = False
         self.keeps_alive = False
@@ -99,6 +104,8 @@ class Response:
             self.code = value.partition(b";")[0].decode("latin-1")
         elif name == b"x-cqs-view":
             self.view_version = value.decode("latin-1")
+        elif name == b"x-cqs-standby":
+            self.is_standby = value == b"true"
         elif name in (b"content-length", b"transfer-encoding"):
             self._has_length = True
 
@@ -124,18 +131,31 @@ def decode_result(settings: Settings, response: Response, result: type[T]) -> T:
     except (ValueError, TypeError) as error:
         text = f"{settings.endpoint} does not speak SQS's JSON protocol (status {status})"
         raise CallFailed(text, status=status) from error
-    raise build_refusal(settings, str(refusal.get("message", f"status {status}")), code, status)
+    raise build_refusal(settings, str(refusal.get("message", f"status {status}")), code, response)
 
 
-def build_refusal(settings: Settings, message: str, code: str, status: int) -> CallFailed:
+def check_ready(settings: Settings, response: Response) -> None:
+    """Raises CallFailed if /ready says that the server does not serve. A 404 may come from a proxy, and does not."""
+    if response.status >= 500:
+        try:
+            reason = str(json.loads(response.body)["reason"]).removesuffix(".")
+        except (ValueError, TypeError, KeyError):
+            reason = f"status {response.status}"
+        raise CallFailed(f"{settings.endpoint} is not ready: {reason}", status=response.status)
+
+
+def build_refusal(settings: Settings, message: str, code: str, response: Response) -> CallFailed:
     """The failure of a call that got an error response."""
     hint = _find_hint(code, settings.keys)
-    return CallFailed(message.removesuffix(".") + hint if hint else message, code, status)
+    failure = CallFailed(message.removesuffix(".") + hint if hint else message, code, response.status)
+    if response.is_standby and response.status == 503:
+        failure.is_standby, failure.is_in_doubt = True, False
+    return failure
 
 
 def build_failure(settings: Settings, error: OSError, *, was_sent: bool) -> CallFailed:
     """The failure of a call that got no response."""
-    failure = CallFailed(f"no answer from {settings.endpoint}: {_explain(error, settings.endpoint)}")
+    failure = CallFailed(f"no answer from {settings.endpoint}: {_explain(error, settings)}")
     failure.is_in_doubt = was_sent
     failure.is_transient = was_sent or not isinstance(error, ssl.SSLError) or isinstance(error, ssl.SSLEOFError)
     return failure
@@ -157,7 +177,7 @@ def _find_hint(code: str, keys: Keys | None) -> str:
     return ""
 
 
-def _explain(error: OSError, endpoint: str) -> str:
+def _explain(error: OSError, settings: Settings) -> str:
     match error:
         case ssl.SSLCertVerificationError():
             return f"{error.verify_message}; AWS_CA_BUNDLE may name a file with its authority"
@@ -165,9 +185,11 @@ def _explain(error: OSError, endpoint: str) -> str:
             return "it does not speak HTTPS; perhaps HTTP (http://…)"
         case ConnectionRefusedError():
             refused = os.strerror(errno.ECONNREFUSED)
+            if settings.has_others:
+                return refused
             return f"{refused}; `cqs serve` starts a server, --endpoint or AWS_ENDPOINT_URL_SQS names another"
         case ConnectionResetError() | BrokenPipeError():
-            hint = "; if every call ends so, perhaps it expects https://" if endpoint.startswith("http://") else ""
+            hint = "; if every call ends so, perhaps it expects https://" if settings.tls is None else ""
             return f"it closed the connection, as a server does when it stops or restarts; see its log{hint}"
         case TimeoutError():
             return "timed out"

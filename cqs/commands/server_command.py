@@ -68,7 +68,9 @@ def server_command(function: Callable[..., None], kind: type[Client] = Client) -
     decorator."""
 
     @click.option(
-        "--endpoint", metavar="URL", help="URL of the server. [default: AWS_ENDPOINT_URL_SQS, or from the settings]"
+        "--endpoint",
+        metavar="URL",
+        help="URL of the server; for a pair, URL,URL. [default: AWS_ENDPOINT_URL_SQS, or from the settings]",
     )
     @click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
     @wraps(function)

@@ -36,10 +36,11 @@ class App:
         self,
         pool: str = "jobs",
         *,
-        endpoint: str | None = None,
+        endpoint: str | Sequence[str] | None = None,
         enqueue_timeout: float = TIMEOUT_S,
         outbox: Outbox | None = None,
     ) -> None:
+        endpoint = _join(endpoint)
         locate(pool, endpoint)
         if not 0 < enqueue_timeout < math.inf:
             raise ValueError(f"enqueue_timeout is {enqueue_timeout!r}; expected more than 0 seconds")
@@ -166,9 +167,9 @@ class App:
         if service not in self.hooks.services:
             self.hooks.services.append(service)
 
-    def use_endpoint(self, endpoint: str) -> None:
+    def use_endpoint(self, endpoint: str | Sequence[str]) -> None:
         """From now on, pools that are given by name are those of this server."""
-        self._producer.endpoint = endpoint
+        self._producer.endpoint = _join(endpoint)
 
     async def send(self, jobs: Sequence[PreparedJob], timeout: float | None = None) -> list[str | CqsError]:  # noqa: ASYNC109
         """Sends jobs in batches, past middleware and outbox, and returns the id or the failure of each. `timeout` is
@@ -196,12 +197,12 @@ class App:
         self,
         *,
         pools: Sequence[str] = (),
-        endpoint: str | None = None,
+        endpoint: str | Sequence[str] | None = None,
         concurrency: int = CONCURRENCY,
         lease: int = LEASE_S,
     ) -> Consumer:
         """What `cqs work` runs. Without `pools`, it serves the app's pool and those of its tasks."""
-        return Consumer(self._handlers, self._locate(pools, endpoint), concurrency, lease, self.hooks)
+        return Consumer(self._handlers, self._locate(pools, _join(endpoint)), concurrency, lease, self.hooks)
 
     def _locate(self, pools: Sequence[str], endpoint: str | None = None) -> list[Location]:
         pools = pools or [self._pool, *(handler.pool for handler in self._handlers.values())]
@@ -227,6 +228,10 @@ class App:
 async def _run_until_idle(consumer: Consumer) -> Counter[str]:
     await consumer.run(until_idle=True)
     return consumer.metrics.count_outcomes()
+
+
+def _join(endpoint: str | Sequence[str] | None) -> str | None:
+    return endpoint if endpoint is None or isinstance(endpoint, str) else ",".join(endpoint)
 
 
 def _build_cancel(id: str | None, key: str | None, zone: str | None) -> Action[str]:

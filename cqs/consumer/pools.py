@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from cqs.client import CallFailed
 from cqs.client.actions import Actions
+from cqs.client.options import find_endpoint, widen_endpoint
 from cqs.errors import ConfigError
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_MAX, RETENTION_S_MAX
 
@@ -29,13 +31,15 @@ class Location(NamedTuple):
 
 
 def locate(pool: str, endpoint: str | None) -> Location:
-    """A name is looked for at `endpoint`; a URL names its own server. Raises ConfigError for anything else."""
+    """A name is looked for at `endpoint`; a URL names its own server, which may be one of several there. Raises
+    ConfigError for anything else."""
     location = Location(endpoint, None, pool)
     if isinstance(pool, str) and pool.startswith(("http://", "https://")) and urlsplit(pool).path:
         server, _, name = pool.rpartition("/")
         before, _, account = server.rpartition("/")
         has_account = len(account) == 12 and account.isdigit()
-        location = Location(before, account, name) if has_account else Location(server, None, name)
+        server = widen_endpoint(before if has_account else server, endpoint or find_endpoint(os.environ))
+        location = Location(server, account if has_account else None, name)
     if not isinstance(pool, str) or not QUEUE_NAME.fullmatch(location.name) or location.name.endswith(".fifo"):
         raise ConfigError(f"pool: {pool!r} can't be used; expected the name or URL of a standard queue")
     return location

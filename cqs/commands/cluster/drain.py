@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from cqs.client.options import split_endpoints
 from cqs.commands.server_command import Session, server_command
 from cqs.util.plural import counted
 
@@ -15,6 +16,8 @@ def command(session: Session, is_over: bool) -> None:
 
     The endpoint must be that of the node itself, not of a load balancer. A restarted node is no longer draining.
     """
+    if len(split_endpoints(session.client.endpoint)) > 1:
+        raise click.UsageError("the endpoint names several servers; give --endpoint the URL of the one to drain")
     told = session.client.call("DrainNode", Draining=not is_over)
     workers = f" ({counted(told['Workers'], 'worker')})" if told["Workers"] > 1 else ""
     answered = counted(told["AnsweredReceives"], "waiting receive")

@@ -43,7 +43,7 @@ _log = structlog.get_logger("cqs.consumer")
 @click.option("--max-jobs", type=click.IntRange(min=1), help="Replace a child process after so many jobs.")
 @click.option("--max-memory", type=click.IntRange(min=1), metavar="MIB", help="Replace one that uses more after a job.")
 @click.option("--pool", "pools", multiple=True, metavar="NAME|URL", help="Instead of the app's pools; may be repeated.")
-@click.option("--endpoint", metavar="URL", help="The server of pools that are given by name.")
+@click.option("--endpoint", metavar="URL", help="The server of pools that are given by name; for a pair, URL,URL.")
 @click.option(
     "--lease",
     type=Seconds(click.IntRange(1, VISIBILITY_S_MAX)),
@@ -93,7 +93,7 @@ def command(
         limits = max_jobs or math.inf, (max_memory or math.inf) * 2**20
         consumer.runner = Processes(Options(directory, target, endpoint, processes, *limits))
     log = _log.bind(
-        server=", ".join(dict.fromkeys(Settings(one.endpoint, {}).endpoint for one in consumer.locations)),
+        server=", ".join(dict.fromkeys(Settings(one.endpoint, {}).join_endpoints() for one in consumer.locations)),
         pools=[one.name for one in consumer.locations],
         tasks=sorted(app.handlers),
     )

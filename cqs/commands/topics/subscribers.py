@@ -6,6 +6,7 @@ from __future__ import annotations
 import re
 
 from cqs.client import CallFailed, Client
+from cqs.client.options import split_endpoints
 from cqs.topic import SQS, is_masked, mask_password
 from cqs.transfer.topic_calls import Listed, find_topic, list_subscriptions
 
@@ -17,7 +18,8 @@ def infer_protocol(client: Client, subscriber: str) -> str:
     scheme, separator, _ = subscriber.partition("://")
     if not separator:
         return "email" if "@" in subscriber else SQS
-    return SQS if _QUEUE_URL.fullmatch(subscriber) or subscriber.startswith(f"{client.endpoint}/") else scheme
+    is_at_server = any(subscriber.startswith(f"{url}/") for url in split_endpoints(client.endpoint))
+    return SQS if _QUEUE_URL.fullmatch(subscriber) or is_at_server else scheme
 
 
 def find_subscription(client: Client, topic: str, subscriber: str, *, may_ask: bool = False) -> str:

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 import click
 
 from cqs.client import CallFailed, Client
+from cqs.client.options import widen_endpoint
 from cqs.commands.endpoint import client_of
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
@@ -76,4 +77,4 @@ def _build_target_client(to: str, source_endpoint: str) -> Client:
         base, _, _ = url.path.rstrip("/").rsplit("/", 2)
     except ValueError as error:
         raise click.BadParameter("expected a URL such as http://host:9324/ACCOUNT/POOL", param_hint="--to") from error
-    return client_of(f"{url.scheme}://{url.netloc}{base}", environ, RetryingClient)
+    return client_of(widen_endpoint(f"{url.scheme}://{url.netloc}{base}", source_endpoint), environ, RetryingClient)

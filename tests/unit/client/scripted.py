@@ -22,6 +22,10 @@ def refuse(status, code, text="No."):
     return lambda request: (status, code, {"message": text})
 
 
+def stand_by(request):
+    return 503, "ServiceUnavailable", {"message": "This server stands by."}, ("X-CQS-Standby", "true")
+
+
 class Held:
     """A step that succeeds once it is released."""
 
@@ -36,7 +40,7 @@ class Held:
 
 
 class ScriptedServer(ThreadingHTTPServer):
-    """Each step answers one call; after the last, all succeed."""
+    """Each step answers one call; after the last, all succeed. The step `ready` answers /ready."""
 
     request_queue_size = 64
 
@@ -48,6 +52,7 @@ class ScriptedServer(ThreadingHTTPServer):
         self.steps = list(steps)
         self.calls = []
         self.headers = []
+        self.ready, self.ready_count = lambda request: (200, "", {}), 0
 
     def __enter__(self):
         threading.Thread(target=self.serve_forever, args=(0.005,), daemon=True).start()
@@ -68,18 +73,27 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
+    def do_GET(self):
+        assert self.path == "/ready"
+        self.server.ready_count += 1
+        self.answer(self.server.ready({}))
+
     def do_POST(self):
         sent = self.rfile.read(int(self.headers["Content-Length"]))
         request = json.loads(sent) if "json" in self.headers["Content-Type"] else sent
         self.server.calls.append(request)
         self.server.headers.append(self.headers)
-        answer = (self.server.steps.pop(0) if self.server.steps else succeed)(request)
+        self.answer((self.server.steps.pop(0) if self.server.steps else succeed)(request))
+
+    def answer(self, answer):
         if answer is None:
             self.close_connection = True
             return
-        status, code, members = answer
-        body = json.dumps(members).encode()
+        status, code, members, *headers = answer
+        body = members if isinstance(members, bytes) else json.dumps(members).encode()
         self.send_response_only(status)
+        for header in headers:
+            self.send_header(*header)
         self.send_header("x-amzn-query-error", f"{code};Sender")
         self.send_header("Content-Length", str(len(body)))
         if self.close_connection:
