@@ -14,6 +14,7 @@ from cqs.config.settings import Config, Journaling, Storage
 from cqs.errors import ConfigError
 from cqs.journal.options import JournalOptions
 from cqs.runtime import wiring
+from cqs.store.backend import MemoryBackend
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 
@@ -51,6 +52,6 @@ def test_a_folder_in_a_home_that_nobody_has_is_named() -> None:
     ("flags", "is_fixed"), [({}, False), ({"region": "us-east-1"}, True), ({"auth": "signed"}, True)]
 )
 def test_clients_choose_the_region_only_on_an_open_server_without_one(flags, is_fixed):
-    tuning = wiring._build_tuning(load(flags, {}).config)
+    tuning = wiring._build_tuning(load(flags, {}).config, MemoryBackend)
 
     assert (tuning.region, tuning.is_region_fixed) == ("us-east-1", is_fixed)

@@ -13,6 +13,7 @@ from cqs.errors import MissingParameter, ReceiptHandleIsInvalid, StoreUnavailabl
 from cqs.runtime import wiring
 from cqs.service.delete import delete, delete_batch
 from cqs.service.send import MessageInput, send, send_batch
+from cqs.store.backend import MemoryBackend
 from tests.engine import make_bench
 
 
@@ -89,7 +90,7 @@ async def test_deletes_share_a_write_and_a_bad_handle_fails_alone(name):
 
 
 async def test_traced_calls_stay_apart():
-    bench = await make_bench(tuning=wiring._build_tuning(load({"traces": "otlp"}, {}).config))
+    bench = await make_bench(tuning=wiring._build_tuning(load({"traces": "otlp"}, {}).config, MemoryBackend))
     queue = await bench.create("orders")
 
     with spy(bench, "append") as append:
