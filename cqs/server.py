@@ -122,12 +122,14 @@ def _run_one(
 
     def on_serving(_: Engine, banner: Banner) -> None:
         nonlocal is_announced
-        gc_tuning.freeze_survivors()
-        if worker is not None:
-            worker.report_ready(banner)
-        elif not is_announced:
-            announce(banner, loaded.config.logging.log_format)
+        if is_announced:
+            return
         is_announced = True
+        gc_tuning.freeze_survivors()
+        if worker is None:
+            announce(banner, loaded.config.logging.log_format)
+        else:
+            worker.report_ready(banner)
 
     async def serve_until_signal() -> int:
         stop = Shutdown(_build_reload(loaded.config, certificate))
@@ -280,6 +282,8 @@ async def _serve_terms(process: _Process, backend: Backend, pair: _Pair) -> int:
             await pair.standby.start()
             await stop.interrupts(asyncio.sleep(RETRY_S))  # Leaves the next turn to another server.
         pair.is_starting = False
+        if not stop.requested.is_set():
+            gc_tuning.collect_frozen()  # The term's engine and cache.
     return code
 
 

@@ -61,3 +61,9 @@ def freeze_survivors() -> None:
     _freezer.begin()
     if _freezer.collected not in gc.callbacks:
         gc.callbacks.append(_freezer.collected)
+
+
+def collect_frozen() -> None:
+    """Scans what was set aside now: call it when much of that has become garbage with cycles."""
+    if _freezer.collected in gc.callbacks:
+        _freezer.begin()
