@@ -227,11 +227,21 @@ class StoreFile(Output, frozen=True, kw_only=True, gc=False):
     size_bytes: int
 
 
+class PairServer(Output, frozen=True, kw_only=True, gc=False):
+    """A server of a pair; one that is not active stands by."""
+
+    name: str
+    url: str
+    version: str
+    active: bool
+
+
 class StorePlaces(Output, frozen=True, kw_only=True, gc=False):
-    """Where the data is stored; both are empty for an in-memory store."""
+    """Where the data is stored, or which servers share it; all are empty for an in-memory store."""
 
     hosts: list[StoreHost]
     files: list[StoreFile]
+    servers: list[PairServer] = []
 
 
 class Home(Output, frozen=True, kw_only=True, gc=False):

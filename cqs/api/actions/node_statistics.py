@@ -23,6 +23,7 @@ from cqs.shapes.extensions import (
     GetNodeStatisticsRequest,
     GetNodeStatisticsResult,
     Home,
+    PairServer,
     QueueStatistics,
     StoreFile,
     StoreHost,
@@ -117,6 +118,9 @@ def _store(metrics: NodeMetrics) -> StorePlaces:
             for one in report.hosts
         ],
         files=[StoreFile(path=one.path, size_bytes=one.size_bytes) for one in report.files],
+        servers=[
+            PairServer(name=one.name, url=one.url, version=one.version, active=one.is_active) for one in report.servers
+        ],
     )
 
 

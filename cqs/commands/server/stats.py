@@ -59,6 +59,9 @@ def _text(stats: Mapping[str, Any], queue: str | None) -> str:
         states = {True: "up", False: "down", None: "not told"}
         rows = [[one["Address"], one["DataCenter"], states[one["Up"]]] for one in hosts]
         parts.append(table(["Cassandra host", "data centre", "state"], rows))
+    if servers := stats.get("Store", {}).get("Servers"):
+        rows = [[one["Name"], "active" if one["Active"] else "standby", one["Version"], one["Url"]] for one in servers]
+        parts.append(table(["server", "role", "version", "URL"], rows))
     return "\n\n".join(parts)
 
 

@@ -15,7 +15,7 @@ from cqs.cli import cli
 from cqs.client import CallFailed
 from cqs.commands.messages import receive, redrive
 from cqs.commands.server_command import table
-from cqs.store.interface import StoreHost, StoreReport
+from cqs.store.interface import PairServer, StoreHost, StoreReport
 from tests.cluster import unserved
 from tests.patching import replace_in
 from tests.protocol.measured import Measured, measured
@@ -370,6 +370,15 @@ async def test_statistics_of_a_node_tell_the_hosts_of_cassandra(shell: Shell) ->
     lines = [line.split() for line in (await shell.text("stats")).splitlines()]
 
     assert lines[-3:] == [["10.0.0.1", "dc1", "up"], ["10.0.1.1", "dc2", "down"], ["10.0.1.2", "dc2", "not", "told"]]
+
+
+async def test_statistics_of_a_pair_tell_who_is_active_and_who_stands_by(shell: Shell) -> None:
+    servers = tuple(PairServer(name=name, url=f"http://{name}", version="1.2", is_active=name == "b") for name in "ab")
+    shell.node.bench.engine.metrics.store_report = lambda: StoreReport(servers=servers)
+
+    lines = [line.split() for line in (await shell.text("stats")).splitlines()]
+
+    assert lines[-2:] == [["a", "standby", "1.2", "http://a"], ["b", "active", "1.2", "http://b"]]
 
 
 async def test_watching_ends_with_ctrl_c_and_130(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
