@@ -1,0 +1,79 @@
+"""Each version of the PostgreSQL schema opens whole (`tests.compat.postgres_sample`)."""
+
+import psycopg
+import pytest
+
+from cqs.store.postgres import schema, url
+from cqs.store.postgres.connection import Connection
+from tests.compat import record
+from tests.compat.kept_sample import check_kept
+from tests.compat.pool_sample import check_pool
+from tests.compat.postgres_sample import RECEIVER, SCHEMAS, check_others, create_settings, dump
+from tests.compat.server import Server, copy_sample
+from tests.compat.shard_sample import check_shards
+from tests.compat.test_stored_data import Opened, StoredSample
+from tests.compat.topic_sample import check_topics
+from tests.compat.webhook_sample import RETRY_S, check_webhooks
+from tests.needs import needs
+from tests.postgres_server import run_postgres
+from tests.receiver import Receiver
+
+pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
+NAMES = ["schema-1"]
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    with run_postgres() as host:
+        yield host
+
+
+def restore(host, name):
+    """Returns the settings of a server on it."""
+    settings = create_settings(host)
+    with psycopg.connect(settings["postgres"]) as connection:
+        connection.execute((SCHEMAS / name / "dump.sql").read_bytes())
+    return settings
+
+
+class TestSchema(StoredSample):
+    @pytest.fixture(scope="class", params=NAMES)
+    @staticmethod
+    def opened(request, tmp_path_factory, postgres):
+        directory = tmp_path_factory.mktemp("stored")
+        expected = copy_sample(SCHEMAS / request.param, directory)
+        settings = restore(postgres, request.param) | record.file_settings(directory)
+        with Server(directory, settings, now_ms=expected["stopped_ms"] + 1_000) as server:
+            yield Opened(server, expected, record.read_queues(server))
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_pools_shards_topics_kept_copies_move_tasks_and_checkpoints_go_on(name, postgres, tmp_path):
+    expected = copy_sample(SCHEMAS / name, tmp_path)
+
+    with Server(tmp_path, restore(postgres, name), now_ms=expected["stopped_ms"] + 1_000) as server:
+        check_pool(server, "pool", expected["pool"])
+        check_shards(server, expected["shards"])
+        check_topics(server, expected["topics"])
+        check_kept(server, server, expected["kept"])
+        check_others(server)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", NAMES)
+def test_webhooks_get_the_copies_that_waited(name, postgres, tmp_path):
+    expected = copy_sample(SCHEMAS / name, tmp_path)
+    now_ms = expected["stopped_ms"] + (RETRY_S + 1) * 1_000
+
+    with Receiver(**RECEIVER) as receiver, Server(tmp_path, restore(postgres, name), now_ms=now_ms) as server:
+        check_webhooks(server, receiver, expected["webhooks"])
+
+
+async def test_tables_and_functions_change_only_with_the_version(postgres):
+    """A database keeps the functions that it was created with, so a change of schema.sql alone would never reach it."""
+    stored, new = restore(postgres, f"schema-{schema.VERSION}")["postgres"], create_settings(postgres)["postgres"]
+    connection = Connection(url.parse(new, "cqs", {}))
+    await schema.create_or_check(connection, "cqs")
+    await connection.close()
+
+    assert dump(new, "--schema-only") == dump(stored, "--schema-only")
