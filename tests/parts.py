@@ -14,6 +14,7 @@ PARTS = {
     "simulation": r"simulation/",
     "spark": r"spark/",
     "sdk-cluster": r"sdk/behaviour/.*[\[-]cluster",
+    "sdk-postgres": r"sdk/behaviour/.*[\[-]postgres",
     "sdk": r"sdk/",
     "compat": r"compat/",
     "integration": r"integration/",

@@ -9,7 +9,7 @@ import random
 import sqlite3
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,8 @@ from tests.crash.ledger import REPEAT_S_MAX, Ledger
 from tests.crash.load import Load
 from tests.crash.raw_client import RawClient
 from tests.integration.process import until
+from tests.needs import needs
+from tests.postgres_server import run_postgres
 from tests.sdk.server_process import ServerProcess
 
 pytestmark = pytest.mark.slow
@@ -26,14 +28,19 @@ pytestmark = pytest.mark.slow
 ROUNDS = 7
 ROUND_S_MIN, ROUND_S_MAX = 0.3, 4.0
 DRAIN_S_MAX = 120.0
+STORES = ["sqlite", pytest.param("postgres", marks=[pytest.mark.extended, needs("pg_ctlcluster")])]
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[ServerProcess]:
-    server = ServerProcess(tmp_path / "data")
-    server.start()
-    yield server
-    server.kill()
+def server(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[ServerProcess]:
+    with ExitStack() as stack:
+        flags = []
+        if getattr(request, "param", "") == "postgres":
+            flags = ["--postgres", f"postgresql://postgres@/postgres?host={stack.enter_context(run_postgres())}"]
+        server = ServerProcess(tmp_path / "data", *flags)
+        server.start()
+        yield server
+        server.kill()
 
 
 async def create(port: int, name: str, **attributes: str) -> str:
@@ -61,6 +68,7 @@ async def load_until_killed(server: ServerProcess, loads: list[Load], after_s: f
 
 
 @pytest.mark.timeout(400)
+@pytest.mark.parametrize("server", STORES, indirect=True)
 async def test_nothing_acknowledged_is_lost_and_nothing_deleted_returns(server: ServerProcess, seed: int) -> None:
     print(f"seed {seed}")
     rng = random.Random(seed)

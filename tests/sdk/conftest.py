@@ -18,20 +18,22 @@ from botocore.config import Config
 from cqs.store.cassandra import schema
 from tests.cassandra_server import options_of, to_flags
 from tests.needs import needs
+from tests.postgres_server import create_database, run_postgres
 from tests.sdk.interpreters import query_python
 from tests.sdk.query_client import QueryBridge, QueryClient
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.sharded import SHARDED, give_shards
 
 ACCOUNT = "000000000000"
+POSTGRES = "postgres_host"
 ALWAYS_SHARDED = ("test_many_producers.py", "test_purge.py")
 """Files of the behaviour suite that `make test` also runs with shards."""
 _serial = itertools.count(1)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """A test of `sqs` runs in both protocols. In `make test-all`, the behaviour suite also runs on Redis and Cassandra:
-    in one protocol, since backends know none; and on both backends with queues of four shards."""
+    """A test of `sqs` runs in both protocols. In `make test-all`, the behaviour suite also runs on a cluster and on
+    PostgreSQL: in one protocol, since backends know none; and on each backend with queues of four shards."""
     if "protocol" not in metafunc.fixturenames:
         return
     cases = [pytest.param(None, protocol, id=protocol) for protocol in ("json", "query")]
@@ -39,17 +41,29 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         marks = pytest.mark.extended, needs("java", "mvn", "redis-server")
         cases.append(pytest.param("cassandra_ring", "json", id="cluster", marks=marks))
         cases.append(pytest.param("cassandra_ring", SHARDED, id="cluster-shards", marks=marks))
+        marks = pytest.mark.extended, needs("pg_ctlcluster")
+        cases.append(pytest.param(POSTGRES, "json", id="postgres", marks=marks))
+        cases.append(pytest.param(POSTGRES, SHARDED, id="postgres-shards", marks=marks))
         is_always = metafunc.definition.path.name in ALWAYS_SHARDED
         cases.insert(2, pytest.param(None, SHARDED, id="shards", marks=() if is_always else pytest.mark.extended))
     metafunc.parametrize(("server", "protocol"), cases, indirect=True, scope="session")
 
 
 @pytest.fixture(scope="session")
+def postgres_host() -> Iterator[str]:
+    with run_postgres() as host:
+        yield host
+
+
+@pytest.fixture(scope="session")
 def server(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Iterator[ServerProcess]:
-    """On SQLite; or on Redis and Cassandra, if its parameter names the fixture of a ring."""
-    flags = []
-    if ring := getattr(request, "param", None):
-        keyspace = options_of(request.getfixturevalue(ring), f"sdk_{secrets.token_hex(4)}")
+    """On SQLite, unless its parameter names the fixture of a PostgreSQL or of a Cassandra ring."""
+    flags, store = [], getattr(request, "param", None)
+    if store == POSTGRES:
+        host = request.getfixturevalue(store)
+        flags = ["--postgres", f"postgresql://postgres@/{create_database(host)}?host={host}"]
+    elif store:
+        keyspace = options_of(request.getfixturevalue(store), f"sdk_{secrets.token_hex(4)}")
         asyncio.run(schema.apply(keyspace, {}))
         flags = ["--redis", "spawn", *to_flags(keyspace)]
     server = ServerProcess(tmp_path_factory.mktemp("sdk") / "data", *flags)
