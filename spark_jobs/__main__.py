@@ -21,6 +21,7 @@ from spark_jobs.common.arguments import (
     location,
     master,
     optional_location,
+    remove_passwords,
     span_ms,
 )
 from spark_jobs.common.errors import JobError
@@ -35,7 +36,7 @@ from spark_jobs.stores.options import add_store_arguments, check_store, dropped_
 def main(given: Sequence[str] | None = None) -> int:
     """Runs the command; returns its exit code."""
     options = _arguments(given)
-    command = shlex.join(["python", "-m", "spark_jobs", *(given or sys.argv[1:])])
+    command = shlex.join(map(remove_passwords, ["python", "-m", "spark_jobs", *(given or sys.argv[1:])]))
     try:
         found, page = _audit_and_report(options, command)
     except JobError as error:

@@ -93,9 +93,10 @@ class Run:
 def main(given: Sequence[str] | None = None) -> int:
     """Runs the command; returns its exit code."""
     options = _arguments(given)
-    command = shlex.join(["python", "-m", "spark_jobs.proof", *(sys.argv[1:] if given is None else given)])
+    words = sys.argv[1:] if given is None else given
+    command = shlex.join(map(remove_passwords, ["python", "-m", "spark_jobs.proof", *words]))
     try:
-        return _prove(_plan(options, remove_passwords(command)))
+        return _prove(_plan(options, command))
     except JobError as error:
         return report_failure(str(error))
     except (CallRejected, OutcomeUnknown) as error:
@@ -166,7 +167,9 @@ def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
     options = parser.parse_args(given)
     if options.journal and not options.endpoint:
         parser.error("--journal goes with --endpoint")
-    if options.endpoint and options.cassandra and not options.journal:
+    if options.postgres is not None and not options.endpoint:
+        parser.error("--postgres goes with --endpoint: start the pair first")
+    if options.endpoint and (options.cassandra or options.postgres) and not options.journal:
         parser.error("the store is compared with the journal: name it with --journal")
     if options.nodes > 1 and options.redis == "spawn":
         parser.error("several nodes share one Redis: name it with --redis")
@@ -195,7 +198,7 @@ def _prove(run: Run) -> int:
     options = run.options
     is_remote = files.needs_spark(options.output, options.compare)
     before = None if is_remote else _prepare_output(options)
-    check_store(options)
+    check_store(options, is_running=bool(options.endpoint))
     for url in options.endpoint or ():
         check_endpoint(url)
     is_small = not is_submitted() and (run.workload is None or run.workload.total < SMALL_MAX)
@@ -281,7 +284,7 @@ def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame)
 def _audit_journal(spark: SparkSession, run: Run, target: Target, rules: Rules) -> Audit:
     """Of servers that go on running, only the time and the queues of this run are judged."""
     options = run.options
-    read = partial(read_store, spark, options, target.data_dir)
+    read = partial(read_store, spark, options, target.data_dir, is_running=bool(options.endpoint))
     if not options.endpoint:
         return audit(spark, target.journals, options.output, rules, read())
     time.sleep((MARGIN_MS + 2 * rules.skew_ms) / 1_000)

@@ -42,7 +42,10 @@ async def join(config: Config, backend: Backend, election: Election) -> None:
     CannotStart, StoreUnavailable."""
     clock, (name, url) = SystemClock(), backends.describe_node(config)
     wiring.build_webhook_client(config)
-    wiring.build_journal(config, clock)
+    if (journal := wiring.build_journal(config, clock)) is not None:
+        # Also ends the gap that a kill has left, which would void every audit until this server is next active.
+        await journal.open()
+        await journal.close()
     if (tracing := wiring.build_tracing(config)) is not None:
         await tracing.close()
     stored = (await backend.read_catalog()).identities

@@ -84,8 +84,8 @@ def endpoint(text: str) -> str:
 
 
 def remove_passwords(text: str) -> str:
-    """Without the `user:password@` of each URL in it."""
-    return re.sub(r"://[^/\s@]*:[^/\s]*@", "://", text)
+    """Without the `user:password@` of each URL in it, and without the values of its password parameters."""
+    return re.sub(r"([?&](?:ssl)?password=)[^&\s]*", r"\1", re.sub(r"://[^/\s@]*:[^/\s]*@", "://", text))
 
 
 def heap(text: str) -> str:

@@ -25,3 +25,12 @@ class EndpointFailed(JobError):
 
 class TaskRefused(JobError):
     """A task of a replay may not start, since its calls might be made twice."""
+
+
+class NoStore(JobError):
+    """There is no CQS store at that place."""
+
+
+class StoreInUse(JobError):
+    """A server is using it: without a window, messages sent and deleted in the meantime would look like orphans and
+    losses."""

@@ -29,9 +29,9 @@ from pyspark.sql import functions as F
 from cqs.errors import UnreadableText
 from cqs.util.net import parse_hosts
 from cqs.util.text import read_text
-from spark_jobs.common.errors import JobError
+from spark_jobs.common.errors import JobError, NoStore
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
-from spark_jobs.stores.sqlite import GENERATION_BITS, NoStore
+from spark_jobs.stores.sqlite import GENERATION_BITS
 
 VERSION = "3.5.1"
 PACKAGE = f"com.datastax.spark:spark-cassandra-connector_2.13:{VERSION}"

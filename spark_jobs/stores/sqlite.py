@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from pyspark.sql import DataFrame, SparkSession
 
 from cqs.events import address_text
-from spark_jobs.common.errors import JobError
+from spark_jobs.common.errors import NoStore, StoreInUse
 from spark_jobs.common.staging import coalesce_if_small, local_frame
 from spark_jobs.journal.files import is_locked
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
@@ -25,21 +25,12 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 FILE_NAME, LOCK_NAME = "messages.db", "lock"
-_SCHEMA = "address string, uid long, generation long, md5 string"
+ROW_SCHEMA = "address string, uid long, generation long, md5 string"
 GENERATION_BITS = 15
-"""Low bits of a queue's storage ID, in both stores; its shard's uid is in the bits above."""
+"""Low bits of a queue's storage ID, in all stores; its shard's uid is in the bits above."""
 _ROWS = "SELECT id, queue, tail, body FROM messages WHERE id >= ? AND id < ? ORDER BY id LIMIT ?"
 _BATCH_ROWS = 1_000
 """Rows per transaction, so that a running server can checkpoint its WAL in between."""
-
-
-class NoStore(JobError):
-    """There is no CQS store at that place."""
-
-
-class StoreInUse(JobError):
-    """A server is using it: without a window, messages sent and deleted in the meantime would look like orphans and
-    losses."""
 
 
 def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_running: bool = False) -> DataFrame:
@@ -64,7 +55,7 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
             for part in batch["id"].to_pylist():
                 yield from _read(name, edges[part], edges[part + 1])
 
-    return assign_to_queues(parts.mapInArrow(run, _SCHEMA), queues)
+    return assign_to_queues(parts.mapInArrow(run, ROW_SCHEMA), queues)
 
 
 def find_database(data_dir: str, *, is_running: bool = False) -> Path:

@@ -23,6 +23,7 @@ from cqs.store.interface import Store
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import ask
+from tests.contract.postgres.home import PostgresHome
 from tests.spark.golden import Golden
 
 SENT, CONSUMED, PURGED = 60, 20, 5
@@ -35,7 +36,7 @@ STORED = len(SHARDS) + SENT - CONSUMED - LOST + ORPHANS + REVIVED
 class Vandal(Protocol):
     """A store, and methods that change its data directly."""
 
-    def store(self, clock: ManualClock) -> Store: ...
+    async def open(self, clock: ManualClock) -> Store: ...
 
     async def remove(self, queue: Queue, messages: Sequence[Message]) -> None: ...
 
@@ -52,8 +53,10 @@ class InSqlite:
 
     folder: Path
 
-    def store(self, clock: ManualClock) -> Store:
-        return SqliteStore(self.folder, clock)
+    async def open(self, clock: ManualClock) -> Store:
+        store = SqliteStore(self.folder, clock)
+        await store.open()
+        return store
 
     async def remove(self, queue: Queue, messages: Sequence[Message]) -> None:
         self._run("DELETE FROM messages WHERE id = ?", [(ids.key_of(one.address),) for one in messages])
@@ -76,13 +79,43 @@ class InSqlite:
 
 
 @dataclass
+class InPostgres:
+    """Changes the tables of a pair."""
+
+    home: PostgresHome
+
+    async def open(self, clock: ManualClock) -> Store:
+        return await self.home.open()
+
+    async def remove(self, queue: Queue, messages: Sequence[Message]) -> None:
+        self.home.ask("DELETE FROM messages WHERE id = ANY (%s)", [ids.key_of(one.address) for one in messages])
+
+    async def add(self, queue: Queue, messages: Sequence[Message]) -> None:
+        insert = (
+            "INSERT INTO messages (id, queue, tail, body, sequence, visible_ms, checksum)"
+            " VALUES (%s, %s, %s, %s, 0, 0, 0)"
+        )
+        for one in messages:
+            self.home.ask(
+                insert, ids.key_of(one.address), queue.storage_id, ids.tail_of(one.address), one.body.encode()
+            )
+
+    async def garble(self, queue: Queue, messages: Sequence[Message]) -> None:
+        self.home.ask(
+            "UPDATE messages SET body = '' WHERE id = ANY (%s)", [ids.key_of(one.address) for one in messages]
+        )
+
+
+@dataclass
 class InCassandra:
     """Changes the Cassandra keyspace. Its writes have higher timestamps than the messages' own inserts and deletes."""
 
     options: Options
 
-    def store(self, clock: ManualClock) -> Store:
-        return CassandraStore(self.options, clock)
+    async def open(self, clock: ManualClock) -> Store:
+        store = CassandraStore(self.options, clock)
+        await store.open()
+        return store
 
     async def remove(self, queue: Queue, messages: Sequence[Message]) -> None:
         where = "queue_id = %s AND row = %s AND at = %s AND incarnation = %s"
@@ -113,8 +146,7 @@ async def plant(vandal: Vandal, journal: Path, seed: int) -> None:
     golden = Golden(journal, seed, rows=100)
     orders, purged = golden.pool(f"orders-{seed}"), golden.queue(f"purged-{seed}")
     sharded = msgspec.structs.replace(golden.queue(f"sharded-{seed}"), layout=Layout(extent=SHARDS_MAX))
-    store = vandal.store(golden.clock)
-    await store.open()
+    store = await vandal.open(golden.clock)
     for queue in (orders, purged, sharded):
         await store.create(queue)
     for shard in map(sharded.with_shard, SHARDS):

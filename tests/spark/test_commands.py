@@ -20,10 +20,10 @@ from spark_jobs import __main__ as audit_command
 from spark_jobs import proof, streaming
 from spark_jobs.__main__ import _arguments
 from spark_jobs.common.arguments import build_glob, check_journal_dirs
-from spark_jobs.common.errors import JobError, NoJournal
+from spark_jobs.common.errors import JobError, NoJournal, NoStore
 from spark_jobs.common.session import PARTITION_BYTES, SMALL, SMALL_BYTES_MAX, settings_for
 from spark_jobs.report.comparison import FIGURES
-from spark_jobs.stores.sqlite import NoStore, read_sqlite
+from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.stream.figures import format_gauges
 from tests.spark.golden import Golden
 

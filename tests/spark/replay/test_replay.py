@@ -16,13 +16,14 @@ from pyspark.sql import DataFrame, SparkSession
 
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.verdict import State
+from spark_jobs.common.errors import NoStore
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure
 from spark_jobs.journal.reader import read_journal
 from spark_jobs.replay.client_checks import check_total_queue
 from spark_jobs.replay.driver import plan_clients, replay, run_in_tasks
 from spark_jobs.replay.progress import show_progress
 from spark_jobs.replay.recorded import START_S, _in_order, extract_sends, replay_recorded
-from spark_jobs.stores.sqlite import NoStore, read_sqlite
+from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.workload import Workload
 from tests.sdk.server_process import ServerProcess
 from tests.spark.golden import Golden

@@ -17,9 +17,10 @@ from cqs.store.cassandra.addresses import split_address
 from spark_jobs.__main__ import _arguments
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State
+from spark_jobs.common.errors import NoStore
 from spark_jobs.stores.cassandra import Keyspace, address_text, read_cassandra
 from spark_jobs.stores.options import store_settings, to_keyspace
-from spark_jobs.stores.sqlite import NoStore, read_sqlite
+from spark_jobs.stores.sqlite import read_sqlite
 from tests import cassandra_server
 from tests.cassandra_server import options_of
 from tests.contract.cassandra.home import make_keyspace

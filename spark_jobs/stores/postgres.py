@@ -1,0 +1,131 @@
+"""Reads the messages of a pair's PostgreSQL, as the same rows that `spark_jobs.stores.sqlite` returns.
+
+One Spark task reads queues and messages in one snapshot of the primary, through a cursor. The database computes the
+checksums, so no body leaves it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from pyspark.sql import DataFrame, SparkSession
+
+from cqs.events import address_text
+from cqs.layout import SHARDS_MAX, derive_uid
+from spark_jobs.common.errors import NoStore, StoreInUse
+from spark_jobs.stores.shards import WRAPPED
+from spark_jobs.stores.sqlite import GENERATION_BITS, ROW_SCHEMA
+
+if TYPE_CHECKING:
+    import psycopg
+    import pyarrow as pa
+
+VERSION = 1
+_BATCH_ROWS = 10_000
+_URL = re.compile(r"postgres(ql)?://([^/?@\s]*@)?[^@\s]*")
+"""In any other text, libpq could take a part of the password for a host or a port, and name it in an error."""
+_SERVERS = "SELECT string_agg(name, ', ' ORDER BY name) FROM servers WHERE seen > now() - interval '5s'"
+
+
+@dataclass(frozen=True, slots=True)
+class Schema:
+    """Where a pair stores its messages. `url` is libpq's."""
+
+    url: str = field(repr=False)
+    name: str = "cqs"
+
+    def check(self, *, is_running: bool = False) -> None:
+        """`is_running`: servers may be using it. Raises NoStore, StoreInUse."""
+        with self.open_snapshot() as connection:
+            ((servers,),) = connection.execute(_SERVERS)
+        if servers and not is_running:
+            raise StoreInUse(
+                f"The schema {self.name} was used in the last five seconds by {servers}: stop both servers, then "
+                "reconcile; or audit while they run (--since 12h, or --until)."
+            )
+
+    @contextmanager
+    def open_snapshot(self) -> Iterator[psycopg.Connection[Any]]:
+        """Raises NoStore, also for a statement of the caller's that fails."""
+        try:
+            import psycopg
+        except ImportError as error:
+            raise NoStore("Reading PostgreSQL needs psycopg: pip install 'psycopg[binary]'.") from error
+        try:
+            with closing(psycopg.connect(**self._parse_url())) as connection:
+                connection.isolation_level, connection.read_only = psycopg.IsolationLevel.REPEATABLE_READ, True
+                connection.execute("SELECT set_config('search_path', quote_ident(%s), true)", [self.name])
+                self._check_version(connection)
+                yield connection
+        except psycopg.Error as error:
+            raise NoStore(f"PostgreSQL can't be read: {' '.join(str(error).split())}") from error
+
+    def _parse_url(self) -> dict[str, Any]:
+        """Only the primary will do: a standby that lags would show a loss where there is none."""
+        import psycopg
+
+        try:
+            given = psycopg.conninfo.conninfo_to_dict(self.url) if _URL.fullmatch(self.url) else None
+        except (psycopg.Error, UnicodeError):  # Its text quotes the URL.
+            given = None
+        if given is None:
+            raise NoStore(
+                "--postgres: expected a URL such as postgresql://user:password@host1:5432,host2:5432/database, with "
+                "libpq's parameters, in which any other @ : / ? % or space is percent-encoded."
+            )
+        return {"connect_timeout": os.environ.get("PGCONNECT_TIMEOUT", 3), **given, "target_session_attrs": "primary"}
+
+    def _check_version(self, connection: psycopg.Connection[Any]) -> None:
+        place = f"The schema {self.name} of PostgreSQL at {connection.info.host}"
+        if connection.execute("SELECT to_regclass('schema_version')").fetchall() == [(None,)]:
+            raise NoStore(f"{place} has no CQS tables that this user may read: name it with --postgres-schema.")
+        ((version,),) = connection.execute("SELECT max(version) FROM schema_version")
+        if version != VERSION:
+            raise NoStore(f"{place} has version {version}, and this audit reads {VERSION}: use that of the servers.")
+
+
+def read_postgres(spark: SparkSession, schema: Schema, *, is_running: bool = False) -> DataFrame:
+    """All messages of the schema, except those of purged or deleted queues, which are only waiting to be swept. Raises
+    as `Schema.check`."""
+    schema.check(is_running=is_running)
+
+    def run(_: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        return read_batches(schema)
+
+    return spark.range(1, numPartitions=1).mapInArrow(run, ROW_SCHEMA)
+
+
+def read_batches(schema: Schema) -> Iterator[pa.RecordBatch]:
+    """Raises NoStore."""
+    import pyarrow as pa
+
+    with schema.open_snapshot() as connection, connection.cursor("messages") as cursor:
+        living = dict(_list_shards(connection))
+        cursor.execute("SELECT id, tail, queue, md5(body) FROM messages")
+        while found := cursor.fetchmany(_BATCH_ROWS):
+            rows = [
+                {"address": address_text(key, tail), **living[queue], "md5": md5}
+                for key, tail, queue, md5 in found
+                if queue in living
+            ]
+            if rows:
+                yield pa.RecordBatch.from_pylist(rows)
+
+
+def _list_shards(connection: psycopg.Connection[Any]) -> Iterator[tuple[int, dict[str, int]]]:
+    """Each storage id with the columns of its queue, by the rule of `spark_jobs.stores.shards`. Raises NoStore."""
+    for name, text in connection.execute("SELECT key, value FROM records WHERE kind = 'queue'"):
+        is_wrapped = text.startswith(WRAPPED)
+        try:
+            queue = json.loads(text)["queue"] if is_wrapped else json.loads(text)
+            columns = {"uid": queue["uid"], "generation": queue["generation"]}
+        except (ValueError, LookupError, TypeError) as error:
+            raise NoStore(f"The definition of the queue {name} can't be read, so its messages are unknown.") from error
+        for shard in range(SHARDS_MAX if is_wrapped else 1):
+            yield derive_uid(queue["uid"], shard) << GENERATION_BITS | queue["generation"], columns
