@@ -55,9 +55,9 @@ soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audite
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
-bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy)
+bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
 	for name in pickup zones jobs transactions scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
-	for name in calls backlog overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
+	for name in calls replicated backlog overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)

@@ -33,7 +33,7 @@ SWEEP_S = (sweep.PASS_MS + sweep.POLL_MS) / 1_000
 """The longest time between the starts of two passes."""
 SHORT_S = 5.0
 _LOAD = ("-mode=rate", "-queues=10", "-clients=20", "-receivers=20", "-sign", "-warmup=2s", "-drain=1s")
-_SATURATING = ("-rate=1000000", "-wait=1")
+SATURATING = ("-rate=1000000", "-wait=1")
 _PAUSE = "-pause=100ms"
 
 
@@ -46,6 +46,14 @@ class Target:
     settle_s: float = 0.0
     """Before a window: the last one's queues are being deleted in the background."""
     has_sweep: bool = False
+
+
+def describe_cluster(cluster: Cluster) -> Target:
+    first, second = cluster.apis
+    processes = [node.pid for node in cluster.apis], [one.pid for one in cluster.redises]
+    pids = dict(zip(PARTS, (*processes, [node.pid for node in cluster.ring.nodes]), strict=True))
+    flags = [f"-endpoint={first.endpoint}", f"-second-port={second.port}"]
+    return Target(flags, pids, settle_s=6.0, has_sweep=True)
 
 
 def run_window(target: Target, kind: str, seconds: float, *flags: str) -> tuple[Load, dict[str, float]]:
@@ -63,7 +71,7 @@ def run_window(target: Target, kind: str, seconds: float, *flags: str) -> tuple[
 def measure(target: Target, kind: str, seconds: float) -> dict[str, float]:
     """One round's figures, by their column's title."""
     short_s = min(seconds, SHORT_S)
-    full, cpu_us = run_window(target, kind, seconds if target.has_sweep else short_s, *_SATURATING)
+    full, cpu_us = run_window(target, kind, seconds if target.has_sweep else short_s, *SATURATING)
     half, _ = run_window(target, kind, short_s, f"-rate={full.messages_per_s / 2}", _PAUSE)
     return {
         "messages/s": full.messages_per_s,
@@ -72,8 +80,8 @@ def measure(target: Target, kind: str, seconds: float) -> dict[str, float]:
     }
 
 
-def _measure_rate(target: Target, kind: str, seconds: float) -> float:
-    return run_window(replace(target, settle_s=0.0), kind, seconds, *_SATURATING, "-warmup=0s")[0].messages_per_s
+def measure_rate(target: Target, kind: str, seconds: float) -> float:
+    return run_window(replace(target, settle_s=0.0), kind, seconds, *SATURATING, "-warmup=0s")[0].messages_per_s
 
 
 def compare(targets: Mapping[str, Target], options: argparse.Namespace) -> Iterator[table.Row]:
@@ -99,15 +107,11 @@ def main() -> None:
     parser.add_argument("--warm-up", type=float, default=180.0, help="most seconds for Cassandra (default: 180)")
     options = parser.parse_args()
     with Cluster() as cluster, running(PEERS["cqs"]) as embedded:
-        first, second = cluster.apis
-        processes = [node.pid for node in cluster.apis], [one.pid for one in cluster.redises]
-        pids = dict(zip(PARTS, (*processes, [node.pid for node in cluster.ring.nodes]), strict=True))
-        flags = [f"-endpoint={first.endpoint}", f"-second-port={second.port}"]
         targets = {
-            "cluster": Target(flags, pids, settle_s=6.0, has_sweep=True),
+            "cluster": describe_cluster(cluster),
             "embedded": Target([f"-endpoint={embedded.endpoint}"], {"API": [embedded.process.pid]}),
         }
-        warm_up("cluster", [partial(_measure_rate, targets["cluster"], kind) for kind in KINDS], options.warm_up)
+        warm_up("cluster", [partial(measure_rate, targets["cluster"], kind) for kind in KINDS], options.warm_up)
         table.save(parser, list(compare(targets, options)))
 
 

@@ -20,6 +20,8 @@ CACHE = ROOT / "build" / "peers"
 ELASTICMQ_VERSION = "1.7.1"
 GOAWS_VERSION = "0.4.5"
 MOTO_VERSION = "5.2.5"
+PGMQ_PACKAGE_VERSION = "1.1.4"
+"""It has the SQL of pgmq 1.13.0."""
 
 _POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -68,6 +70,16 @@ def moto_python() -> Path:
     return python_with(f"moto-{MOTO_VERSION}", f"moto[server]=={MOTO_VERSION}")
 
 
+def pgmq_sql() -> Path:
+    """Returns the script that installs pgmq without its extension, from its Python package."""
+
+    def fetch(folder: Path) -> None:
+        pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps", "--target", str(folder)]
+        _call(folder, sys.executable, *pip, f"pgmq=={PGMQ_PACKAGE_VERSION}")
+
+    return _kept(f"pgmq-{PGMQ_PACKAGE_VERSION}", fetch) / "pgmq" / "sql" / "pgmq.sql"
+
+
 def python_with(name: str, *requirements: str) -> Path:
     """Returns the Python interpreter of an environment with these packages."""
 
@@ -80,10 +92,14 @@ def python_with(name: str, *requirements: str) -> Path:
 
 
 def load_generator() -> Path:
-    """Returns the load generator, built from benchmarks/load if its sources have changed: its name has their digest."""
-    source = ROOT / "benchmarks" / "load"
+    """Returns the load generator, built from benchmarks/load."""
+    return build_go(ROOT / "benchmarks" / "load")
+
+
+def build_go(source: Path) -> Path:
+    """Returns the program of that Go module, built if its sources have changed: its name has their digest."""
     texts = [path.name.encode() + path.read_bytes() for path in sorted(source.iterdir())]
-    program = CACHE / f"load-{hashlib.sha256(b''.join(texts)).hexdigest()[:8]}"
+    program = CACHE / f"{source.name}-{hashlib.sha256(b''.join(texts)).hexdigest()[:8]}"
     if not program.exists():
         CACHE.mkdir(parents=True, exist_ok=True)
         _call(source, "go", "build", "-o", str(program), ".")

@@ -73,6 +73,12 @@ def command_of(program: Path, server: Running, flags: Sequence[str]) -> list[str
 def run_load(command: Sequence[str], read: Callable[[int], T]) -> tuple[Load, T, T]:
     """The generator's result, and what `read`, given its process id, returned at both ends of the window. Raises
     LoadFailed if there is no result. A result may contain errors: check `errors`."""
+    result, start, end = run_generator(command, read)
+    return msgspec.json.decode(result, type=Load), start, end
+
+
+def run_generator(command: Sequence[str], read: Callable[[int], T]) -> tuple[bytes, T, T]:
+    """As `run_load`, for any program that prints the same events. The result is its last line."""
     edges: list[T] = []
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         assert process.stdout is not None and process.stderr is not None
@@ -88,7 +94,7 @@ def run_load(command: Sequence[str], read: Callable[[int], T]) -> tuple[Load, T,
             raise
     if process.returncode != 0 or len(edges) != 2:
         raise LoadFailed(complaint or f"the load generator ended with {process.returncode}")
-    return msgspec.json.decode(last, type=Load), edges[0], edges[1]
+    return last, edges[0], edges[1]
 
 
 def drive(program: Path, server: Running, flags: Sequence[str]) -> Window:

@@ -56,10 +56,10 @@ bars in the chart. Rounds can differ twofold, and machines fourfold: **compare o
 {machines}
 
 `make bench` installs what the commands on this page need and measures the chart's scenarios (the run `core`).
-`make bench-page bench-spark` measures everything, in three hours. They need java, mvn, go, redis-server, postgresql and
-haproxy. With `.venv` activated, `python -m benchmarks.plan --only RUN` repeats one run. The raw results, such as
-[core.json](../../benchmarks/results/core.json), record their commands and commits. Some workloads come from
-[the papers](architecture.md#papers) that CQS builds on.
+`make bench-page bench-spark` measures everything, in three hours. They need java, mvn, go, redis-server, postgresql,
+rabbitmq-server and haproxy. With `.venv` activated, `python -m benchmarks.plan --only RUN` repeats one run. The raw
+results, such as [core.json](../../benchmarks/results/core.json), record their commands and commits. Some workloads come
+from [the papers](architecture.md#papers) that CQS builds on.
 
 ## One server
 
@@ -90,6 +90,26 @@ row is one round, and rates count messages. A sender makes one call at a time an
 [waits](../guides/operations.md#overload) until it is served or refused, so fewer messages are answered than scheduled.
 
 {overload}
+
+## Replicated queues
+
+This run compares a [pair](../guides/pair.md) with other queues that survive the loss of a machine, and with one server
+on SQLite. All sync to disk, and share the cores and the disk with their replicas and clients. There are 10 queues, each
+with two senders and two receivers, and a call carries one message of 1 KiB. A message counts when it has been deleted.
+
+- `pair` is two servers on PostgreSQL 15 with a synchronous standby. Clients call the active server directly. In
+  `pair-1ms`, a proxy adds at least a millisecond to each round trip to the database.
+- `pgmq` is version 1.13.0 on the same PostgreSQL. Each call is one prepared statement and one commit.
+- `rabbitmq` is version 3.10 with quorum queues on three nodes. Clients use their queue's leader. A sender waits for
+  each confirm, and a receiver has a prefetch of one and acknowledges each message. A larger prefetch was not measured.
+- `cluster` is that of the [next section](#cluster), after a warm-up. The FIFO rows have 101 groups.
+
+All clients are written in Go. Those of pgmq and RabbitMQ never ask an empty queue, and pause when ten messages wait in
+one. Those of CQS never pause, so `sends/s` can exceed `messages/s`, and the surplus is work that does not count. The µs
+columns are CPU time per message: `store` is PostgreSQL with its standby, RabbitMQ, or Cassandra and Redis. A FIFO row's
+ratio is to `pair-fifo`.
+
+{replicated}
 
 ## Cluster
 
@@ -261,6 +281,7 @@ def render(files: Iterable[Path], against: str = DEFAULT_AGAINST) -> str:
         memory=_memory(runs.values()),
         backlog=_stored("backlog"),
         overload=_stored("overload"),
+        replicated=_stored("replicated"),
         calls=_stored("calls"),
         nodes=_throughputs(runs.get("nodes")),
         paper=_paper([sample for run in runs.values() for sample in run.samples]),
@@ -416,12 +437,20 @@ def _compare_routes(rows: list[tables.Row]) -> list[tables.Row]:
 
 
 def _stored(name: str, select: Callable[[list[tables.Row]], list[tables.Row]] = list) -> str:
-    measured = tables.load(name)
+    try:
+        measured = tables.load(name)
+    except FileNotFoundError:
+        return f"`python -m benchmarks.{name}` measures this table."
     shown = select(measured.rows)
     if not shown:
         return f"Not measured by `{measured.command}`."
-    rows = ([cell if isinstance(cell, str) else f"{cell:,}" for cell in row.values()] for row in shown)
-    return f"{_table(list(shown[0]), rows)}\n\n(`{measured.command}`; {_machine(measured.machine)})"
+    return f"{format_rows(shown)}\n\n(`{measured.command}`; {_machine(measured.machine)})"
+
+
+def format_rows(rows: Sequence[tables.Row]) -> str:
+    """Returns a Markdown table."""
+    texts = ([cell if isinstance(cell, str) else f"{cell:,}" for cell in row.values()] for row in rows)
+    return _table(list(rows[0]), texts)
 
 
 def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -1,0 +1,1 @@
+"""Replicated queues side by side: `python -m benchmarks.replicated`."""
