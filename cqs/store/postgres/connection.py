@@ -83,9 +83,17 @@ class Connection:
 
     async def call(self, function: str, *values: object, is_write: bool = False, timeout_s: float = CALL_S) -> Rows:
         """Runs a function of schema.sql."""
-        marks = ", ".join(f"${number + 1}" for number in range(len(values)))
-        sql = f'SELECT * FROM "{self._database.schema}".{function}({marks})'
-        return await self._shield(lambda driver: self._fetch(driver, sql, values), is_write, timeout_s)
+        return await self._shield(lambda driver: self._fetch(driver, function, values), is_write, timeout_s)
+
+    async def write(self, function: str, *values: object) -> Rows:
+        """As `call`, for a connection's only caller, who is never cancelled. While connected it needs no task, which
+        would cost three iterations of a busy event loop."""
+        if self._driver is None or self._driver.is_closed():  # Only a task lets `close` break off the connecting.
+            return await self.call(function, *values, is_write=True)
+        result = await self._run(lambda driver: self._fetch(driver, function, values), True, CALL_S)
+        if isinstance(result, Exception):
+            raise result
+        return result
 
     async def query(self, sql: str, *values: object) -> Rows:
         """Runs a statement that only reads."""
@@ -162,7 +170,9 @@ class Connection:
         if getattr(message, "server_source_filename", "") == "syncrep.c" and message.severity_en == "WARNING":
             self._warning = message.message
 
-    async def _fetch(self, driver: asyncpg.Connection, sql: str, values: Sequence[object]) -> Rows:
+    async def _fetch(self, driver: asyncpg.Connection, function: str, values: Sequence[object]) -> Rows:
+        marks = ", ".join(f"${number + 1}" for number in range(len(values)))
+        sql = f'SELECT * FROM "{self._database.schema}".{function}({marks})'
         if self._statements is None:
             return cast(Rows, await driver.fetch(sql, *values))
         if sql not in self._statements:

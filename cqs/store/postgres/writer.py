@@ -83,6 +83,7 @@ class Writer:
         self._connection, self._term = connection, term
         self._tombstones = Tombstones()
         self._task: asyncio.Task[None] | None = None
+        self._given: tuple[Sequence[Job], Callable[[Sequence[object]], None]] | None = None
         self._sequence_bound = 0
         self.failing = ""
         """Why the last commit with a send failed; "" = it did not."""
@@ -91,7 +92,9 @@ class Writer:
         """Connects at the first write."""
 
     def give(self, jobs: Sequence[Job], done: Callable[[Sequence[object]], None]) -> None:
-        self._task = asyncio.create_task(self._run(jobs, done))
+        self._given = jobs, done
+        if self._task is None or self._task.done():
+            self._task = asyncio.create_task(self._run())
 
     def hurry(self) -> None:
         """Every statement has a deadline anyway."""
@@ -99,13 +102,16 @@ class Writer:
     async def close(self) -> None:
         await self._connection.close()
 
-    async def _run(self, jobs: Sequence[Job], done: Callable[[Sequence[object]], None]) -> None:
-        try:
-            results = await self._write_all(jobs)
-        except Exception as error:
-            self._term.end(reason := f"A write failed: {report_failure(error)}.")
-            results = [OutcomeUnknown(reason)] * len(jobs)
-        done(results)
+    async def _run(self) -> None:
+        """A batch that `done` gives is sent at once: the database works on it while the loop answers the last one."""
+        while self._given is not None:
+            (jobs, done), self._given = self._given, None
+            try:
+                results = await self._write_all(jobs)
+            except Exception as error:
+                self._term.end(reason := f"A write failed: {report_failure(error)}.")
+                results = [OutcomeUnknown(reason)] * len(jobs)
+            done(results)
 
     async def _write_all(self, jobs: Sequence[Job]) -> list[object]:
         appended = others = await self._try_commit([job for job in jobs if isinstance(job, Append | Leases | Delete)])
@@ -175,7 +181,7 @@ class Writer:
     async def _call(self, function: str, *values: object) -> Rows:
         self._term.check()
         try:
-            return await self._connection.call(function, self._term.token, *values, is_write=True)
+            return await self._connection.write(function, self._term.token, *values)
         except Fenced:
             self._term.end("Another server has taken over.")
             raise
