@@ -203,6 +203,13 @@ def test_first_calls_after_a_takeover_are_right_while_the_cache_is_still_being_f
         assert list(threads.map(lambda one: one[0](), checks)) == [wanted for _, wanted in checks]
 
 
+def test_a_server_that_has_only_stood_by_has_a_complete_journal(start_pair, tmp_path):
+    """It tells an audit that nothing is missing since the server's start."""
+    start_pair(journal="full")
+
+    wait_until(lambda: list((tmp_path / "second/data/journal").glob("*.jsonl.gz")))
+
+
 def summarize(exported):
     """The lines of an export, without what an import renews."""
     found = []
