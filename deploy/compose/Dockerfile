@@ -1,9 +1,9 @@
-# CQS with the clients of Redis and Cassandra. From the repository's root:
+# CQS with the clients of PostgreSQL, Redis and Cassandra. From the repository's root:
 #   docker build -f deploy/compose/Dockerfile -t cqs .
 #   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
 FROM python:3.14-slim AS build
 COPY . /source
-RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[redis,cassandra]"
+RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "/source[postgres,redis,cassandra]"
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
 FROM python:3.14-slim

@@ -7,6 +7,7 @@ Kubernetes pod, which the whole cluster reaches. A `host` that is set needs `ope
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import ssl
@@ -15,6 +16,7 @@ import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
 INTERFACES = Path("/sys/class/net")
@@ -48,14 +50,23 @@ def prepare_server(arguments: list[str], environ: Mapping[str, str]) -> dict[str
 
 
 def check_health() -> None:
-    """Exits with 1 and the reason unless the server is ready. Its certificate is for other names than loopback."""
+    """Exits with 1 and the reason unless the server is ready or the standby of a pair, which never is. Its certificate
+    is for other names than loopback."""
     tls = ssl.create_default_context()
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     try:
         url = Path(tempfile.gettempdir(), _URL_FILE).read_text()
         build_opener(ProxyHandler({}), HTTPSHandler(context=tls)).open(f"{url}/ready", timeout=4).close()
     except OSError as error:
-        sys.exit(f"not ready: {error}")
+        if not _is_standby(error):
+            sys.exit(f"not ready: {error}")
+
+
+def _is_standby(error: OSError) -> bool:
+    if isinstance(error, HTTPError):
+        with error, suppress(OSError, ValueError):
+            return bool(json.load(error).get("role") == "standby")
+    return False
 
 
 def run_command() -> None:

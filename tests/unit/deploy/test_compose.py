@@ -19,11 +19,15 @@ from tests.needs import needs
 from tests.unit.sources import ROOT
 
 COMPOSE = ROOT / "deploy" / "compose"
+in_both_files = pytest.mark.parametrize("services", ["compose.yaml", "pair.yaml"], indirect=True)
+in_pair = pytest.mark.parametrize("services", ["pair.yaml"], indirect=True)
 
 
-@pytest.fixture(scope="module")
-def services() -> dict[str, Any]:
-    loaded: dict[str, Any] = yaml.safe_load((COMPOSE / "compose.yaml").read_text())["services"]
+@pytest.fixture
+def services(request: pytest.FixtureRequest) -> dict[str, Any]:
+    loaded: dict[str, Any] = yaml.safe_load((COMPOSE / getattr(request, "param", "compose.yaml")).read_text())[
+        "services"
+    ]
     return loaded
 
 
@@ -44,6 +48,20 @@ def test_every_setting_of_the_nodes_exists_and_is_legal(services: dict[str, Any]
         assert config.clustering.node_name == name
         assert [place.split("//")[1].split(":")[0] for place in config.backends.redis] == ["redis-1", "redis-2"]
         assert set(config.backends.cassandra) <= services.keys()
+
+
+@in_pair
+def test_servers_of_a_pair_share_a_database_and_haproxy_knows_both(services):
+    names, given = ["server-a", "server-b"], services["balancer"]["environment"]
+    for name in names:
+        environment = services[name]["environment"]
+        config = load({}, environment).config
+        assert (config.clustering.node_name, config.backends.postgres) == (name, "postgresql://cqs@postgres/cqs")
+        assert environment["PGPASSWORD"] == services["postgres"]["environment"]["POSTGRES_PASSWORD"]
+        assert "healthcheck" not in services[name], "the image's own accepts a standby"
+    assert [given["SERVER_A"], given["SERVER_B"]] == [f"{name}:9324" for name in names]
+    assert set(re.findall(r'"\$(\w+)"', (COMPOSE.parent / "pair" / "haproxy.cfg").read_text())) == given.keys()
+    assert "postgres" in re.search(r"/source\[(.*)\]", (COMPOSE / "Dockerfile").read_text())[1].split(",")
 
 
 def test_commands_are_commands(services: dict[str, Any]) -> None:
@@ -81,6 +99,7 @@ def test_balancer_starts_wherever_fewer_files_may_be_open() -> None:
     assert "fd-hard-limit" in words
 
 
+@in_both_files
 def test_files_that_are_mounted_and_copied_exist(services: dict[str, Any]) -> None:
     mounted = [volume for one in services.values() for volume in one.get("volumes", []) if volume.startswith(".")]
     built = [one["build"] for one in services.values() if "build" in one]
@@ -97,6 +116,7 @@ def test_the_image_is_built_once_and_never_pulled(services):
     assert all("schema" in services[name]["depends_on"] for name in ("api-1", "api-2"))
 
 
+@in_both_files
 def test_nothing_is_published_beyond_loopback_while_auth_is_open(services: dict[str, Any]) -> None:
     ports = [port for one in services.values() for port in one.get("ports", [])]
 

@@ -8,6 +8,9 @@ import re
 import shlex
 import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.request import Request, urlopen
 
 import pytest
@@ -62,6 +65,22 @@ def test_the_hosts_network_is_not_opened(interfaces):
     (interfaces / "eth0" / "device").mkdir()
 
     assert entrypoint.prepare_server([], {}) == {}
+
+
+@pytest.mark.parametrize(("role", "is_healthy"), [("standby", True), ("active", False), (None, False)])
+def test_of_servers_that_are_not_ready_only_a_standby_is_healthy(interfaces, role, is_healthy):
+    class NotReady(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(503)
+            self.end_headers()
+            self.wfile.write(json.dumps({"role": role} if role else {}).encode())
+
+    with HTTPServer(("127.0.0.1", 0), NotReady) as server, ThreadPoolExecutor() as threads:
+        entrypoint.prepare_server(["--port", str(server.server_port)], {})
+        server.timeout = 10
+        threads.submit(server.handle_request)
+        with nullcontext() if is_healthy else pytest.raises(SystemExit, match="503"):
+            entrypoint.check_health()
 
 
 def test_the_last_stage_installs_curl_while_it_is_root():

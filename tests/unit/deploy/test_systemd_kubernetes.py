@@ -27,12 +27,13 @@ GIVEN = {"fieldRef": "cqs-1"}
 
 
 def parts(path: Path) -> dict[str, Any]:
+    """Of each kind the last."""
     return {part["kind"]: part for part in yaml.safe_load_all(path.read_text())}
 
 
 def pod_of(path: Path) -> dict[str, Any]:
     told = parts(path)
-    pod: dict[str, Any] = (told.get("Deployment") or told["StatefulSet"])["spec"]["template"]
+    pod: dict[str, Any] = (told.get("StatefulSet") or told["Deployment"])["spec"]["template"]
     return pod
 
 
@@ -49,9 +50,11 @@ def environment_of(path: Path) -> dict[str, str]:
 
 
 def config_of(path: Path) -> Config:
-    """The file with the master key is read at the start, and is not here."""
+    """The files with secrets are read at the start, and are not here."""
     told = environment_of(path)
     del told["CQS_MASTER_KEY_FILE"]
+    if told.pop("CQS_POSTGRES_FILE", ""):
+        told["CQS_POSTGRES"] = "postgresql://db/cqs"
     return load({}, told | {"CQS_MASTER_KEY": KEY}).config
 
 
@@ -62,6 +65,7 @@ def test_settings_exist_and_clients_are_asked_who_they_are(path: Path) -> None:
     assert config.security.auth == "signed"
     assert config.listening.host == "0.0.0.0"
     assert bool(config.backends.cassandra) is bool(config.backends.redis) is (path.stem == "cluster")
+    assert bool(config.backends.postgres) is (path.stem == "pair")
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
@@ -75,7 +79,8 @@ def test_port_probes_and_labels_know_each_other(path: Path) -> None:
     assert service["selector"].items() <= pod_of(path)["metadata"]["labels"].items()
     assert {one["port"] for one in probes.values()} == {port["name"]}
     assert {name: one["path"] for name, one in probes.items()} == {
-        "startupProbe": "/health", "livenessProbe": "/health", "readinessProbe": "/ready",
+        "startupProbe": "/health", "livenessProbe": "/health",
+        "readinessProbe": "/health" if path.stem == "pair" else "/ready",
     }  # fmt: skip
 
 
@@ -103,6 +108,18 @@ def test_there_is_time_for_an_orderly_end(path: Path) -> None:
     assert spec["terminationGracePeriodSeconds"] > before_s + stop_s
 
 
+def test_clients_of_a_pair_reach_haproxy_which_knows_both_pods_by_name() -> None:
+    front, balancer, names, _, servers = yaml.safe_load_all((KUBERNETES / "pair.yaml").read_text())
+    pod, name, spec = balancer["spec"]["template"], servers["metadata"]["name"], servers["spec"]
+    given = {one["name"]: one.get("value") for one in pod["spec"]["containers"][0]["env"]}
+    domain = f"{names['metadata']['name']}.$(NAMESPACE).svc.cluster.local"
+
+    assert front["spec"]["selector"] == pod["metadata"]["labels"] != spec["template"]["metadata"]["labels"]
+    assert (spec["serviceName"], names["spec"]["clusterIP"]) == (names["metadata"]["name"], "None")
+    assert [given["SERVER_A"], given["SERVER_B"]] == [f"{name}-{one}.{domain}:9324" for one in range(spec["replicas"])]
+    assert set(re.findall(r'"\$(\w+)"', (ROOT / "deploy" / "pair" / "haproxy.cfg").read_text())) < given.keys()
+
+
 def test_two_servers_never_share_the_data() -> None:
     told = parts(KUBERNETES / "embedded.yaml")["StatefulSet"]["spec"]
 
@@ -118,7 +135,7 @@ def test_data_and_secrets_lie_where_they_are_looked_for(path: Path) -> None:
     told = environment_of(path)
 
     assert places["data"] == image["CQS_DATA_DIR"]
-    assert {Path(told[name]).parent for name in ("CQS_MASTER_KEY_FILE", "CQS_USERS_FILE")} == {Path(places["secrets"])}
+    assert {Path(told[name]).parent for name in told if name.endswith("_FILE")} == {Path(places["secrets"])}
     assert is_private(os.stat_result((secret["defaultMode"], 1, 1, 1, 0, 0, 0, 0, 0, 0)))
     assert pod_of(path)["spec"]["securityContext"]["fsGroup"] == pod_of(path)["spec"]["securityContext"]["runAsUser"]
 
