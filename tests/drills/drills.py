@@ -5,7 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from tests.drills import datacenter_faults, failover_faults, faults, node_faults, redis_faults, store_faults
+from tests.drills import (
+    datacenter_faults,
+    failover_faults,
+    faults,
+    node_faults,
+    pair_faults,
+    redis_faults,
+    store_faults,
+)
 from tests.drills.faulting import Nemesis
 from tests.drills.history import BATCH
 from tests.drills.load import Load
@@ -83,10 +91,29 @@ _TWO_DATACENTERS = Load(
 _ONE_OF_THREE = Load(messages=4_000, fifo_queues=6, rate=200, hidden_s=10)
 """With so many FIFO queues, each Cassandra node is likely to coordinate the conditional writes of one."""
 
+_PAIR = Load(messages=1_600, fifo_queues=3, rate=200, tries=32)
+
+
+def _on_pair(name: str, nemesis: Nemesis) -> Drill:
+    """Each end of a term is like the death of a node."""
+    return Drill(name, Kind.PAIR, nemesis, _PAIR, duplicates_share=0, duplicates_each=_IN_FLIGHT, messages=20_000)
+
+
 DRILLS = (
     Drill("no fault, embedded", Kind.EMBEDDED, faults.nothing, duplicates_share=0, messages=1_000_000),
     Drill("API node killed, embedded", Kind.EMBEDDED, node_faults.node_killed, Load(rate=600),
           duplicates_share=0, duplicates_each=_IN_FLIGHT),
+    _on_pair("active server killed", pair_faults.killed),
+    _on_pair("active server gets SIGTERM", pair_faults.terminated),
+    _on_pair("active server paused", pair_faults.paused),
+    _on_pair("active server paused, its commit late", pair_faults.paused_in_commit),
+    _on_pair("active server cut off from PostgreSQL", pair_faults.cut_off),
+    _on_pair("answer to a commit lost", pair_faults.answer_lost),
+    _on_pair("both servers started at once", pair_faults.both_started),
+    _on_pair("active server killed, 1,000,000 waiting", pair_faults.killed_with_backlog),
+    _on_pair("PostgreSQL restarted", pair_faults.database_restarted),
+    _on_pair("PostgreSQL's standby promoted", pair_faults.promoted),
+    _on_pair("PostgreSQL's standby promoted without a commit", pair_faults.promoted_behind),
     Drill("Redis killed, back empty, on sqlite", Kind.REDIS_SQLITE, redis_faults.redis_killed, Load(rate=600)),
     Drill("Redis killed, back empty", Kind.REDIS_CASSANDRA, redis_faults.redis_killed, Load(rate=500),
           is_essential=True),

@@ -3,6 +3,8 @@
 node ──► link ──► server      cut          bytes in both directions are held back, as if packets were lost, until `mend`
                               drop_share   the probability that a chunk of bytes, in either direction, is dropped and
                                            its connection closed: the request, or the response, is lost
+                              doomed       the next request that contains these bytes arrives, but its response is
+                                           dropped and its connection closed
 """
 
 from __future__ import annotations
@@ -36,6 +38,8 @@ class Link:
         self.near = near
         self.drop_share = 0.0
         self.dropped = 0
+        self.doomed = b""
+        self.response_bytes = 0
         self._far = far
         self._rng = rng
         self._server: asyncio.Server | None = None
@@ -81,8 +85,10 @@ class Link:
         try:
             with contextlib.suppress(OSError, asyncio.CancelledError):
                 far_reader, far_writer = await self._far.connect()
+                is_doomed = asyncio.Event()
                 pumps = [
-                    asyncio.ensure_future(self._pump(*way)) for way in ((reader, far_writer), (far_reader, writer))
+                    asyncio.ensure_future(self._pump(reader, far_writer, is_doomed, is_request=True)),
+                    asyncio.ensure_future(self._pump(far_reader, writer, is_doomed, is_request=False)),
                 ]
                 try:
                     await asyncio.wait(pumps, return_when=asyncio.FIRST_COMPLETED)
@@ -95,10 +101,17 @@ class Link:
                 if one is not None:
                     one.transport.abort()
 
-    async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _pump(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, is_doomed: asyncio.Event, *, is_request: bool
+    ) -> None:
         while chunk := await reader.read(_CHUNK):
             await self._is_whole.wait()
-            if self.drop_share and self._rng.random() < self.drop_share:
+            if not is_request:
+                self.response_bytes += len(chunk)
+            elif self.doomed and self.doomed in chunk:
+                self.doomed = b""
+                is_doomed.set()
+            if (is_doomed.is_set() and not is_request) or (self.drop_share and self._rng.random() < self.drop_share):
                 self.dropped += 1
                 return
             writer.write(chunk)

@@ -16,7 +16,8 @@ import random
 import time
 from base64 import b64decode
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -37,7 +38,8 @@ from tests.drills.history import (
 )
 
 IDLE_S = 0.02
-SHARDED = "sharded"
+SHARDED, LAST_FIFO = "sharded", "last.fifo"
+HELD_S = 600
 DELAY_S, DELAYED_SHARE = 1, 0.2
 _HANDLE_UID = slice(16, 22)
 RESHARDED = "changes of the shard count"
@@ -79,7 +81,7 @@ class Load:
         single, popped = POPS if self.has_pops else ("", "")
         special = {0: SHARDED if self.shards else "", 1: single, 3: popped}
         standard = [special.get(number) or f"q{number}" for number in range(self.queues - self.fifo_queues)]
-        return [*standard, *(f"q{number}.fifo" for number in range(len(standard), self.queues - 1)), "last.fifo"]
+        return [*standard, *(f"q{number}.fifo" for number in range(len(standard), self.queues - 1)), LAST_FIFO]
 
     def describe_queue(self, name: str) -> tuple[dict[str, str], dict[str, str]]:
         """Its attributes and tags."""
@@ -116,7 +118,7 @@ class Run:
         self._waiting: dict[str, set[str]] = {}
         self._seen_off: set[str] = set()
         self._avoided: Counter[str] = Counter()
-        self._is_enough = self._is_over = False
+        self._is_enough = self._is_over = self._is_resting = False
         self._started_s = 0.0
 
     @property
@@ -159,6 +161,44 @@ class Run:
         async with asyncio.TaskGroup() as tasks:
             for _ in range(self.load.readers):
                 tasks.create_task(self._read(list(self.urls)))
+
+    @contextmanager
+    def without_readers(self) -> Iterator[None]:
+        self._avoided.update(list(self.urls))
+        yield
+        self._avoided.subtract(list(self.urls))
+
+    @contextmanager
+    def without_writers(self) -> Iterator[None]:
+        """Each may send once more. They do not catch up afterwards."""
+        self._is_resting, since_s = True, time.monotonic()
+        yield
+        self._is_resting = False
+        self._started_s += time.monotonic() - since_s
+
+    @asynccontextmanager
+    async def holding(self) -> AsyncIterator[None]:
+        """Meanwhile a consumer holds a message of LAST_FIFO, and more of its group wait behind it."""
+        group, held = f"held{self._numbers[LAST_FIFO]}", list[list[dict[str, Any]]]()
+        self._avoided[LAST_FIFO] += 1
+        with closing(self._client()) as client:
+            own: set[int | None] = set()
+            while not any(number_of(LAST_FIFO, one["Body"]) in own for messages in held for one in messages):
+                own.add(self._numbers[LAST_FIFO])
+                assert await self._send(client, LAST_FIFO, group, 1, 0), "no send is accepted before the fault"
+                held.append(await self._receive(client, LAST_FIFO, 1, HELD_S))
+            await self._send(client, LAST_FIFO, group, BATCH, 0)
+        self._avoided[LAST_FIFO] -= 1
+        yield
+        with closing(self._client()) as client:
+            for messages in filter(None, held):
+                await self._delete(client, LAST_FIFO, messages)
+
+    async def send_batch(self, name: str) -> bool:
+        """Beside the writers, in a FIFO group of its own. Returns whether all of it was acknowledged."""
+        with closing(self._client()) as client:
+            group = f"batch{self._numbers[name]}" if name.endswith(".fifo") else ""
+            return await self._send(client, name, group, BATCH, 0)
 
     async def probe(self, ports: Sequence[int], names: Sequence[str] = (), *, has_cache: bool = True) -> None:
         """Returns when each of these nodes has served each queue (of `names`, if given), or failed to for PROBE_S_MAX.
@@ -249,7 +289,7 @@ class Run:
         client.close()
 
     async def _pace(self) -> None:
-        while self.outstanding > self.load.backlog_max:  # noqa: ASYNC110
+        while self._is_resting or self.outstanding > self.load.backlog_max:  # noqa: ASYNC110
             await asyncio.sleep(IDLE_S)
         if self.load.rate:
             due_s = self._started_s + self._sent / self.load.rate
@@ -305,7 +345,8 @@ class Run:
                 await self._delete(client, name, messages)
         client.close()
 
-    async def _receive(self, client: Client, name: str, wait_s: int) -> list[dict[str, Any]]:
+    async def _receive(self, client: Client, name: str, wait_s: int, hidden_s: int = 0) -> list[dict[str, Any]]:
+        hidden_s = hidden_s or self.load.get_hidden_s(name)
         action, waiting = POPS.get(name, "ReceiveMessage"), self._waiting[name]
         awaited = set(waiting) if name in POPS else set()
         answer = await client.call(
@@ -315,14 +356,14 @@ class Run:
             MaxNumberOfMessages=BATCH,
             WaitTimeSeconds=wait_s,
             MessageSystemAttributeNames=["ApproximateReceiveCount"],
-            **({"VisibilityTimeout": self.load.get_hidden_s(name)} if action == "ReceiveMessage" else {}),
+            **({"VisibilityTimeout": hidden_s} if action == "ReceiveMessage" else {}),
         )
         messages: list[dict[str, Any]] = answer.content.get("Messages", [])
         self._answers += 1
         if not messages and answer.outcome is Outcome.DONE:
             self.history.empties.append(Empty(name, answer.started_s, answer.ended_s))
         for place, message in enumerate(messages):
-            self.history.receives.append(self._received(name, message, answer, place))
+            self.history.receives.append(self._received(name, message, answer, place, hidden_s))
             if name == SHARDED:
                 self.shard_uids.add(b64decode(message["ReceiptHandle"])[_HANDLE_UID])
             if name in POPS:
@@ -331,7 +372,7 @@ class Run:
             waiting -= awaited
         return messages
 
-    def _received(self, name: str, message: dict[str, Any], answer: Answer, place: int) -> Receive:
+    def _received(self, name: str, message: dict[str, Any], answer: Answer, place: int, hidden_s: int) -> Receive:
         return Receive(
             name,
             number_of(name, message["Body"]),
@@ -339,7 +380,7 @@ class Run:
             int(message["Attributes"]["ApproximateReceiveCount"]),
             answer.started_s,
             answer.ended_s,
-            self.load.get_hidden_s(name),
+            hidden_s,
             self._answers,
             place,
         )

@@ -1,6 +1,7 @@
 """Where a drill runs: real processes of CQS, Redis and Cassandra, and the links between them.
 
     EMBEDDED           one node on SQLite
+    PAIR               two nodes, PostgreSQL with a standby: `tests.drills.pair`
     REDIS_SQLITE       one node, a Redis, SQLite
     REDIS_CASSANDRA    nodes, a Redis, a Cassandra node
     RING               nodes, a Redis, a ring of three Cassandra nodes (RF 3)
@@ -42,6 +43,7 @@ LINKED = "redis"
 
 class Kind(StrEnum):
     EMBEDDED = "embedded"
+    PAIR = "pair"
     REDIS_SQLITE = "redis + sqlite"
     REDIS_CASSANDRA = "redis + cassandra"
     RING = "redis + ring of three"
@@ -79,7 +81,7 @@ class Place:
         self.kind = kind
         self.folder = Path(tempfile.mkdtemp(prefix="cqs-drill-"))
         self.ring = ring if kind in RING_OF else None
-        self.redis = None if kind is Kind.EMBEDDED else RedisProcess()
+        self.redis = None if kind in (Kind.EMBEDDED, Kind.PAIR) else RedisProcess()
         self._servers = servers
         self._own_flags = flags
         self.redis_links: list[Link] = []

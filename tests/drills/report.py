@@ -17,6 +17,7 @@ _DRILLED = ("cqs", "deploy", "tests/drills")
 _FIGURES = ("acknowledged", "lost", "lost in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
 _HEADINGS: dict[str, str] = {
     Kind.EMBEDDED: "An embedded server",
+    Kind.PAIR: "A pair on PostgreSQL",
     Kind.REDIS_SQLITE: "Redis and SQLite",
     Kind.REDIS_CASSANDRA: "Redis and one Cassandra node",
     Kind.RING: "Redis and three Cassandra nodes",
@@ -68,6 +69,12 @@ by another receive.
 it affects a whole data centre. A killed API node may duplicate the messages that its clients held. Where calls time
 out, each unanswered attempt may add one duplicate.
 
+**A [pair](../guides/pair.md) has one active server.** Its clients try both servers, and a consumer holds a FIFO group
+throughout each fault. No send may be acknowledged while PostgreSQL or its synchronous standby is down, even if the
+commit has become visible on the primary. With a million messages waiting, a standard and a FIFO queue must each deliver
+before the new server has read a fifth of them. Two tests remove the fence of writes and the lease of receives, and
+demand that "active server paused, its commit late" then fails.
+
 Two further drills are not in the tables. `pytest tests/drills/test_partition.py` cuts the link between two data centres
 while both take traffic and change queues. `pytest tests/drills/test_topics.py` kills a node and Redis while publishes
 fan out to 24 queues. Each queue must get exactly the messages that match, and a FIFO queue must get them once and in
@@ -79,7 +86,7 @@ The tables show each drill's last run. All servers, clients and other work share
 benchmarks. **p99** is the latency of successful sends and deletes, including those during the fault. **Recovery** is
 the longest time for which calls still failed after a fault had ended. **p** is the fault's probability, and **MTTF**
 and **MTTR** are the mean times to failure and to repair. [drills.json](drills.json) has each run's command, seed and
-commit, and further figures, such as how soon FIFO queues delivered again after a failover.
+commit, and further figures, such as how soon a queue delivered again after a failover or a takeover.
 """
 
 

@@ -19,6 +19,7 @@ from tests.drills.history import POPS, Call, History
 from tests.drills.load import PROBE_S_MAX, Run
 from tests.drills.memory import GROWN, GROWN_MAX
 from tests.drills.node_reports import count_from_store, list_stalled, read_bugs, read_stalls, read_withheld
+from tests.drills.pair import PairPlace
 from tests.drills.place import Kind, Place
 from tests.drills.progress import find_stalls
 from tests.drills.refusals import REFUSED_S_MAX, faulty
@@ -143,6 +144,8 @@ def _place_of(drill: Drill, rng: random.Random, ring: Ring | None) -> Place:
     if drill.kind is Kind.TWO_DATACENTERS:
         assert ring is not None
         return TwoDatacenters(rng, ring, drill.flags)
+    if drill.kind is Kind.PAIR:
+        return PairPlace(rng, drill.flags)
     return Place(
         drill.kind,
         rng,
@@ -156,13 +159,15 @@ def _place_of(drill: Drill, rng: random.Random, ring: Ring | None) -> Place:
     )
 
 
-async def perform(drill: Drill, seed: int, *, ring: Ring | None = None, messages: int = 0) -> Result:
+async def perform(
+    drill: Drill, seed: int, *, ring: Ring | None = None, messages: int = 0, run_type: type[Run] = Run
+) -> Result:
     """Performs the drill. `messages` > 0: the long version with that many messages."""
     rng = random.Random(seed)
     load, scale = (drill.load.larger(messages), LONG) if messages else (drill.load, SHORT)
     started_s = time.monotonic()
     async with _place_of(drill, rng, ring) as place:
-        run = Run(load, place.ports, rng.getrandbits(32))
+        run = run_type(load, place.ports, rng.getrandbits(32))
         await run.create()
         reading = asyncio.ensure_future(run.read())
         try:

@@ -30,20 +30,24 @@ class Sample(NamedTuple):
 def build_panels(samples: Sequence[Sample], history: History) -> list[Panel]:
     """With a value for the time between each two samples."""
     spans, ends = list(pairwise(samples)), samples[1:]
-    writes = [call for call in history.calls if call.action in ("SendMessageBatch", "DeleteMessageBatch")]
-    took_ms = [
-        sorted(1_000 * (call.ended_s - call.started_s) for call in writes if first.at_s < call.ended_s <= last.at_s)
-        for first, last in spans
-    ]
     memory = {"API node": [one.node_mb for one in ends], "Redis": [one.redis_mb for one in ends]}
-    latency = {f"p{cut}": [some[len(some) * cut // 100] if some else 0 for some in took_ms] for cut in (50, 99)}
     rows = [(last.rows - first.rows) / (last.at_s - first.at_s) for first, last in spans]
     return [
         Panel("resident memory, MB", memory),
-        Panel("sends and deletes, ms", latency, is_logarithmic=True),
+        build_latency_panel([one.at_s for one in samples], history),
         Panel("rows read from Cassandra per second", {"all nodes": rows}),
         Panel("messages waiting", {"all queues": [one.backlog for one in ends]}),
     ]
+
+
+def build_latency_panel(times_s: Sequence[float], history: History) -> Panel:
+    writes = [call for call in history.calls if call.action in ("SendMessageBatch", "DeleteMessageBatch")]
+    took_ms = [
+        sorted(1_000 * (call.ended_s - call.started_s) for call in writes if first_s < call.ended_s <= last_s)
+        for first_s, last_s in pairwise(times_s)
+    ]
+    latency = {f"p{cut}": [some[len(some) * cut // 100] if some else 0 for some in took_ms] for cut in (50, 99)}
+    return Panel("sends and deletes, ms", latency, is_logarithmic=True)
 
 
 def describe_growth(panels: Sequence[Panel]) -> Iterator[str]:

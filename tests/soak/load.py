@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 from tests.drills.history import POPS, LetGo, body_of
@@ -42,12 +40,6 @@ class SoakRun(Run):
 
     async def read(self) -> None:
         await asyncio.gather(*(self._read([name]) for name in self.urls for _ in range(READERS_EACH)))
-
-    @contextmanager
-    def without_readers(self) -> Iterator[None]:
-        self._avoided.update(list(self.urls))
-        yield
-        self._avoided.subtract(list(self.urls))
 
     async def reveal_long(self) -> None:
         """A receive or delete that a fault cut short leaves messages of LONG hidden for longer than the drain waits."""

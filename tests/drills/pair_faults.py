@@ -1,0 +1,319 @@
+"""Faults of a pair and of its PostgreSQL.
+
+Throughout each, a consumer holds a FIFO group. Each lasts until a node has served every queue, and ends with one active
+node and one standby. Its gap, the time until a node delivers again, is reported and not judged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import random
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from cqs.clock import SystemClock
+from cqs.ids import Addresses
+from cqs.message import Message
+from deploy.cluster.api_node import ApiNode
+from tests.crash.raw_client import ConnectionLost, RawClient, Refused
+from tests.drills.faulting import Nemesis, Scale, fault, rounds
+from tests.drills.history import Fault
+from tests.drills.load import LAST_FIFO, PROBE_S_MAX, Run
+from tests.drills.pair import PairPlace
+from tests.drills.place import Place
+from tests.drills.refusals import REFUSED, refused
+
+BACKLOG, DEEP = 1_000_000, ("deep", "deep.fifo")
+READ_BYTES_MAX = 20 * BACKLOG
+"""Before the first delivery. To load a message takes about 100."""
+QUIET_S = 1.3
+"""After so long, the polls of readers that were told to rest have ended."""
+_GAUGE = "gauge.fifo"
+"""Its one message is received to measure a gap. That needs a commit, too."""
+_FILL_BATCH, _GROUPS = 5_000, 1_000
+_WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+
+
+@dataclass
+class Round:
+    """One fault. `old` and `new`: the active node and the standby before it."""
+
+    place: PairPlace
+    run: Run
+    scale: Scale
+    number: int
+    old: ApiNode
+    new: ApiNode
+    began_s: float = field(default_factory=time.monotonic)
+
+    def begin(self) -> None:
+        """The gap counts from now, and clients try both nodes."""
+        self.began_s, self.place.called = time.monotonic(), self.place.nodes
+
+    def expect(self, is_met: object, guarantee: str) -> None:
+        if not is_met:
+            self.run.history.unmet.append(f"not true: {guarantee}")
+
+    def note(self, name: str, count: float) -> None:
+        """The highest of all rounds is kept."""
+        self.run.history.told[name] = max(round(count), self.run.history.told.get(name, 0))
+
+    async def wait_for_delivery(self, nodes: Sequence[ApiNode], queue: str = _GAUGE, gap: str = "") -> ApiNode:
+        """Returns the first of these nodes that delivers from the queue."""
+        while time.monotonic() < self.began_s + 2 * PROBE_S_MAX:
+            for node in nodes:
+                with suppress(Refused, ConnectionLost, TimeoutError):
+                    if (await _call(node, "ReceiveMessage", queue, VisibilityTimeout=0)).get("Messages"):
+                        self.note(f"ms of gap ({gap or queue})", 1_000 * (time.monotonic() - self.began_s))
+                        return node
+            await asyncio.sleep(0.05)
+        raise AssertionError(f"{queue} does not deliver again: {[node.end_of_log() for node in nodes]}")
+
+    async def demand_service(self, gap: str, *nodes: ApiNode) -> None:
+        """One of these nodes, or of both, must come to serve every queue."""
+        node = await self.wait_for_delivery(nodes or self.place.nodes, gap=gap)
+        await self.run.probe([node.port])
+
+    async def ask_old(self) -> None:
+        """Tries each queue of the former active node; the verdict judges whatever that delivers."""
+        await asyncio.gather(*(self.run.ask_once(self.old.port, [name]) for name in self.run.urls))
+
+
+async def _call(node: ApiNode, action: str, queue: str = "", **members: Any) -> dict[str, Any]:
+    """Outside the history."""
+    url = {"QueueUrl": f"{node.endpoint}/000000000000/{queue}"} if queue else {}
+    async with asyncio.timeout(10), RawClient(node.port) as client:
+        return await client.call(action, **url, **members)
+
+
+async def _create(node: ApiNode, name: str) -> None:
+    await _call(node, "CreateQueue", QueueName=name, Attributes={"FifoQueue": "true"} if name.endswith(".fifo") else {})
+
+
+def _repeat(*, is_brief: bool = False) -> Callable[[Callable[[Round], Awaitable[None]]], Nemesis]:
+    """Makes a nemesis of one round. A fault that is not brief has half as many rounds."""
+
+    def decorate(inject: Callable[[Round], Awaitable[None]]) -> Nemesis:
+        @functools.wraps(inject)
+        async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
+            assert isinstance(place, PairPlace)
+            await _create(place.active, _GAUGE)
+            ids = {"MessageGroupId": "gauge", "MessageDeduplicationId": "gauge"}
+            await _call(place.active, "SendMessage", _GAUGE, MessageBody="gauge", **ids)
+            async for number in rounds(run, scale if is_brief else replace(scale, rounds=max(1, scale.rounds // 2))):
+                async with run.holding(), fault(run, inject.__name__.replace("_", " ")):
+                    await inject(Round(place, run, scale, number, place.active, place.standby))
+                    await place.settle()
+
+        return nemesis
+
+    return decorate
+
+
+@_repeat()
+async def killed(this: Round) -> None:
+    this.begin()
+    this.old.kill()
+    await this.demand_service("kill -9", this.new)
+    await asyncio.to_thread(this.old.launch)
+
+
+@_repeat(is_brief=True)
+async def terminated(this: Round) -> None:
+    this.begin()
+    code, _ = await asyncio.gather(asyncio.to_thread(this.old.stop), this.demand_service("SIGTERM", this.new))
+    this.expect(code == 0, f"a server that hands over exits with 0, not {code}")
+    await asyncio.to_thread(this.old.launch)
+
+
+@_repeat()
+async def paused(this: Round) -> None:
+    """It wakes with its clients' calls in its sockets."""
+    this.begin()
+    this.old.pause()
+    await this.demand_service("SIGSTOP", this.new)
+    this.old.resume()
+
+
+@_repeat()
+async def paused_in_commit(this: Round) -> None:
+    """Only the two fences keep this safe.
+
+    old                              link       database        new
+    has m in its cache; commits n ─► held
+    paused                                                      takes over, loads; delivers and deletes m
+                                     n ───────► fenced          otherwise n is stored, and nobody delivers it
+    wakes, still cut off; is asked for m: it has no lease       otherwise m returns
+    """
+    place, run = this.place, this.run
+    with run.without_readers():
+        await asyncio.sleep(QUIET_S)
+        await asyncio.gather(*map(run.send_batch, run.urls))
+        place.cut(this.old)
+        sending = asyncio.create_task(run.send_batch("q2"))
+        await asyncio.sleep(0.5)
+        this.begin()
+        this.old.pause()
+        place.called = [this.new]
+        await this.demand_service("SIGSTOP", this.new)
+    place.mend(this.old)
+    await asyncio.sleep(0.5)
+    place.cut(this.old)
+    this.old.resume()
+    await asyncio.gather(this.ask_old(), sending)
+    place.mend(this.old)
+
+
+@_repeat()
+async def cut_off(this: Round) -> None:
+    """Clients still reach it."""
+    this.begin()
+    this.place.cut(this.old)
+    await this.demand_service("cut off", this.new)
+    await this.ask_old()
+    this.note(REFUSED, refused(this.run.history, this.began_s))
+    this.place.mend(this.old)
+
+
+@_repeat(is_brief=True)
+async def answer_lost(this: Round) -> None:
+    """The commit has a send, in turn to a FIFO and a standard queue. Its retry finds the message stored."""
+    name, links = (LAST_FIFO, "q2")[this.number % 2], this.place.links[this.old]
+    link = links[this.place.database.ports.index(this.place.database.primary.port)]
+    this.begin()
+    dropped, link.doomed = link.dropped, f"{name} ".encode()
+    sending = asyncio.create_task(this.run.send_batch(name))
+    await _wait_until(lambda: link.dropped > dropped, "an answer is lost")
+    await this.demand_service("answer lost")
+    this.expect(await sending, "the send is acknowledged in the end")
+
+
+@_repeat()
+async def both_started(this: Round) -> None:
+    this.begin()
+    for node in this.place.nodes:
+        node.kill()
+    await asyncio.gather(*(asyncio.to_thread(node.launch) for node in this.place.nodes))
+    await this.demand_service("both killed")
+
+
+@_repeat()
+async def killed_with_backlog(this: Round) -> None:
+    """Half of it is in a standard queue, and half in a FIFO queue."""
+    if not this.number:
+        with this.run.without_writers(), this.run.without_readers():
+            await _fill(this.place)
+
+    def count_read() -> int:
+        return sum(link.response_bytes for link in this.place.links[this.new])
+
+    this.begin()
+    this.old.kill()
+    before = count_read()
+    await asyncio.gather(*(this.wait_for_delivery([this.new], name) for name in DEEP))
+    read = count_read() - before
+    this.note("kB read before both had delivered", read / 1_000)
+    this.expect(read < READ_BYTES_MAX, f"the first deliveries do not wait for the backlog ({read:,} bytes were read)")
+    await this.run.probe([this.new.port])
+    await asyncio.to_thread(this.old.launch)
+
+
+async def _fill(place: PairPlace) -> None:
+    """Writes to the store, beside the active node."""
+    for name in DEEP:
+        await _create(place.active, name)
+    store, clock = place._store(), SystemClock()
+    addresses = Addresses(clock, random.Random(1))
+    await store.open()
+    try:
+        for queue in [queue for queue in await store.queues() if queue.name in DEEP]:
+            for first in range(0, BACKLOG // len(DEEP), _FILL_BATCH):
+                now_ms, is_fifo = clock.now_ms(), queue.settings.is_fifo
+                messages = [
+                    Message(address, "deep", now_ms, group=f"g{number % _GROUPS}", sequence=number)
+                    if is_fifo
+                    else Message(address, "deep", now_ms)
+                    for number, address in enumerate(addresses.take(_FILL_BATCH), first + 1)
+                ]
+                await store.append_all([(queue, messages)])
+    finally:
+        await store.close()
+    assert int(await place.ask("SELECT count(*) FROM cqs.messages WHERE body = 'deep'")) == BACKLOG
+
+
+@_repeat(is_brief=True)
+async def database_restarted(this: Round) -> None:
+    """In turn after a crash and after a shutdown."""
+    primary = this.place.database.primary
+    this.begin()
+    await asyncio.to_thread(primary.stop if this.number % 2 else primary.kill)
+    await _stay_closed(this, asyncio.sleep(this.scale.pause_s))
+    await asyncio.to_thread(primary.start)
+    await this.demand_service("PostgreSQL down")
+
+
+@_repeat()
+async def promoted(this: Round) -> None:
+    this.begin()
+    await _promote(this)
+
+
+@_repeat()
+async def promoted_behind(this: Round) -> None:
+    """A retry must not take a message for stored that only the primary has.
+
+    client                server                     primary                      standby
+    FIFO send ──────────► commit ──────────────────► waits for the standby        down
+    503 ◄──────────────── gives up                   is cancelled: now visible
+    retries: 503                                     dies                         promoted, without the commit
+    retries ────────────► stores it anew
+    """
+    place, run, database = this.place, this.run, this.place.database
+    with run.without_writers(), run.without_readers():
+        await asyncio.sleep(QUIET_S)
+        count_claims = f"SELECT count(*) FROM cqs.claims WHERE expires_ms > {SystemClock().now_ms() + 200_000}"
+        claims = int(await place.ask(count_claims))
+        await asyncio.to_thread(database.standby.kill)
+        this.began_s = time.monotonic()
+        sending = asyncio.create_task(run.send_batch(LAST_FIFO))
+        await _wait_until(lambda: sending.done() or refused(run.history, this.began_s), "the send is refused")
+    place.called = place.nodes
+
+    async def cancel_waits() -> None:
+        until_s = time.monotonic() + 2 * this.scale.pause_s
+        while time.monotonic() < until_s:
+            await place.ask(f"SELECT pg_cancel_backend(pid) {_WAITING}")
+            await asyncio.sleep(0.2)
+
+    await _stay_closed(this, cancel_waits())
+    this.expect(int(await place.ask(count_claims)) > claims, "the primary alone has the commit")
+    this.expect(not sending.done(), "a send that only the primary has is not acknowledged")
+    await asyncio.to_thread(database.primary.kill)
+    await asyncio.to_thread(database.standby.start)
+    await _promote(this)
+    this.expect(await sending, "the send is acknowledged in the end")
+
+
+async def _promote(this: Round) -> None:
+    await asyncio.to_thread(this.place.database.promote)
+    await asyncio.to_thread(this.place.database.attach_standby)
+    await this.demand_service("promotion and a new standby")
+
+
+async def _stay_closed(this: Round, meanwhile: Awaitable[None]) -> None:
+    """No send may be acknowledged meanwhile, and some must be refused."""
+    since_s = time.monotonic()
+    await meanwhile
+    this.run.history.closed.append(Fault("no commit", since_s, time.monotonic()))
+    this.note(REFUSED, refused(this.run.history, since_s))
+
+
+async def _wait_until(is_done: Callable[[], object], what: str) -> None:
+    give_up_s = time.monotonic() + PROBE_S_MAX
+    while not is_done():
+        assert time.monotonic() < give_up_s, f"not true: {what}"
+        await asyncio.sleep(0.02)
