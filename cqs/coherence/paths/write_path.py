@@ -32,7 +32,7 @@ from cqs.coherence.deletion import delete_from_store
 from cqs.coherence.entries import Entries, to_changed_lease
 from cqs.coherence.expiry import SKEW_MS_MAX
 from cqs.coherence.idle import IdleQueues
-from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.loading.epochs import UNKNOWN, Epochs, ObservedEpoch
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.dirty_set import DirtySet
@@ -385,7 +385,10 @@ class WritePath:
             hides m until 60 s ──────────► lost                        reads the store: m until 30 s
             stores m until 60 s            m until 30 s ◄───────────── fills
             asks again: the cache is behind, so the lease is changed as if there were no cache
+
+        A cache that had the change and was not lost is behind only because somebody has changed the lease again.
         """
+        epoch = self.epochs.observe(shard_of(queue)).epoch
         last = {receipt.address: (receipt.receive_number, until_ms) for receipt, until_ms in changes}
         cached = await self._look_up(queue, list(last))
         leases = [
@@ -393,17 +396,26 @@ class WritePath:
             for entry, (number, until_ms) in zip(cached, last.values(), strict=True)
             if entry is not None and entry.receive_number == number
         ]
+        held = {one.address for one in cached if one and (one.receive_number, one.visible_ms) == last[one.address]}
         if leases:
             await self.store.lease(queue, leases)
             cached = await self._look_up(queue, list(last))
         for entry, (address, (number, until_ms)) in zip(cached, last.items(), strict=True):
             is_behind = entry is None or (entry.receive_number, entry.visible_ms) < (number, until_ms)
             is_lost = is_behind and until_ms > self.clock.now_ms()
+            if is_lost and entry is not None and address in held:
+                is_lost = not await self._has_epoch(queue, epoch)
             if is_lost and await self.fallback.hide(queue, Ticket(address, number), until_ms) is Outcome.STALE:
                 raise OutcomeUnknown(
                     "The cache was lost while the visibility timeout was changed, so the change may not have "
                     "taken effect. Try again."
                 )
+
+    async def _has_epoch(self, queue: Queue, epoch: int) -> bool:
+        try:
+            return epoch == (await self.cache.state(shard_of(queue))).epoch != UNKNOWN
+        except CacheUnavailable:
+            return False
 
     async def _look_up(self, queue: Queue, addresses: Sequence[int]) -> Sequence[Entry | None]:
         """An unreachable cache knows none of them."""

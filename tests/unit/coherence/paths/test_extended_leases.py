@@ -134,3 +134,20 @@ async def test_a_node_that_has_not_read_the_marks_lately_believes_an_unmarked_ca
 
     with pytest.raises(ReceiptHandleExpired):
         await delete(b.engine, queue, handle)
+
+
+async def test_a_change_that_another_has_replaced_meanwhile_is_no_loss_of_the_cache(monkeypatch):
+    town, a, b, queue, handle = await hold_one("orders")
+    lease = town.store.lease
+
+    async def lease_and_requeue(*arguments):
+        monkeypatch.setattr(town.store, "lease", lease)
+        await lease(*arguments)
+        await change(b.engine, queue, handle, 0)
+
+    monkeypatch.setattr(town.store, "lease", lease_and_requeue)
+
+    await change(a.engine, queue, handle, HOUR_MS)
+
+    assert shard_of(queue) not in a.engine.coherence.marks
+    assert await b.bodies(queue) == ["held"]
