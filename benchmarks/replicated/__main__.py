@@ -56,7 +56,7 @@ def main() -> None:
     parser.add_argument("--servers", nargs="+", choices=CONTESTANTS, default=list(CONTESTANTS))
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=4.0, help="of each window (default: %(default)s)")
-    parser.add_argument("--warm-up", type=float, default=150.0, help="most seconds for Cassandra (default: 150)")
+    parser.add_argument("--warm-up", type=float, default=120.0, help="most seconds for Cassandra (default: 120)")
     options = parser.parse_args()
     if min(options.rounds, options.seconds) <= 0:
         parser.error("--rounds and --seconds are more than 0")
