@@ -30,6 +30,7 @@ PACKAGES = {
     "systemd-analyze": "systemd",
     "prlimit": "util-linux",
     "pg_ctlcluster": "postgresql",
+    "/usr/sbin/pgbouncer": "pgbouncer",
     "/usr/sbin/haproxy": "haproxy",
 }
 

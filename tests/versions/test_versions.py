@@ -21,7 +21,7 @@ SELECTIONS = {
         *("tests/unit", "tests/protocol", "tests/consumer", "tests/console"),
         *("--ignore=tests/console/browser", "--ignore=tests/console/test_reports.py"),  # need Playwright and Spark
     ],
-    # The libraries that only a real server uses: uvloop, OpenTelemetry, Django, hiredis and Cassandra's driver.
+    # The libraries that only a real server uses: uvloop, OpenTelemetry, Django, hiredis and the stores' drivers.
     "servers": [
         *("-m", "not extended"),
         "tests/integration/test_server_process.py",
@@ -31,6 +31,7 @@ SELECTIONS = {
         "tests/consumer/outbox",
         "tests/contract/redis/test_cache.py",
         "tests/contract/redis/test_connection.py",
+        "tests/contract/postgres",
         "tests/contract/cassandra/test_store.py",
         "tests/contract/cassandra/test_direct_write.py",
     ],

@@ -1,11 +1,13 @@
 """The doctor's checks of PostgreSQL: each host, durability, replication, vacuum, the schema, and the pair's servers.
 
-They need no privilege. Whether a standby is synchronous is shown only to members of pg_monitor; for others, a standby
-that is connected while `synchronous_standby_names` is set counts as one.
+They need no privilege. Only members of pg_monitor see a standby's state, so for others one counts as synchronous if it
+is connected under a name of `synchronous_standby_names`. Nor do others see when another user's transaction began.
 """
 
 from __future__ import annotations
 
+import re
+import ssl
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -25,7 +27,9 @@ SNAPSHOT_S_MAX = 300
 _FACTS = """SELECT current_setting('server_version') AS version, current_setting('fsync') AS fsync,
     current_setting('synchronous_commit') AS synchronous_commit, current_setting('autovacuum') AS autovacuum,
     current_setting('synchronous_standby_names') AS standby_names, clock_timestamp() AS now,
-    (SELECT count(*) FROM pg_stat_replication WHERE coalesce(sync_state, 'sync') IN ('sync', 'quorum')) AS standbys,
+    ARRAY(
+        SELECT lower(application_name) FROM pg_stat_replication WHERE coalesce(sync_state, 'sync') IN ('sync', 'quorum')
+    ) AS standbys,
     (SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND now() - query_start > '2s') AS waiting,
     coalesce(
         (SELECT has_schema_privilege(oid, 'CREATE') FROM pg_namespace WHERE nspname = $1),
@@ -33,7 +37,8 @@ _FACTS = """SELECT current_setting('server_version') AS version, current_setting
     ) AS may_create"""
 _OLDEST = """SELECT * FROM (
     SELECT 'process ' || pid, greatest(age(backend_xmin), age(backend_xid)), extract(epoch FROM now() - xact_start)
-    FROM pg_stat_activity WHERE (datname = current_database() OR datname IS NULL) AND query NOT LIKE 'autovacuum:%'
+    FROM pg_stat_activity WHERE (datname = current_database() OR datname IS NULL)
+        AND usesysid IS NOT NULL -- not autovacuum
     UNION ALL SELECT 'the replication slot ' || slot_name, age(xmin), NULL FROM pg_replication_slots
     UNION ALL SELECT 'the prepared transaction ' || gid, age(transaction), extract(epoch FROM now() - prepared)
     FROM pg_prepared_xacts WHERE database = current_database()
@@ -52,13 +57,10 @@ async def check_postgres(database: Database, clock: Clock) -> list[Finding]:
             primaries.append(host)
         except StoreUnavailable as failure:
             problems[host] = failure
-    to_do = "start it, or correct the setting postgres"
     if not primaries:
-        return [error(f"postgres {host}", str(failure), to_do) for host, failure in problems.items()]
+        return [error(*_describe(host, failure)) for host, failure in problems.items()]
     found = [
-        ok(f"postgres {host}", "a standby")
-        if isinstance(one, ReadOnly)
-        else warning(f"postgres {host}", str(one), to_do)
+        ok(f"postgres {host}", "a standby") if isinstance(one, ReadOnly) else warning(*_describe(host, one))
         for host, one in problems.items()
     ]
     part, connection = f"postgres {primaries[0]}", Connection(replace(database, hosts=primaries[:1]))
@@ -70,6 +72,13 @@ async def check_postgres(database: Database, clock: Clock) -> list[Finding]:
     finally:
         await connection.close()
     return found
+
+
+def _describe(host: Host, failure: StoreUnavailable) -> tuple[str, str, str]:
+    """The part, the text and what to do. A host that has answered does not need to be started."""
+    is_silent = isinstance(failure.__cause__, OSError) and not isinstance(failure.__cause__, ssl.SSLError)
+    text = str(failure).removeprefix(f"PostgreSQL at {host}").lstrip(": ")
+    return f"postgres {host}", text, "start it, or correct the setting postgres" if is_silent else ""
 
 
 async def _check_single_primary(database: Database, primaries: list[Host]) -> list[Finding]:
@@ -115,11 +124,19 @@ def _check_settings(part: str, facts: Any) -> Iterator[Finding]:
             "replication is asynchronous, or there is none: a failover loses the last acknowledged messages",
             "set synchronous_standby_names and synchronous_commit = on, unless your provider replicates the disk",
         )
-    elif not facts["standbys"] or facts["waiting"]:
+    elif not _has_standbys(facts["standby_names"], facts["standbys"]) or facts["waiting"]:
         told = "commits wait for a synchronous standby that does not answer: nothing is served"
         yield error(part, told, "start the standby, or go on without it by emptying synchronous_standby_names")
     if facts["autovacuum"] == "off":
         yield warning(part, "autovacuum is off: the space of deleted messages is never used again", "turn it on")
+
+
+def _has_standbys(setting: str, connected: list[str]) -> bool:
+    """Whether commits get as many answers as they need. The setting is `[[FIRST | ANY] number (] name, ... [)]`."""
+    numbered = re.fullmatch(r"\s*(?:first|any)?\s*([0-9]+)\s*\((.*)\)\s*", setting.lower(), re.DOTALL)
+    needed, listed = (int(numbered[1]), numbered[2]) if numbered else (1, setting.lower())
+    names = {quoted or bare for quoted, bare in re.findall(r'"([^"]*)"|([^\s,]+)', listed)}
+    return sum("*" in names or name in names for name in connected) >= needed
 
 
 def _check_servers(servers: Any) -> Finding:

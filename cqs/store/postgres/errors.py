@@ -45,11 +45,13 @@ def describe(error: Exception) -> str:
         return f"{str(error.args[0]).rstrip('.')}. {_ADVICE.get(error.sqlstate, '')}".rstrip()
     if isinstance(error, TimeoutError):
         return "no answer in time."
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"its certificate is not trusted: {error.verify_message.rstrip('.')}. Check sslmode and sslrootcert."
     if isinstance(error, ssl.SSLError):
         return f"TLS failed: {error}. Check sslmode and sslrootcert."
     if isinstance(error, ConnectionError) and error.errno:
         return f"{os.strerror(error.errno).lower()}."
-    return f"{str(error).rstrip('.')}."
+    return " ".join(f"{line.rstrip('.')}." for line in str(error).splitlines())
 
 
 def is_rolled_back(error: Exception) -> bool:

@@ -1,11 +1,13 @@
-"""Reads libpq's connection URL and the `PG*` variables. No error repeats any part of a URL, which may be a password.
+"""Reads libpq's connection URL, service file and `PG*` variables. No error repeats a value, which may be a password.
 
 The hosts are told apart here, so that each has its own time to answer and the last good one is tried first. The
-driver gets one host at a time, and reads the remaining variables, the password file and the service file itself.
+driver gets one host at a time, and reads the remaining variables and the password file itself.
 """
 
 from __future__ import annotations
 
+import configparser
+import os
 import re
 import ssl
 from collections.abc import Mapping
@@ -20,10 +22,11 @@ CONNECT_S = 3
 _URL = re.compile(r"postgres(?:ql)?://(?:([^/?]*)@)?([^/?@]*)(?:/([^?@]*))?(?:\?([^@]*))?")
 _HOST = re.compile(r"(?:\[([^]]*)\]|([^:]*))(?::([0-9]*))?")
 _FOR_DRIVER = {
-    *("sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslcrl", "sslnegotiation", "passfile", "service"),
+    *("sslmode", "sslrootcert", "sslcert", "sslkey", "sslpassword", "sslcrl", "sslnegotiation", "passfile"),
     *("ssl_min_protocol_version", "ssl_max_protocol_version", "krbsrvname", "gsslib"),
 }
-_OWN = {"host", "port", "user", "password", "dbname", "connect_timeout", "application_name", "options"}
+_OWN = {"host", "port", "user", "password", "dbname", "connect_timeout", "application_name", "options", "service"}
+_FILES = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
 _CHOICES = {
     "sslmode": ("disable", "allow", "prefer", "require", "verify-ca", "verify-full"),
     "target_session_attrs": ("read-write", "primary", "any"),
@@ -39,6 +42,12 @@ _VARIABLES = {
     "options": "PGOPTIONS",
     "sslmode": "PGSSLMODE",
     "sslrootcert": "PGSSLROOTCERT",
+    "sslcert": "PGSSLCERT",
+    "sslkey": "PGSSLKEY",
+    "sslcrl": "PGSSLCRL",
+    "service": "PGSERVICE",
+    "hostaddr": "PGHOSTADDR",
+    "require_auth": "PGREQUIREAUTH",
     "channel_binding": "PGCHANNELBINDING",
     "gssencmode": "PGGSSENCMODE",
 }
@@ -72,7 +81,11 @@ class Database:
 
 def parse(url: str, schema: str, environ: Mapping[str, str]) -> Database:
     """Raises ConfigError."""
-    given = {name: environ[variable] for name, variable in _VARIABLES.items() if environ.get(variable)} | _split(url)
+    given = {name: environ[variable] for name, variable in _VARIABLES.items() if environ.get(variable)}
+    in_url = _split(url)
+    if service := in_url.get("service") or given.get("service"):
+        given |= _read_service(service, environ)
+    given |= in_url
     for name, value in given.items():
         if name in _CHOICES and value not in _CHOICES[name]:
             raise ConfigError(f"postgres: {name} must be one of {', '.join(_CHOICES[name])}")
@@ -91,6 +104,9 @@ def parse(url: str, schema: str, environ: Mapping[str, str]) -> Database:
             raise ConfigError("postgres: sslrootcert=system needs sslmode=verify-full, and no sslcert")
         del given["sslrootcert"]
         arguments["ssl"] = ssl.create_default_context()
+    for name in _FILES if given.get("sslmode") != "disable" else ():
+        if given.get(name) and not os.access(given[name], os.R_OK):
+            raise ConfigError(f"postgres: {name} names a file that does not exist, or that this user may not read")
     arguments["dsn"] = "postgresql://?" + urlencode({name: given[name] for name in _FOR_DRIVER if name in given})
     arguments |= {"user": given.get("user"), "password": given.get("password"), "database": given.get("dbname")}
     connect_s = _read_number(given.get("connect_timeout", ""), "connect_timeout", 3_600) or CONNECT_S
@@ -113,6 +129,17 @@ def _split(url: str) -> dict[str, str]:
     for pair in filter(None, (match[4] or "").split("&")):
         name, _, parts[name] = pair.partition("=")
     return {name: unquote(value) for name, value in parts.items() if value.strip(",") or name not in _OWN}
+
+
+def _read_service(name: str, environ: Mapping[str, str]) -> dict[str, str]:
+    """The driver would ignore PGSERVICE and a service that it can't find, and connect to its default host."""
+    path = environ.get("PGSERVICEFILE") or os.path.expanduser("~/.pg_service.conf")
+    services = configparser.ConfigParser(interpolation=None, strict=False)
+    try:
+        services.read(path)
+        return {key: value for key, value in services[name].items() if value}
+    except (configparser.Error, UnicodeError, KeyError):
+        raise ConfigError(f"postgres: {path} can't be read, or lacks the service of the URL or of PGSERVICE") from None
 
 
 def _pair(names: str, ports: str) -> list[Host]:

@@ -114,15 +114,17 @@ class Writer:
             done(results)
 
     async def _write_all(self, jobs: Sequence[Job]) -> list[object]:
-        appended = others = await self._try_commit([job for job in jobs if isinstance(job, Append | Leases | Delete)])
-        if isinstance(appended, DiskFull) and any(isinstance(job, Append) for job in jobs):
-            others = await self._try_commit([job for job in jobs if isinstance(job, Leases | Delete)])
+        failure = await self._try_commit([job for job in jobs if isinstance(job, Append | Leases | Delete)])
+        failures: dict[type, CqsError | None] = {}
+        if isinstance(failure, DiskFull):  # A lease may need room for a new version of its row; a delete needs none.
+            for kind in (Leases, Delete):
+                failures[kind] = await self._try_commit([job for job in jobs if type(job) is kind])
         results: list[object] = []
         for job in jobs:
             if isinstance(job, Relocate | Call):
                 results.append(await self._try_alone(job))
             else:
-                results.append(appended if isinstance(job, Append) else others)
+                results.append(failures.get(type(job), failure))
         return results
 
     async def _try_commit(self, jobs: Sequence[Job]) -> CqsError | None:

@@ -1,0 +1,165 @@
+"""What the URL, the PG* variables and libpq's files say, against a server that asks for a password and offers TLS."""
+
+import os
+import shutil
+import tempfile
+import traceback
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+
+from cqs.errors import ConfigError, StoreUnavailable
+from cqs.store.postgres import url
+from cqs.store.postgres.connection import Connection
+from deploy.cluster.ports import free_ports
+from deploy.pair.postgres import Postgres
+from tests.needs import needs
+from tests.tls import certificate
+
+pytestmark = needs("pg_ctlcluster")
+PASSWORD = "s3cret:@/?%, é"
+HBA = """local all postgres trust
+hostssl all certified 127.0.0.1/32 cert map=all
+hostnossl all encrypted 127.0.0.1/32 reject
+host all all 127.0.0.1/32 scram-sha-256
+"""
+
+
+@pytest.fixture(scope="module")
+def server():
+    """Its certificate, right.pem, is valid for 127.0.0.1 alone, and also lets `certified` in."""
+    with tempfile.TemporaryDirectory(prefix="cqs-pg-") as name:
+        folder, right = Path(name), f"{name}/right.pem"
+        settings = {"fsync": "off", "ssl": "on", "ssl_cert_file": right, "ssl_key_file": right, "ssl_ca_file": right}
+        server = Postgres(folder, free_ports(["127.0.0.1"], 1)[0], settings)
+        server.create()
+        certificate(f"{name}/right"), certificate(f"{name}/wrong")
+        os.chmod(right, 0o600)
+        shutil.chown(right, folder.owner())
+        (folder / "data/pg_hba.conf").write_text(HBA)
+        (folder / "data/pg_ident.conf").write_text("all 127.0.0.1 certified\n")
+        try:
+            server.start()
+            server.ask(
+                "".join(f"CREATE USER {one} PASSWORD '{PASSWORD}';" for one in ("app", "encrypted", "certified"))
+            )
+            yield server
+        finally:
+            server.kill()
+
+
+@pytest.fixture(autouse=True)
+def environ(monkeypatch, tmp_path):
+    """Sets variables for the driver too, which reads some itself."""
+    for name in [name for name in os.environ if name.startswith("PG")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    return lambda **values: [monkeypatch.setenv(name, str(value)) for name, value in values.items()]
+
+
+def locate(server, query="", user="app", password=PASSWORD, host="127.0.0.1", database="postgres"):
+    query = query.format(server.folder)
+    return f"postgresql://{user}:{quote(password, safe='')}@{host}:{server.port}/{database}?{query}"
+
+
+async def ask(address, sql="SELECT current_user, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"):
+    connection = Connection(url.parse(address, "cqs", os.environ))
+    try:
+        return tuple((await connection.query(sql))[0])
+    finally:
+        await connection.close()
+
+
+async def refuse(address):
+    with pytest.raises((StoreUnavailable, ConfigError)) as refusal:
+        await ask(address)
+    assert "s3cret" not in "".join(traceback.format_exception(refusal.value))
+    assert "\n" not in str(refusal.value)
+    return str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("query", "is_encrypted"),
+    [
+        ("", True),
+        ("sslmode=disable", False),
+        ("sslmode=allow", False),
+        ("sslmode=require", True),
+        ("sslmode=require&sslnegotiation=postgres&ssl_min_protocol_version=TLSv1.3&krbsrvname=postgres", True),
+        ("sslmode=verify-full&sslrootcert={}/right.pem", True),
+    ],
+)
+async def test_the_mode_decides_on_encryption(server, query, is_encrypted):
+    assert await ask(locate(server, query)) == ("app", is_encrypted)
+
+
+async def test_only_verify_full_checks_the_name(server):
+    assert await ask(locate(server, "sslmode=verify-ca&sslrootcert={}/right.pem", host="localhost")) == ("app", True)
+    told = await refuse(locate(server, "sslmode=verify-full&sslrootcert={}/right.pem", host="localhost"))
+    assert "not valid for 'localhost'. Check sslmode and sslrootcert." in told
+
+
+async def test_a_client_certificate_stands_in_for_the_password(server):
+    query = "sslmode=require&sslcert={0}/right.pem&sslkey={0}/right.pem"
+
+    assert await ask(locate(server, query, user="certified", password="")) == ("certified", True)
+
+
+@pytest.mark.parametrize(
+    ("parts", "text"),
+    [
+        ({"query": "sslmode=verify-full&sslrootcert={}/wrong.pem"}, "its certificate is not trusted"),
+        ({"query": "sslmode=require&sslrootcert={}/wrong.pem"}, "its certificate is not trusted"),
+        ({"query": "sslrootcert=system"}, "its certificate is not trusted"),
+        ({"query": "sslmode=verify-full"}, "root certificate file"),
+        ({"query": "sslmode=verify-full&sslrootcert={}/missing.pem"}, "sslrootcert"),
+        ({"query": "sslmode=require&sslcert={}/missing.pem"}, "sslcert"),
+        ({"query": "sslmode=verify-full&sslrootcert={}/log"}, "sslrootcert"),
+        ({"query": "sslmode=disable", "user": "encrypted"}, "let it in (pg_hba.conf, sslmode)"),
+        ({"password": "s3cret, but wrong"}, "Correct the user or the password"),
+        ({"password": ""}, "password"),
+        ({"database": "absent"}, "Create the database"),
+    ],
+)
+async def test_a_refusal_says_what_to_correct(server, parts, text):
+    assert text in await refuse(locate(server, **parts))
+
+
+async def test_the_variables_supply_what_the_url_lacks(server, environ):
+    environ(PGHOST="127.0.0.1", PGPORT=server.port, PGUSER="app", PGPASSWORD=PASSWORD, PGDATABASE="template1")
+    environ(PGSSLMODE="disable", PGAPPNAME="named", PGOPTIONS="-c work_mem=9MB")
+    facts = "SELECT current_database(), current_setting('application_name'), current_setting('work_mem')"
+
+    assert await ask("postgresql://") == ("app", False)
+    assert await ask("postgresql://", facts) == ("template1", "named", "9MB")
+    assert await ask("postgresql://encrypted@127.0.0.1?sslmode=require") == ("encrypted", True)
+    environ(PGSSLMODE="verify-full", PGSSLROOTCERT=server.folder / "wrong.pem")
+    assert "not trusted" in await refuse("postgresql://")
+
+
+@pytest.mark.parametrize("named_by", ["default", "variable", "url"])
+async def test_the_password_file_has_a_line_for_each_host(server, environ, tmp_path, named_by):
+    path = tmp_path / (".pgpass" if named_by == "default" else "passwords")
+    path.write_text(f"/nowhere:*:*:*:another\nlocalhost:*:*:*:another\n127.0.0.1:{server.port}:*:app:{PASSWORD}\n")
+    path.chmod(0o600)
+    if named_by == "variable":
+        environ(PGPASSFILE=path)
+    query = f"passfile={path}" if named_by == "url" else ""
+
+    assert await ask(locate(server, query, password="", host="%2Fnowhere:1,127.0.0.1")) == ("app", True)
+
+
+async def test_a_service_file_may_name_the_host(server, environ, tmp_path):
+    environ(PGHOST=tmp_path, PGSSLMODE="require")  # The service comes first.
+    path = tmp_path / "services"
+    path.write_text(f"[queue]\nhost=127.0.0.1\nport={server.port}\nuser=app\ndbname=postgres\nsslmode=disable\n")
+    environ(PGSERVICEFILE=path, PGPASSWORD=PASSWORD)
+
+    assert await ask("postgresql://?service=queue") == ("app", False)
+    assert "lacks the service" in await refuse("postgresql://?service=other")
+    environ(PGSERVICE="queue")
+    assert await ask("postgresql://") == ("app", False)
+    assert await ask("postgresql://?sslmode=require") == ("app", True)
+    path.write_text(f"password={PASSWORD}")
+    assert "can't be read" in await refuse("postgresql://")
