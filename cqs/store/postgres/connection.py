@@ -21,6 +21,7 @@ CALL_S = 10.0
 VERSION_MIN = 14
 Rows = Sequence[Any]
 
+_ARRAY_TYPES = "SELECT NULL::bigint[], NULL::bytea[], NULL::boolean[]"
 _FACTS = """SELECT pg_backend_pid(), current_setting('transaction_read_only') = 'on',
     current_setting('default_transaction_isolation'), current_setting('server_encoding')"""
 
@@ -64,6 +65,11 @@ async def _check_host(driver: asyncpg.Connection, host: Host) -> bool:
         if not is_direct:
             raise StoreUnavailable(f"PostgreSQL at {host} isolates as {isolation}: ALTER ROLE ... {change}.")
         await driver.execute(change)
+    if not is_direct:
+        # The driver looks up a type at its first use, and turns JIT off for that. Outside a transaction, a pooler may
+        # run the look-up in another session, where compiling it takes seconds.
+        async with driver.transaction():
+            await driver.fetch(_ARRAY_TYPES)
     return is_direct
 
 

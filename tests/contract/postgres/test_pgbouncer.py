@@ -3,6 +3,7 @@
 import asyncio
 from contextlib import suppress
 
+import asyncpg
 import pytest
 
 from cqs.clock import SystemClock
@@ -57,6 +58,22 @@ async def test_a_takeover_fences_the_former_server(home, make):
         await first.append(queue, make.messages(1))
     assert [len(one) for one in await asyncio.gather(*(held(second, queue) for _ in range(10)))] == [20] * 10
     assert Level.ERROR not in [one.level for one in await check_postgres(home.locate(), SystemClock())]
+
+
+async def test_the_driver_looks_up_types_only_where_it_can_turn_jit_off(home, make, monkeypatch):
+    introspect, in_transaction = asyncpg.Connection._introspect_types, set()
+
+    def note(driver, *arguments):
+        in_transaction.add(driver.is_in_transaction())
+        return introspect(driver, *arguments)
+
+    monkeypatch.setattr(asyncpg.Connection, "_introspect_types", note)
+    store = await home.open()
+    queue = await store.create(make.queue())
+    await store.append(queue, [message := make.message()])
+    await store.filter_stored(queue, [message.address])
+
+    assert False not in in_transaction
 
 
 async def test_after_a_restart_of_the_pooler_all_that_was_acknowledged_is_there(home, make, pooler):
