@@ -14,7 +14,7 @@ from cqs.client import CallFailed, Client
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.integration.process import refused, serving, until
 from tests.integration.test_pair import KEY, run, until_active
-from tests.needs import needs
+from tests.needs import absent, needs
 from tests.pgbouncer import PROGRAM, PgBouncer
 from tests.postgres_server import run_postgres
 
@@ -99,7 +99,7 @@ def small_disk():
         (folder := Path(host, "small")).mkdir()
         options = f"size=16m,mode=700,uid={Path(host).stat().st_uid}"
         if subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", folder]).returncode:
-            pytest.skip("needs the right to mount a tmpfs")
+            absent("needs the right to mount a tmpfs", "be root, in a container with CAP_SYS_ADMIN")
         try:
             admin.execute(f"CREATE TABLESPACE small LOCATION '{folder}'")
             admin.execute("CREATE DATABASE small TABLESPACE small")
