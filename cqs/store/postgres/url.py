@@ -145,7 +145,7 @@ def _read_service(name: str, environ: Mapping[str, str]) -> dict[str, str]:
 def _pair(names: str, ports: str) -> list[Host]:
     hosts, numbers = names.split(","), [_read_number(one, "a port", 65_535) for one in ports.split(",")]
     if len(numbers) not in (1, len(hosts)):
-        raise ConfigError(f"postgres: there are {len(numbers)} ports for {len(hosts)} hosts")
+        raise ConfigError("postgres: give one port, or one for each host")
     return [Host(name or None, numbers[place % len(numbers)]) for place, name in enumerate(hosts)]
 
 

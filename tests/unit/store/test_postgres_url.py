@@ -46,7 +46,7 @@ def test_the_url_wins_over_the_variables():
         ("h/db?channel_binding=require", "channel_binding must be one of"),
         ("h/db?target_session_attrs=standby", "target_session_attrs must be one of"),
         ("h:99999/db", "a port must be"),
-        ("h/db?host=a,b,c&port=1,2", "2 ports for 3 hosts"),
+        ("h/db?host=a,b,c&port=1,2", "one for each host"),
     ],
 )
 def test_what_can_not_be_used_is_refused_without_being_shown(rest, text):
