@@ -126,7 +126,7 @@ class ReplicatedPostgres(Started):
         self.folder.chmod(0o711)
         self.password = secrets.token_hex(12)
         self.ports = free_ports(["127.0.0.1"], 2)
-        settings = {"wal_keep_size": "256MB", **(settings or {})}
+        settings = {"wal_keep_size": "256MB", "wal_retrieve_retry_interval": "200ms", **(settings or {})}
         self.primary, self.standby = (Postgres(self.folder / str(port), port, settings) for port in self.ports)
 
     @property
@@ -160,6 +160,10 @@ class ReplicatedPostgres(Started):
         shutil.rmtree(self.standby.folder / "data", ignore_errors=True)
         self.standby.create(self.primary)
         self.standby.start()
+        self.wait_for_standby()
+
+    def wait_for_standby(self) -> None:
+        """Returns when it is synchronous, so that commits succeed."""
         states = "SELECT sync_state FROM pg_stat_replication"
         self.standby.wait_until(lambda: "sync" in self.primary.ask(states).split(), "become a synchronous standby")
 

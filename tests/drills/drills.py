@@ -94,9 +94,9 @@ _ONE_OF_THREE = Load(messages=4_000, fifo_queues=6, rate=200, hidden_s=10)
 _PAIR = Load(messages=1_600, fifo_queues=3, rate=200, tries=32)
 
 
-def _on_pair(name: str, nemesis: Nemesis) -> Drill:
+def _on_pair(name: str, nemesis: Nemesis, load: Load = _PAIR) -> Drill:
     """Each end of a term is like the death of a node."""
-    return Drill(name, Kind.PAIR, nemesis, _PAIR, duplicates_share=0, duplicates_each=_IN_FLIGHT, messages=20_000)
+    return Drill(name, Kind.PAIR, nemesis, load, duplicates_share=0, duplicates_each=_IN_FLIGHT, messages=20_000)
 
 
 DRILLS = (
@@ -107,7 +107,8 @@ DRILLS = (
     _on_pair("active server gets SIGTERM", pair_faults.terminated),
     _on_pair("active server paused", pair_faults.paused),
     _on_pair("active server paused, its commit late", pair_faults.paused_in_commit),
-    _on_pair("active server cut off from PostgreSQL", pair_faults.cut_off),
+    _on_pair("active server paused, wakes cut off", pair_faults.woken_cut_off),
+    _on_pair("active server cut off from PostgreSQL", pair_faults.cut_off, replace(_PAIR, hidden_s=8)),
     _on_pair("answer to a commit lost", pair_faults.answer_lost),
     _on_pair("both servers started at once", pair_faults.both_started),
     _on_pair("active server killed, 1,000,000 waiting", pair_faults.killed_with_backlog),

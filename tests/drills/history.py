@@ -134,8 +134,9 @@ class Withheld:
 
 @dataclass
 class History:
-    """Append-only. `closed`: when no send could be stored. `left`: rows that the store still had for each queue after
-    the drain. `told`: other counts of the drill, by name. `unmet`: what else the drill expected in vain, in words."""
+    """Append-only. `closed`: when no send could be stored. `isolated`: when a server that was cut off from the store
+    still had its lease. `left`: rows that the store still had for each queue after the drain. `told`: other counts of
+    the drill, by name. `unmet`: what else the drill expected in vain, in words."""
 
     sends: list[Send] = field(default_factory=list)
     receives: list[Receive] = field(default_factory=list)
@@ -145,6 +146,7 @@ class History:
     calls: list[Call] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     closed: list[Fault] = field(default_factory=list)
+    isolated: list[Fault] = field(default_factory=list)
     probes: list[Probe] = field(default_factory=list)
     withheld: list[Withheld] = field(default_factory=list)
     left: dict[str, int] = field(default_factory=dict)

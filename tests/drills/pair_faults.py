@@ -18,6 +18,7 @@ from typing import Any
 from cqs.clock import SystemClock
 from cqs.ids import Addresses
 from cqs.message import Message
+from cqs.store.postgres.election import LEASE_S
 from deploy.cluster.api_node import ApiNode
 from tests.crash.raw_client import ConnectionLost, RawClient, Refused
 from tests.drills.faulting import Nemesis, Scale, fault, rounds
@@ -53,6 +54,10 @@ class Round:
     def begin(self) -> None:
         """The gap counts from now, and clients try both nodes."""
         self.began_s, self.place.called = time.monotonic(), self.place.nodes
+
+    def note_isolation(self, left_s: float = LEASE_S) -> None:
+        """The active node has lost the database since `begin`, and may go on delivering for so long."""
+        self.run.history.isolated.append(Fault("isolated", self.began_s, time.monotonic() + left_s))
 
     def expect(self, is_met: object, guarantee: str) -> None:
         if not is_met:
@@ -141,38 +146,56 @@ async def paused(this: Round) -> None:
 
 @_repeat()
 async def paused_in_commit(this: Round) -> None:
-    """Only the two fences keep this safe.
+    """Only the fence of writes keeps this safe.
 
-    old                              link       database        new
-    has m in its cache; commits n ─► held
-    paused                                                      takes over, loads; delivers and deletes m
-                                     n ───────► fenced          otherwise n is stored, and nobody delivers it
-    wakes, still cut off; is asked for m: it has no lease       otherwise m returns
+    old               link       database        new
+    commits m ──────► held
+    paused                                       takes over, and loads the queue
+                      m ───────► fenced          otherwise m is stored, and nobody delivers it
     """
     place, run = this.place, this.run
     with run.without_readers():
         await asyncio.sleep(QUIET_S)
-        await asyncio.gather(*map(run.send_batch, run.urls))
+        this.began_s = time.monotonic()
         place.cut(this.old)
         sending = asyncio.create_task(run.send_batch("q2"))
         await asyncio.sleep(0.5)
-        this.begin()
         this.old.pause()
         place.called = [this.new]
-        await this.demand_service("SIGSTOP", this.new)
+        await this.demand_service("cut off, then SIGSTOP", this.new)
     place.mend(this.old)
     await asyncio.sleep(0.5)
-    place.cut(this.old)
     this.old.resume()
-    await asyncio.gather(this.ask_old(), sending)
+    await sending
+
+
+@_repeat()
+async def woken_cut_off(this: Round) -> None:
+    """Only the lease keeps this safe: it wakes with messages in its cache that the other has deleted, and neither the
+    database nor a commit's deadline tells it that its term is over."""
+    place, run = this.place, this.run
+    with run.without_writers(), run.without_readers():
+        await asyncio.sleep(QUIET_S)
+        await asyncio.gather(*map(run.send_batch, run.urls))
+        this.begin()
+        this.old.pause()
+        await asyncio.sleep(0.5)
+        place.cut(this.old)
+        await this.demand_service("SIGSTOP", this.new)
+    this.old.resume()
+    await this.ask_old()
     place.mend(this.old)
 
 
 @_repeat()
 async def cut_off(this: Round) -> None:
-    """Clients still reach it."""
-    this.begin()
-    this.place.cut(this.old)
+    """Clients still reach it, and messages wait in its cache. Until its lease lapses it delivers standard ones, and
+    can't store that it did."""
+    with this.run.without_readers():
+        await asyncio.sleep(QUIET_S)
+        this.begin()
+        this.place.cut(this.old)
+    this.note_isolation()
     await this.demand_service("cut off", this.new)
     await this.ask_old()
     this.note(REFUSED, refused(this.run.history, this.began_s))
@@ -188,6 +211,7 @@ async def answer_lost(this: Round) -> None:
     dropped, link.doomed = link.dropped, f"{name} ".encode()
     sending = asyncio.create_task(this.run.send_batch(name))
     await _wait_until(lambda: link.dropped > dropped, "an answer is lost")
+    this.note_isolation(0.2)  # Its term ends as soon as it sees the connection close.
     await this.demand_service("answer lost")
     this.expect(await sending, "the send is acknowledged in the end")
 
@@ -251,14 +275,18 @@ async def database_restarted(this: Round) -> None:
     primary = this.place.database.primary
     this.begin()
     await asyncio.to_thread(primary.stop if this.number % 2 else primary.kill)
+    this.note_isolation()
     await _stay_closed(this, asyncio.sleep(this.scale.pause_s))
     await asyncio.to_thread(primary.start)
-    await this.demand_service("PostgreSQL down")
+    await asyncio.to_thread(this.place.database.wait_for_standby)
+    await _demand_return(this)
 
 
 @_repeat()
 async def promoted(this: Round) -> None:
     this.begin()
+    await asyncio.to_thread(this.place.database.primary.kill)
+    this.note_isolation()
     await _promote(this)
 
 
@@ -301,7 +329,13 @@ async def promoted_behind(this: Round) -> None:
 async def _promote(this: Round) -> None:
     await asyncio.to_thread(this.place.database.promote)
     await asyncio.to_thread(this.place.database.attach_standby)
-    await this.demand_service("promotion and a new standby")
+    await _demand_return(this)
+
+
+async def _demand_return(this: Round) -> None:
+    """PostgreSQL takes commits again, and the gap counts from now."""
+    this.begin()
+    await this.demand_service("PostgreSQL back")
 
 
 async def _stay_closed(this: Round, meanwhile: Awaitable[None]) -> None:

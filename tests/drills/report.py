@@ -63,7 +63,7 @@ prints their ids and counts them as "lost in pops", not as "lost".
 
 **Every duplicate has its own cause.** That may be a retried send, a delete of unknown outcome, or an expired visibility
 timeout. On a standard queue, it may also be a receive that was followed within a second by a fault or, during a fault,
-by another receive.
+by another receive. On a pair, it may be one from the 4 s after the active server lost PostgreSQL.
 
 **Duplicates are few.** If the fault can erase the record of a receive, 0.1 % of the messages may come twice, or 1 % if
 it affects a whole data centre. A killed API node may duplicate the messages that its clients held. Where calls time
@@ -72,8 +72,8 @@ out, each unanswered attempt may add one duplicate.
 **A [pair](../guides/pair.md) has one active server.** Its clients try both servers, and a consumer holds a FIFO group
 throughout each fault. No send may be acknowledged while PostgreSQL or its synchronous standby is down, even if the
 commit has become visible on the primary. With a million messages waiting, a standard and a FIFO queue must each deliver
-before the new server has read a fifth of them. Two tests remove the fence of writes and the lease of receives, and
-demand that "active server paused, its commit late" then fails.
+before the new server has read a fifth of them. One test removes the fence of writes, and another the lease of
+receives; each demands that a drill with a paused server then fails.
 
 Two further drills are not in the tables. `pytest tests/drills/test_partition.py` cuts the link between two data centres
 while both take traffic and change queues. `pytest tests/drills/test_topics.py` kills a node and Redis while publishes

@@ -13,11 +13,7 @@ from tests.drills.result import perform
 from tests.needs import needs
 
 pytestmark = [pytest.mark.timeout(TIMEOUT_S), needs("pg_ctlcluster")]
-(LATE_COMMIT,) = [
-    replace(drill, load=replace(drill.load, drain_s_max=5))
-    for drill in DRILLS
-    if drill.nemesis is pair_faults.paused_in_commit
-]
+BY_FAULT = {drill.nemesis: replace(drill, load=replace(drill.load, drain_s_max=5)) for drill in DRILLS}
 
 
 @pytest.mark.parametrize("drill", drills(Kind.PAIR))
@@ -32,9 +28,9 @@ async def test_without_the_fence_of_writes_a_message_is_stored_that_nobody_deliv
         source = await place.ask("SELECT pg_get_functiondef('cqs.write_messages'::regproc)")
         assert "PERFORM fence(p_token);" in source
         await place.ask(source.replace("PERFORM fence(p_token);", ""))
-        await LATE_COMMIT.nemesis(place, *others)
+        await pair_faults.paused_in_commit(place, *others)
 
-    result = await perform(replace(LATE_COMMIT, nemesis=nemesis), seed)
+    result = await perform(replace(BY_FAULT[pair_faults.paused_in_commit], nemesis=nemesis), seed)
 
     print(result)
     assert result.verdict.stuck
@@ -45,7 +41,7 @@ async def test_without_the_fence_of_writes_a_message_is_stored_that_nobody_deliv
 async def test_without_the_lease_a_deleted_message_returns(seed, monkeypatch):
     monkeypatch.setattr(PairPlace, "module", "tests.drills.unleased")
 
-    result = await perform(LATE_COMMIT, seed)
+    result = await perform(BY_FAULT[pair_faults.woken_cut_off], seed)
 
     print(result)
     assert result.verdict.resurrected

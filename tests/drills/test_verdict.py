@@ -321,3 +321,14 @@ def test_a_call_that_the_next_fault_interrupts_does_not_lengthen_recovery() -> N
     story.history.calls += [Call("a", 9.5, 10.1, False)]
 
     assert recovery_s(story.history) == 0
+
+
+@pytest.mark.parametrize(
+    ("queue", "at_s", "cause"), [("q", 3, Cause.FAULT), ("q", 6, Cause.UNEXPLAINED), ("q.fifo", 3, Cause.UNEXPLAINED)]
+)
+def test_a_server_that_is_cut_off_may_lose_standard_leases_only_until_its_own_lapses(queue, at_s, cause):
+    history = Story(queue).send(1).receive(at_s, 1).receive(8, 1).delete(9, 1).history
+    history.faults.append(Fault("cut off", 1, 20))
+    history.isolated.append(Fault("cut off", 1, 5))
+
+    assert judge(history).causes == {cause: 1}

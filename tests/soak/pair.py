@@ -111,7 +111,7 @@ def _parse_arguments() -> argparse.Namespace:
         "python -m tests.soak.pair", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--minutes", type=int, default=30, help="of load (default: 30)")
-    parser.add_argument("--rate", type=int, default=200, help="messages a second (default: 200)")
+    parser.add_argument("--rate", type=int, default=150, help="messages a second (default: 150)")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument(
         "--plot", type=Path, default=DOCS.parent / "images" / "soak-pair.svg", help="default: docs/images/soak-pair.svg"
