@@ -205,9 +205,14 @@ def addresses(pattern: str, expects: str) -> Kind:
 
 
 def address(pattern: str, expects: str) -> Kind:
-    """One URL that may hold a password."""
+    """One URL that may hold a password. It can't be given as empty: after a secret that failed to arrive, the server
+    would run without what the URL names."""
     kind = text("URL", pattern=pattern, expects=expects, is_secret=True)
-    return replace(kind, mask=lambda given: without_login(str(given)) if given else "")
+    return replace(
+        kind,
+        read=lambda given: kind.read(given.strip() if isinstance(given, str) else given),
+        mask=lambda given: without_login(str(given)) if given else "",
+    )
 
 
 def without_login(url: str) -> str:

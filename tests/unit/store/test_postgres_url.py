@@ -60,3 +60,13 @@ def test_what_can_not_be_used_is_refused_without_being_shown(rest, text):
 def test_postgres_goes_with_no_other_backend(other):
     with pytest.raises(ConfigError, match=rf"{next(iter(other))}: .*postgres"):
         build_backend(load({"postgres": "postgresql://h/db", **other}, {}).config, SystemClock())
+
+
+def test_an_empty_url_does_not_mean_sqlite(tmp_path):
+    (file := tmp_path / "url").write_text("postgresql://h/db \r\n \n")
+    assert load({"postgres_file": str(file)}, {}).config.backends.postgres == "postgresql://h/db"
+
+    file.write_text("\n")
+    for environ in ({"CQS_POSTGRES_FILE": str(file)}, {"CQS_POSTGRES": ""}):
+        with pytest.raises(ConfigError, match="expected a URL"):
+            load({}, environ)
