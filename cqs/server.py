@@ -268,7 +268,7 @@ async def serve(
 async def _serve_terms(process: _Process, backend: Backend, pair: _Pair) -> int:
     """Stands by and serves in turns, until told to stop."""
     stop, election, code = process.stop, pair.election, 0
-    await standby.join(process.loaded.config, backend, election)
+    await standby.join(process.loaded, backend, election)
     pair.is_starting = await election.try_win()
     while not code and not stop.requested.is_set():
         if not pair.is_starting:
@@ -279,6 +279,7 @@ async def _serve_terms(process: _Process, backend: Backend, pair: _Pair) -> int:
             code = await _serve_term(process, backend.begin_term(), pair)
         except (StoreUnavailable, OutcomeUnknown) as error:
             _log.warning("takeover_failed", reason=str(error))
+            await election.resign(str(error))
             await pair.standby.start()
             await stop.interrupts(asyncio.sleep(RETRY_S))  # Leaves the next turn to another server.
         pair.is_starting = False

@@ -14,6 +14,7 @@ from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
 from cqs.queue import Queue, QueueName
 from cqs.service.shards import status as shard_status
+from cqs.store.election import count_standbys
 from cqs.store.interface import MoveStatus, StoreHost
 
 from ..context import RequestContext
@@ -131,7 +132,7 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
         yield Alarm(DANGER, -1e17, f"{whose} unhealthy: the store answers for their queues, more slowly.", path, "See")
     report = metrics.store_report()
     yield from _host_alarms(report.hosts, path)
-    if len(report.servers) == 1:
+    if report.servers and not count_standbys(report.servers):
         yield Alarm(WARNING, -1e17, "No server stands by: if this one fails, nothing is served.", path, "See")
     for datacenter, node in all_nodes:
         if node is None:

@@ -130,6 +130,8 @@ def decode_result(settings: Settings, response: Response, result: type[T]) -> T:
         refusal: dict[str, Any] = {**json.loads(body)}
     except (ValueError, TypeError) as error:
         text = f"{settings.endpoint} does not speak SQS's JSON protocol (status {status})"
+        if status in (502, 503, 504):
+            text = f"{settings.endpoint} answered {status}, as a load balancer does while no server behind it is ready"
         raise CallFailed(text, status=status) from error
     raise build_refusal(settings, str(refusal.get("message", f"status {status}")), code, response)
 

@@ -26,6 +26,7 @@ from cqs.queue import Queue
 from cqs.runtime import backends, declared_queues, declared_topics, declared_users, identities, sockets, wiring
 from cqs.runtime.supervisor import check_workers
 from cqs.store.backend import Catalogued
+from cqs.store.election import STANDING_BY
 from cqs.util.finding import Finding, error, ok, warning
 
 ANSWER_S_MAX = 5.0
@@ -60,6 +61,8 @@ def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
         if state is None:
             return [_to_finding(refused)]
         part, to_do = f"port {listening.port}", "see the server's log"
+        if state.get("reason", "").startswith(STANDING_BY):
+            return [ok(part, "a CQS server listens on it, and stands by")]
         if "reason" in state:
             return [error(part, f"the CQS server on it is not ready: {state['reason']}", to_do)]
         troubles = [

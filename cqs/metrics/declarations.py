@@ -272,7 +272,7 @@ STORE_TROUBLE = _declare(
 )
 ACTIVE = _declare("cqs_active", Kind.GAUGE, "1 on the active server of a pair, 0 on a standby (only with PostgreSQL).")
 STANDBYS = _declare(
-    "cqs_standby_servers", Kind.GAUGE, "Servers that stand by and reach the database (only with PostgreSQL)."
+    "cqs_standby_servers", Kind.GAUGE, "Servers that stand by and could take over (only with PostgreSQL)."
 )
 TAKEOVERS = _declare(
     "cqs_takeovers_total",

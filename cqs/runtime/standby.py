@@ -6,12 +6,14 @@ protocol, and /health, /ready, /metrics and the limits on connections work as ev
 
 from __future__ import annotations
 
+import hashlib
 import html
 import random
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+import msgspec
 import structlog
 from aiohttp import hdrs, web
 
@@ -20,8 +22,9 @@ from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.api.http.responses import SERVER
 from cqs.api.http.server import HttpServer
 from cqs.clock import SystemClock
-from cqs.config import Config
+from cqs.config import Config, Loaded
 from cqs.config.settings import Backends
+from cqs.errors import ConfigError
 from cqs.metrics.declarations import ACTIVE, STANDBYS, STORE_TROUBLE, TAKEOVERS
 from cqs.metrics.node import Build
 from cqs.runtime import backends, declared_users, identities, mounts, wiring
@@ -29,18 +32,19 @@ from cqs.runtime.banner import Banner
 from cqs.runtime.tls import Certificate
 from cqs.service.engine import Engine
 from cqs.store.backend import Backend
-from cqs.store.election import Election
+from cqs.store.election import Election, count_standbys
 from cqs.store.interface import PairServer
 
+_MODES = ("open", "signed", "enforced")
 _STOP_S_MAX = 0.2
 _TAKING_OVER = "This server is taking over."
 _log = structlog.get_logger("cqs.server")
 
 
-async def join(config: Config, backend: Backend, election: Election) -> None:
+async def join(loaded: Loaded[Config], backend: Backend, election: Election) -> None:
     """Opens the election, and finds now whatever would keep this server from taking over at night. Raises ConfigError,
     CannotStart, StoreUnavailable."""
-    clock, (name, url) = SystemClock(), backends.describe_node(config)
+    config, clock = loaded.config, SystemClock()
     wiring.build_webhook_client(config)
     if (journal := wiring.build_journal(config, clock)) is not None:
         # Also ends the gap that a kill has left, which would void every audit until this server is next active.
@@ -51,16 +55,37 @@ async def join(config: Config, backend: Backend, election: Election) -> None:
     stored = (await backend.read_catalog()).identities
     identities.check_master_key(config, stored)
     await declared_users.apply(config, identities.copy_accounts(config, stored, clock), is_shared=True)
-    await election.open(PairServer(name=name, url=url, version=__version__, key_sample=identities.make_sample(config)))
+    (name, url), sample = backends.describe_node(config), identities.make_sample(config)
+    await election.open(
+        PairServer(name=name, url=url, version=__version__, key_sample=sample, settings=_list_settings(loaded))
+    )
     for other in election.servers:
         identities.check_sample(config, other.key_sample, other.name)
+        _check_settings(config, other)
+
+
+def _list_settings(loaded: Loaded[Config]) -> dict[str, str]:
+    declared = [replace(one, origin="") for one in loaded.queues], [replace(one, origin="") for one in loaded.topics]
+    digest = hashlib.sha256(msgspec.json.encode(declared, enc_hook=dict, order="sorted")).hexdigest()[:12]
+    config = loaded.config
+    return {"auth": config.security.auth, "account": config.behaviour.account, "declared queues or topics": digest}
+
+
+def _check_settings(config: Config, other: PairServer) -> None:
+    """Other differences are only reported, since a change of settings reaches one server first."""
+    auth, account = other.settings.get("auth"), other.settings.get("account", config.behaviour.account)
+    to_do = "give both the same, or stop that one first"
+    if auth in _MODES and _MODES.index(config.security.auth) < _MODES.index(auth):
+        raise ConfigError(f"auth: the running server {other.name} has {auth}, which lets fewer clients in; {to_do}")
+    if account != config.behaviour.account:
+        raise ConfigError(f"account: the running server {other.name} has {account}; {to_do}")
 
 
 def follow(engine: Engine, election: Election, refuse: Callable[[], str]) -> None:
     """Makes the engine serve only while `refuse` returns "", and report the election."""
     engine.cluster.membership.exclusion.fence = refuse
     engine.metrics.watch(ACTIVE, lambda: int(not refuse()))
-    engine.metrics.watch(STANDBYS, lambda: sum(not one.is_active for one in election.servers))
+    engine.metrics.watch(STANDBYS, lambda: count_standbys(election.servers) if election.is_store_reached else 0)
     engine.metrics.watch(TAKEOVERS, lambda: election.takeovers)
     engine.metrics.watch(STORE_TROUBLE, lambda: int(not election.is_store_reached))
 
@@ -96,7 +121,6 @@ class Standby:
         build = engine.metrics.build
         engine.metrics.build = Build(version=build.version, python=build.python, store=self._name, cache=build.cache)
         engine.metrics.is_leader = lambda: False
-        engine.metrics.list_troubles = self._list_troubles
         pages = build_metrics_apps(engine, wiring.build_origins(config)) if config.monitoring.is_metrics else {}
         if console := mounts.console_url(config, ""):
             pages[console] = web.Application()
@@ -121,9 +145,6 @@ class Standby:
         if self._http is not None:
             http, self._http = self._http, None
             await http.stop()
-
-    def _list_troubles(self) -> list[str]:
-        return ["This standby's clock is off the database's."] if self._election.trouble else []
 
     async def _show_page(self, request: web.Request) -> web.Response:
         """In place of the console. It needs no login, since it tells little more than /ready."""

@@ -11,6 +11,9 @@ from typing import Protocol
 
 from cqs.store.interface import PairServer
 
+STANDING_BY = "This server stands by."
+"""Begins the refusal of a standby that could take over."""
+
 
 class Election(Protocol):
     """Belongs to one event loop. Only `open` raises for a store that fails; the others put that into `refusal`."""
@@ -29,7 +32,7 @@ class Election(Protocol):
 
     @property
     def trouble(self) -> str:
-        """What would go wrong at a takeover, as a sentence; "" = nothing."""
+        """What would go wrong at a takeover, on any server, as sentences; "" = nothing."""
 
     @property
     def is_store_reached(self) -> bool: ...
@@ -46,8 +49,21 @@ class Election(Protocol):
     async def hold(self) -> None:
         """Keeps the term alive; returns when it is over."""
 
-    async def resign(self) -> None:
-        """Ends the term, so that another server need not wait. Idempotent."""
+    async def resign(self, failure: str = "") -> None:
+        """Ends the term, so that another server need not wait. `failure`: why it could not begin to serve, for
+        `refusal`. Idempotent."""
 
     async def close(self) -> None:
         """Resigns and leaves. Idempotent."""
+
+
+def describe_differences(servers: Sequence[PairServer]) -> str:
+    """The settings that a takeover would change, as a sentence; "" = none."""
+    names = [name for one in servers[:1] for name in one.settings]
+    found = [name for name in names if len({one.settings[name] for one in servers if name in one.settings}) > 1]
+    return f"The servers differ in {' and '.join(found)}, which a takeover would change." if found else ""
+
+
+def count_standbys(servers: Sequence[PairServer]) -> int:
+    """Those that could take over."""
+    return sum(one.is_fit and not one.is_active for one in servers)

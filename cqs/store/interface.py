@@ -361,6 +361,12 @@ class PairServer(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""
     key_sample: bytes = b""
     """Nothing, encrypted with its master key; empty = it was given none."""
+    settings: dict[str, str] = {}
+    """Those that should be the same on all, as values or digests."""
+    trouble: str = ""
+    """What it knows to be wrong with itself, as a sentence."""
+    is_fit: bool = True
+    """It could take over."""
     is_active: bool = False
     is_me: bool = False
 

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 from contextlib import ExitStack
+from pathlib import Path
 from urllib.error import HTTPError
 
 import pytest
@@ -66,8 +67,12 @@ def test_a_standby_refuses_and_names_the_active_server_until_that_hands_over(sta
     assert "cqs_active 0.0" in second.get("/metrics")[1]
     until(lambda: {"cqs_active 1.0", "cqs_standby_servers 1.0"} <= set(first.get("/metrics")[1].splitlines()))
     assert "second" in first.get("/ADMIN/nodes")[1]
-    told = run(settings, "doctor", "--port", "0")[1]
+    (Path(settings["CQS_DATA_DIR"]) / "messages.db").touch()
+    code, told = run(settings, "doctor", "--port", second.endpoint.rpartition(":")[2])
+    assert (code, "listens on it, and stands by" in told, "an embedded server's" in told) == (0, True, True)
     assert "pair: first is active; standing by: second" in told
+    assert "The servers differ in declared queues or topics" in told
+    until(lambda: "The servers differ" in first.get("/ready")[1])
     assert "fsync is off" in told
     assert "replication is asynchronous" in told
     with pytest.raises(HTTPError, match="400") as refusal:
@@ -110,11 +115,13 @@ def test_a_paused_server_wakes_as_a_standby_and_later_serves_what_the_other_left
     assert [one["Body"] for one in found] == ["sent meanwhile"]
 
 
-def test_a_wrong_master_key_stops_the_start(start, settings):
+def test_a_wrong_master_key_or_a_weaker_mode_stops_the_start(start, settings):
     wrong = settings | {"CQS_MASTER_KEY": OTHER_KEY}
     first = start("first", "--auth", "signed")
     code, text = refused("--port", "0", **wrong)
     assert (code, "not that of the running server first" in text) == (2, True)
+    assert "auth: the running server first has signed" in refused("--port", "0", **settings)[1]
+    assert "account: the running" in refused("--port", "0", "--auth", "enforced", "--account", "1" * 12, **settings)[1]
 
     assert run(settings, "user", "add", "ann")[0] == run(settings, "key", "add", "ann")[0] == 0
     first.stop()

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 
 from cqs.clock import Clock, SystemClock
 from cqs.config import Config
+from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ConfigError, CqsError
 from cqs.identity import Identities
 from cqs.store.backend import Backend, Catalogued, Gauges, Health
@@ -21,7 +22,8 @@ from cqs.store.postgres.election import PostgresElection
 from cqs.store.postgres.identity import PostgresIdentities
 from cqs.store.postgres.records import Records
 from cqs.store.postgres.store import PostgresStore
-from cqs.util.finding import Finding
+from cqs.store.sqlite.schema import FILE_NAME
+from cqs.util.finding import Finding, warning
 
 
 class PostgresBackend(Backend):
@@ -85,6 +87,12 @@ class PostgresBackend(Backend):
             catalog = PostgresCatalog(Records(connection.call, connection.call), self._clock)
             identities = await PostgresIdentities(connection).identities()
             return Catalogued(await catalog.queues(), identities, await catalog.list_topics())
+
+    def check_files(self) -> list[Finding]:
+        file = resolve_data_dir(self._config.storage) / FILE_NAME
+        told = "it is an embedded server's, and its queues, messages and users are not served"
+        to_do = "move them as docs/guides/pair.md says, then delete it; or name another data_dir"
+        return [warning(f"database {file}", told, to_do)] if os.path.exists(file) else []
 
     async def check_servers(self) -> list[Finding]:
         return await checks.check_postgres(self._database, self._clock)

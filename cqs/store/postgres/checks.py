@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import re
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
 from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
+from cqs.store.election import describe_differences
+from cqs.store.interface import PairServer
 from cqs.store.postgres import schema
-from cqs.store.postgres.connection import Connection, ReadOnly, connect
+from cqs.store.postgres.connection import Connection, ReadOnly, Rows, connect
+from cqs.store.postgres.election import decode_server
 from cqs.store.postgres.url import Database, Host
 from cqs.util.finding import Finding, check_clock, error, ok, warning
 from cqs.util.plural import counted
@@ -43,7 +46,11 @@ _OLDEST = """SELECT * FROM (
     UNION ALL SELECT 'the prepared transaction ' || gid, age(transaction), extract(epoch FROM now() - prepared)
     FROM pg_prepared_xacts WHERE database = current_database()
 ) AS held (holder, age, seconds) WHERE age > $1 OR (age IS NOT NULL AND seconds > $2) ORDER BY age DESC LIMIT 1"""
-_SERVERS = """SELECT name, id = (SELECT server FROM "{0}".owner) FROM "{0}".servers
+_LOCKS = """SELECT pid, relname, mode FROM pg_locks JOIN pg_class c ON c.oid = relation
+    JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_database d ON d.oid = database
+    WHERE datname = current_database() AND nspname = $1 AND relkind = 'r'
+        AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock') LIMIT 1"""
+_SERVERS = """SELECT definition, id = (SELECT server FROM "{0}".owner) FROM "{0}".servers
     WHERE seen > now() - interval '5s' ORDER BY name"""
 
 
@@ -96,6 +103,9 @@ async def _check_single_primary(database: Database, primaries: list[Host]) -> li
 
 
 async def _check_primary(part: str, connection: Connection, name: str, clock: Clock) -> list[Finding]:
+    for pid, table, mode in await connection.query(_LOCKS, name):  # First, since the other queries may wait for it.
+        told = f"process {pid} holds or awaits {mode} on {name}.{table}, which stops all writes to it"
+        return [error(part, told, "wait for it, or end it by pg_terminate_backend")]
     has_tables = await schema.has_tables(connection, name)
     (facts,) = await connection.query(_FACTS, name)
     wrong = [*check_clock(part, facts["now"].timestamp() * 1_000 - clock.now_ms()), *_check_settings(part, facts)]
@@ -108,7 +118,7 @@ async def _check_primary(part: str, connection: Connection, name: str, clock: Cl
         wrong.append(warning(part, told, "end it; long transactions of an application belong in another database"))
     state = "in order" if has_tables else "will be created"
     found = wrong or [ok(part, f"PostgreSQL {facts['version']} with a synchronous standby, schema {name} {state}")]
-    return [*found, _check_servers(await connection.query(_SERVERS.format(name)))] if has_tables else found
+    return [*found, *_check_servers(await connection.query(_SERVERS.format(name)))] if has_tables else found
 
 
 def _check_settings(part: str, facts: Any) -> Iterator[Finding]:
@@ -139,9 +149,20 @@ def _has_standbys(setting: str, connected: list[str]) -> bool:
     return sum("*" in names or name in names for name in connected) >= needed
 
 
-def _check_servers(servers: Any) -> Finding:
-    active = [name for name, is_active in servers if is_active]
-    standbys = [name for name, is_active in servers if not is_active]
+def _check_servers(rows: Rows) -> Iterator[Finding]:
+    servers = [decode_server(text, is_active=is_active) for text, is_active in rows]
+    yield _check_roles(servers)
+    for one in servers:
+        if one.trouble:
+            say, what = (warning, "") if one.is_fit else (error, "it can't take over. ")
+            yield say(f"server {one.name}", what + one.trouble, "see its /ready and its log")
+    if differences := describe_differences(servers):
+        yield warning("pair", differences, "restart the server that has the outdated settings")
+
+
+def _check_roles(servers: Sequence[PairServer]) -> Finding:
+    active = [one.name for one in servers if one.is_active]
+    standbys = [one.name for one in servers if not one.is_active]
     if not servers:
         return warning("pair", "no server is running", "start two")
     if not active:

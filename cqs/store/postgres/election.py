@@ -26,10 +26,12 @@ from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
 
+import msgspec
 import structlog
 
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.election import STANDING_BY, describe_differences
 from cqs.store.interface import PairServer
 from cqs.store.postgres import schema
 from cqs.store.postgres.connection import Connection, Rows
@@ -39,6 +41,7 @@ from cqs.util.aio import with_timeout
 
 RENEW_S, LEASE_S, TAKEOVER_S, POLL_S = 1.0, 4.0, 5.0, 0.25
 ANSWER_S = 3.0
+PROBE_S = 15.0
 SKEW_MS_MAX = 2_000
 _log = structlog.get_logger("cqs.election")
 
@@ -79,13 +82,20 @@ class PostgresElection:
         self._started: datetime | None = None
         self._renewed = 0.0, 0
         """When the last renewal was sent, by both clocks: the monotonic one stands still in a suspended machine."""
-        self._problem = ""
+        self._problem = self._skew = ""
+        self._probe_failure, self._probe_s = "", clock.monotonic_s() + PROBE_S
+        self._failure = ""
+        """Why the last term did not begin to serve, until any other has begun."""
         self._is_open = False
         self.term = Term(0)
         self.term.end("It has not been active yet.")
         self.servers: list[PairServer] = []
         self.takeovers = 0
-        self.trouble = ""
+
+    @property
+    def trouble(self) -> str:
+        others = (f"Server {one.name}: {one.trouble}" for one in self.servers if one.trouble and not one.is_me)
+        return " ".join(filter(None, (self._skew, describe_differences(self.servers), *others)))
 
     @property
     def is_store_reached(self) -> bool:
@@ -95,10 +105,10 @@ class PostgresElection:
     def refusal(self) -> str:
         if not self.term.reason:
             return "" if self._is_leased else f"This server could not renew its term in time. {self._problem}".rstrip()
-        if self._problem:
-            return f"This server stands by, and can't take over. {self._problem}"
+        if problem := self._problem or self._probe_failure or self._failure:
+            return f"This server stands by, and can't take over. {problem}"
         active = next((one.name for one in self.servers if one.is_active and not one.is_me), "")
-        return f"This server stands by. {f'The active server is {active}' if active else 'No server is active yet'}."
+        return f"{STANDING_BY} {f'The active server is {active}' if active else 'No server is active yet'}."
 
     @property
     def _is_leased(self) -> bool:
@@ -119,12 +129,26 @@ class PostgresElection:
         try:
             await self._send_heartbeat(None)
             is_free = self._owner.server in (0, self._id) or self._clock.monotonic_s() - self._seen_s >= TAKEOVER_S
-            is_won = is_free and await self._take()
+            is_won = await self._probe() and is_free and await self._take()
         except (StoreUnavailable, OutcomeUnknown) as error:
             self._note(str(error))
             return False
         self._note("")
         return is_won
+
+    async def _probe(self) -> bool:
+        """A term needs new connections. The open one would outlive a changed password or a lost right."""
+        if self._clock.monotonic_s() >= self._probe_s:
+            connection, failure = Connection(self._database), ""
+            try:
+                await schema.has_tables(connection, self._database.schema)
+            except StoreUnavailable as error:
+                failure = str(error)
+            finally:
+                await connection.close()
+            self._probe_failure = failure
+            self._probe_s = self._clock.monotonic_s() + (RENEW_S if failure else PROBE_S)
+        return not self._probe_failure
 
     async def _take(self) -> bool:
         term, sent, owner = Term(_draw()), self._read_clocks(), self._owner
@@ -135,7 +159,7 @@ class PostgresElection:
             raise
         if is_taken:
             await self._send_heartbeat(term.token)
-            self.term, self._renewed = term, sent
+            self.term, self._renewed, self._failure = term, sent, ""
         return bool(is_taken)
 
     async def win(self) -> None:
@@ -168,7 +192,8 @@ class PostgresElection:
             else:
                 term.end("The database has restarted or failed over.")
 
-    async def resign(self) -> None:
+    async def resign(self, failure: str = "") -> None:
+        self._failure = failure
         self.term.end("It has handed over.")
         if self._is_open and not self._problem:
             with suppress(StoreUnavailable, OutcomeUnknown):
@@ -183,21 +208,19 @@ class PostgresElection:
         await self._connection.close()
 
     async def _send_heartbeat(self, token: int | None) -> None:
-        me, before_ms = self._me, self._clock.now_ms()
-        rows = await self._call("heartbeat", self._id, me.name, me.url, me.version, me.key_sample, token)
+        before_ms, failure = self._clock.now_ms(), "" if token else self._probe_failure or self._failure
+        me = msgspec.structs.replace(self._me, trouble=failure or self._skew, is_fit=not failure)
+        rows = await self._call("heartbeat", self._id, me.name, msgspec.json.encode(me).decode(), token)
         *_, token_now, holder, beat, self.takeovers, self._started, now = rows[0]
         if (owner := _Owner(token_now, holder, beat)) != self._owner:
             self._owner, self._seen_s = owner, self._clock.monotonic_s()
-        self.servers = [
-            PairServer(
-                name=name, url=url, version=version, key_sample=sample, is_active=id_ == holder, is_me=id_ == self._id
-            )
-            for name, url, version, sample, id_, *_ in rows
-        ]
+        if holder not in (0, self._id):
+            self._failure = ""
+        self.servers = [decode_server(text, is_active=id_ == holder, is_me=id_ == self._id) for text, id_, *_ in rows]
         there_ms = now.timestamp() * 1_000
         off_ms = max(before_ms - there_ms, there_ms - self._clock.now_ms())
-        self.trouble = (
-            f"This server's clock is {off_ms / 1_000:.0f} s off the database's, so a takeover shifts timeouts and "
+        self._skew = (
+            f"The clock of {me.name} is {off_ms / 1_000:.0f} s off the database's, so a takeover shifts timeouts and "
             "delays. Synchronize the clocks (chrony or ntpd)."
             if off_ms > SKEW_MS_MAX
             else ""
@@ -215,6 +238,10 @@ class PostgresElection:
         elif self._problem and not problem:
             _log.info("database_reached", host=str(self._connection.host))
         self._problem = problem
+
+
+def decode_server(text: str, *, is_active: bool, is_me: bool = False) -> PairServer:
+    return msgspec.structs.replace(msgspec.json.decode(text, type=PairServer), is_active=is_active, is_me=is_me)
 
 
 def _draw() -> int:

@@ -20,7 +20,7 @@ _ADVICE = {
     "42501": "The user must own the schema, or have CREATE on the database.",
     "53300": "Raise max_connections, or use PgBouncer.",
     _DISK_FULL: "The database's disk is full: free space there.",
-    _LOCKED: f"An earlier commit has not ended. {WAITING}",
+    _LOCKED: f"Another transaction holds a lock; `cqs doctor` may name it. {WAITING}",
 }
 
 
@@ -29,7 +29,7 @@ class Fenced(StoreUnavailable):
 
 
 class Locked(StoreUnavailable):
-    """Another transaction holds a row of the election."""
+    """Another transaction holds a table, or a row of the election."""
 
 
 class DiskFull(StoreUnavailable):

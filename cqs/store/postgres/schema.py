@@ -12,9 +12,15 @@ VERSION = 1
 _FIND = """SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = 'schema_version'),
     (SELECT min(relname::text) FROM pg_class WHERE relnamespace = n.oid) FROM pg_namespace n WHERE nspname = $1"""
 
+_FIND_DENIED = """SELECT min(relname::text)
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace,
+        unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) AS needed
+    WHERE nspname = $1 AND relname IN ('owner', 'servers', 'messages', 'claims', 'records')
+        AND NOT has_table_privilege(c.oid, needed)"""
+
 
 async def has_tables(connection: Connection, schema: str) -> bool:
-    """Raises StoreUnavailable, also if they are another program's or have another version."""
+    """Raises StoreUnavailable, also if they are another program's, have another version, or are closed to this user."""
     found = await connection.query(_FIND, schema)
     is_versioned, any_table = found[0] if found else (False, None)
     place = f"The schema {schema} of PostgreSQL at {connection.host}"
@@ -27,6 +33,8 @@ async def has_tables(connection: Connection, schema: str) -> bool:
         raise StoreUnavailable(
             f"{place} has version {version}, and this cqs-server reads {VERSION}: use the version that wrote it."
         )
+    if (denied := (await connection.query(_FIND_DENIED, schema))[0][0]) is not None:
+        raise StoreUnavailable(f"{place}: this user may not read and write {denied}. Use the schema's owner.")
     return True
 
 

@@ -8,16 +8,16 @@ INSERT INTO schema_version VALUES (1);
 CREATE TABLE owner (
     token bigint NOT NULL UNIQUE,
     server bigint NOT NULL,        -- 0 = none is active
-    takeovers bigint NOT NULL
+    takeovers bigint NOT NULL,
+    table_id oid NOT NULL          -- of this table at the takeover: a restored dump has the token, but a new table
 );
-INSERT INTO owner VALUES (0, 0, 0);
+CREATE UNIQUE INDEX one_owner ON owner ((true));
+INSERT INTO owner VALUES (0, 0, 0, 0);
 
 CREATE TABLE servers (
     id bigint PRIMARY KEY,         -- random for each process
     name text NOT NULL,
-    url text NOT NULL,
-    version text NOT NULL,
-    key_sample bytea NOT NULL,     -- nothing, encrypted with its master key
+    definition text NOT NULL,      -- JSON of cqs.store.interface.PairServer
     beat bigint NOT NULL,
     seen timestamptz NOT NULL
 ) WITH (fillfactor = 20);
@@ -77,16 +77,16 @@ CREATE TABLE records (
 
 CREATE FUNCTION fence(p_token bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM FROM owner WHERE token = p_token FOR KEY SHARE;
+    PERFORM FROM owner WHERE token = p_token AND table_id = tableoid FOR KEY SHARE;
     IF NOT FOUND THEN
         RAISE 'another server has taken over' USING ERRCODE = 'CQ001';
     END IF;
 END $$;
 
 -- With a token it renews the term, and waits for the replicas as a send would. A standby's does not wait.
-CREATE FUNCTION heartbeat(p_id bigint, p_name text, p_url text, p_version text, p_sample bytea, p_token bigint)
+CREATE FUNCTION heartbeat(p_id bigint, p_name text, p_definition text, p_token bigint)
 RETURNS TABLE (
-    o_name text, o_url text, o_version text, o_sample bytea, o_id bigint,
+    o_definition text, o_id bigint,
     o_token bigint, o_holder bigint, o_beat bigint, o_takeovers bigint, o_started timestamptz, o_now timestamptz
 ) LANGUAGE plpgsql SET search_path FROM CURRENT SET lock_timeout = '1s' AS $$
 BEGIN
@@ -97,15 +97,16 @@ BEGIN
     END IF;
     IF p_token IS NOT NULL OR NOT EXISTS (SELECT FROM servers WHERE id = p_id AND now() - seen BETWEEN '0' AND '1s')
     THEN
-        INSERT INTO servers VALUES (p_id, p_name, p_url, p_version, p_sample, 0, now())
-        ON CONFLICT (id) DO UPDATE SET beat = servers.beat + (p_token IS NOT NULL)::integer, seen = now();
+        INSERT INTO servers VALUES (p_id, p_name, p_definition, 0, now())
+        ON CONFLICT (id) DO UPDATE
+        SET definition = p_definition, beat = servers.beat + (p_token IS NOT NULL)::integer, seen = now();
         DELETE FROM servers WHERE id IN (
             SELECT id FROM servers WHERE seen < now() - interval '1 minute' AND id <> (SELECT server FROM owner)
             FOR UPDATE SKIP LOCKED
         );
     END IF;
     RETURN QUERY
-    SELECT s.name, s.url, s.version, s.key_sample, s.id,
+    SELECT s.definition, s.id,
         o.token, o.server, h.beat, o.takeovers, pg_postmaster_start_time(), clock_timestamp()
     FROM servers s, owner o LEFT JOIN servers h ON h.id = o.server
     WHERE s.seen > now() - interval '5s' ORDER BY s.name;
@@ -116,7 +117,7 @@ CREATE FUNCTION take(p_id bigint, p_token bigint, p_old_token bigint, p_old_beat
 RETURNS boolean LANGUAGE plpgsql SET search_path FROM CURRENT SET lock_timeout = '1s' AS $$
 BEGIN
     PERFORM FROM owner FOR UPDATE;
-    UPDATE owner SET token = p_token, server = p_id, takeovers = takeovers + 1
+    UPDATE owner SET token = p_token, server = p_id, takeovers = takeovers + 1, table_id = tableoid
     WHERE token = p_old_token AND (SELECT beat FROM servers WHERE id = server) IS NOT DISTINCT FROM p_old_beat;
     RETURN FOUND;
 END $$;
@@ -165,7 +166,8 @@ CREATE FUNCTION write_messages(
     p_groups bytea[], p_checksums bigint[], p_metas bytea[], p_bodies bytea[], p_sequence bigint,
     p_claims bigint[], p_claim_texts bytea[], p_leases bigint[], p_deletes bigint[]
 ) RETURNS void LANGUAGE plpgsql
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     PERFORM fence(p_token);
     PERFORM append(
@@ -194,7 +196,8 @@ CREATE FUNCTION move_messages(
     p_ids bigint[], p_queues bigint[], p_tails bigint[], p_sequences bigint[], p_sent bigint[], p_visible bigint[],
     p_groups bytea[], p_checksums bigint[], p_metas bytea[], p_bodies bytea[], p_sequence bigint
 ) RETURNS boolean[] LANGUAGE plpgsql
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     arrived boolean[] := '{}';
 BEGIN
@@ -222,7 +225,8 @@ RETURNS TABLE (
     o_id bigint, o_queue bigint, o_tail bigint, o_sequence bigint, o_sent_ms bigint, o_visible_ms bigint,
     o_group bytea, o_checksum bigint, o_meta bytea, o_body bytea
 ) LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     one bigint;
 BEGIN
@@ -238,7 +242,8 @@ CREATE TYPE description AS (
 );
 
 CREATE FUNCTION describe_messages(p_queue bigint, p_ids bigint[]) RETURNS SETOF description LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
     one bigint;
 BEGIN
@@ -251,7 +256,8 @@ END $$;
 
 CREATE FUNCTION scan_messages(p_queue bigint, p_id bigint, p_tail bigint, p_limit integer)
 RETURNS SETOF description LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 BEGIN
     RETURN QUERY SELECT id, tail, sequence, sent_ms, visible_ms, grp,
         hidden_until_ms, receive_count, first_receive_ms, receive_number
@@ -260,7 +266,8 @@ END $$;
 
 -- The storage ids that have messages, each with its highest id: one look into the index for each, however deep.
 CREATE FUNCTION list_nonempty() RETURNS TABLE (o_queue bigint, o_id bigint) LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 BEGIN
     SELECT queue, id INTO o_queue, o_id FROM messages ORDER BY queue DESC, id DESC LIMIT 1;
     WHILE FOUND LOOP
@@ -271,7 +278,8 @@ END $$;
 
 -- Deletes the next messages of a storage id that no queue has, up to a size. Returns the last id; NULL = none was left.
 CREATE FUNCTION delete_garbage(p_token bigint, p_queue bigint, p_id bigint) RETURNS bigint LANGUAGE plpgsql
-SET search_path FROM CURRENT SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 DECLARE
     last_id bigint;
 BEGIN
@@ -287,13 +295,15 @@ BEGIN
 END $$;
 
 CREATE FUNCTION scan_claims(p_id bigint, p_tail bigint, p_limit integer) RETURNS SETOF claims LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET enable_sort = off SET jit = off AS $$
 BEGIN
     RETURN QUERY SELECT * FROM claims WHERE (id, tail) >= (p_id, p_tail) ORDER BY id, tail LIMIT p_limit;
 END $$;
 
 CREATE FUNCTION delete_claims(p_token bigint, p_ids bigint[], p_tails bigint[]) RETURNS void LANGUAGE plpgsql
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 BEGIN
     PERFORM fence(p_token);
     FOR i IN 1 .. cardinality(p_ids) LOOP
@@ -305,7 +315,8 @@ END $$;
 
 -- Those of one key, or with NULL of all keys, as of one moment.
 CREATE FUNCTION read_records(p_kinds text[], p_key text) RETURNS SETOF records LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_custom_plan AS $$
 BEGIN
     RETURN QUERY SELECT * FROM records WHERE kind = ANY (p_kinds) AND (p_key IS NULL OR key = p_key)
     ORDER BY kind, key, part;
@@ -316,7 +327,8 @@ END $$;
 CREATE FUNCTION write_records(
     p_token bigint, p_is_conditional boolean, p_old text, p_kinds text[], p_keys text[], p_parts text[], p_values text[]
 ) RETURNS boolean LANGUAGE plpgsql
-SET search_path FROM CURRENT SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_custom_plan AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s'
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_custom_plan AS $$
 BEGIN
     IF p_token IS NOT NULL THEN
         PERFORM fence(p_token);
@@ -345,7 +357,7 @@ END $$;
 
 -- Forgets the deletions of queues before that time, and the move tasks of deleted queues.
 CREATE FUNCTION prune_records(p_token bigint, p_dropped_ms bigint) RETURNS void LANGUAGE plpgsql
-SET search_path FROM CURRENT AS $$
+SET search_path FROM CURRENT SET lock_timeout = '3s' AS $$
 BEGIN
     PERFORM fence(p_token);
     DELETE FROM records WHERE kind = 'dropped' AND CASE WHEN kind = 'dropped' THEN value::bigint <= p_dropped_ms END;
@@ -353,6 +365,7 @@ BEGIN
     WHERE kind = 'move task' AND NOT EXISTS (SELECT FROM records q WHERE q.kind = 'queue' AND q.key = t.key);
 END $$;
 
-CREATE FUNCTION measure_tables() RETURNS bigint LANGUAGE sql STABLE SET search_path FROM CURRENT AS $$
+CREATE FUNCTION measure_tables() RETURNS bigint LANGUAGE sql STABLE
+SET search_path FROM CURRENT SET lock_timeout = '3s' AS $$
     SELECT pg_total_relation_size('messages') + pg_total_relation_size('claims') + pg_total_relation_size('records')
 $$;

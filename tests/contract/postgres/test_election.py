@@ -5,8 +5,11 @@ import random
 
 import pytest
 
+from cqs.clock import SystemClock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.election import count_standbys
 from cqs.store.postgres import connection, election
+from cqs.store.postgres.checks import check_postgres
 from cqs.store.postgres.errors import DiskFull, Fenced
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
 from tests.drills.link import End, Link
@@ -166,7 +169,7 @@ async def test_a_transaction_that_a_dead_machine_left_open_is_ended(home):
     abandoned.execute("SELECT fence(%s)", [first.term.token])
 
     assert not await second.try_win()
-    assert "An earlier commit has not ended" in second.refusal
+    assert "Another transaction holds a lock" in second.refusal
     async with asyncio.timeout(60):
         await second.win()
     abandoned.close()
@@ -283,3 +286,71 @@ async def test_hosts_that_are_down_or_read_only_are_passed_over_and_named(home, 
     assert await (await home.join(f"postgresql://postgres@{hosts}/postgres")).try_win()
     with pytest.raises(StoreUnavailable, match=r"at /nowhere:5432: .* at 127\.0\.0\.1:\d+ is read-only"):
         await home.join(f"postgresql://{user}@{hosts}/postgres")
+
+
+async def test_a_restored_dump_ends_the_term(home, make):
+    store = await home.open()
+    queue = await store.create(make.queue())
+
+    home.ask("CREATE TABLE restored (LIKE owner INCLUDING ALL); INSERT INTO restored TABLE owner")
+    home.ask("DROP TABLE owner; ALTER TABLE restored RENAME TO owner")
+
+    with pytest.raises(Fenced):
+        await store.append(queue, make.messages(1))
+    assert await home.elections[0].try_win()
+
+
+async def test_a_locked_table_fails_writes_and_is_named_but_ends_no_term(home, make):
+    store = await home.open()
+    queue = await store.create(make.queue())
+
+    with home.connect() as migration:
+        migration.execute("LOCK messages IN SHARE MODE")
+        with pytest.raises(StoreUnavailable, match="holds a lock"):
+            await store.append(queue, make.messages(1))
+        (found,) = await check_postgres(home.locate(), SystemClock())
+        assert (found.level, f"process {migration.info.backend_pid} holds" in found.text) == ("error", True)
+
+    await store.append(queue, make.messages(1))
+
+
+@pytest.mark.parametrize(
+    ("harm", "mend", "text"),
+    [
+        ("ALTER ROLE {0} NOLOGIN", "ALTER ROLE {0} LOGIN", "not permitted to log in"),
+        ("REVOKE INSERT ON messages FROM {0}", "GRANT INSERT ON messages TO {0}", "may not read and write messages"),
+    ],
+)
+async def test_a_standby_that_could_not_serve_says_so_before_it_is_needed(home, harm, mend, text):
+    active, user = await home.join(), f"u{home.schema}"
+    assert await active.try_win()
+    home.ask(f"CREATE ROLE {user} LOGIN; GRANT ALL ON SCHEMA {home.schema} TO {user}")
+    home.ask(f"GRANT ALL ON ALL TABLES IN SCHEMA {home.schema} TO {user}")
+    standby = await home.join(f"postgresql://{user}@/postgres?host={home.host}")
+
+    home.ask(harm.format(user))
+    home.election_clock.advance_ms(int(election.PROBE_S * 1_000))
+    assert not await standby.try_win()
+    home.ask("UPDATE servers SET seen = now() - interval '2s'")
+    assert not await standby.try_win()
+    await active._send_heartbeat(active.term.token)
+
+    assert text in standby.refusal
+    assert (count_standbys(active.servers), text in active.trouble) == (0, True)
+    assert any(text in one.text for one in await check_postgres(home.locate(), SystemClock()) if one.level == "error")
+    await active.resign()
+    assert not await standby.try_win()
+    home.ask(mend.format(user))
+    await home.take_over(standby)
+
+
+async def test_a_takeover_that_failed_is_the_reason_until_another_server_is_active(home):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+
+    await first.resign("Too many connections.")
+    assert first.refusal == "This server stands by, and can't take over. Too many connections."
+
+    assert await second.try_win()
+    assert not await first.try_win()
+    assert first.refusal == "This server stands by. The active server is server 2."

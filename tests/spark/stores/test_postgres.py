@@ -81,7 +81,7 @@ def test_what_cannot_be_reconciled_is_refused_before_spark_starts_without_the_pa
     assert "No such file or directory" in refuse(f"postgresql://u:hush@/?host={tmp_path}")
     assert 'database "other" does not exist' in refuse(f"{home.url}&dbname=other")
     assert "has no CQS tables" in refuse(home.url, "other")
-    home.ask("INSERT INTO servers VALUES (1, 'first', '', '', '', 0, now() + interval '1h')")
+    home.ask("INSERT INTO servers VALUES (1, 'first', '{}', 0, now() + interval '1h')")
     assert "by first: stop both servers" in refuse(home.url)
     home.ask("UPDATE records SET value = '{' WHERE kind = 'queue'")
     with pytest.raises(NoStore, match=r"definition of the queue \S+ can't be read"):
