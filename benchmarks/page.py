@@ -107,7 +107,7 @@ with two senders and two receivers, and a call carries one message of 1 KiB. A m
 All clients are written in Go. Those of pgmq and RabbitMQ never ask an empty queue, and pause when ten messages wait in
 one. Those of CQS never pause, so `sends/s` can exceed `messages/s`, and the surplus is work that does not count. The µs
 columns are CPU time per message: `store` is PostgreSQL with its standby, RabbitMQ, or Cassandra and Redis. A FIFO row's
-ratio is to `pair-fifo`.
+ratio is to `pair-fifo`. All contestants run throughout, and the idle ones lower every rate by about a third.
 
 {replicated}
 

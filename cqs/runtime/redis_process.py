@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import socket as sockets
 import subprocess
 import time
 from pathlib import Path
@@ -106,9 +107,16 @@ class PrivateRedis:
 
     def _has_come_up(self, socket: Path) -> bool:
         end_s = time.monotonic() + START_S_MAX
-        while not socket.exists() and self._process.poll() is None and time.monotonic() < end_s:
+        while not _is_listening(socket) and self._process.poll() is None and time.monotonic() < end_s:
             time.sleep(0.01)
-        return socket.exists()
+        return _is_listening(socket)
+
+
+def _is_listening(path: Path) -> bool:
+    """The file exists a moment before the server accepts connections."""
+    with sockets.socket(sockets.AF_UNIX) as probe:
+        probe.setblocking(False)
+        return path.exists() and probe.connect_ex(str(path)) == 0
 
 
 def is_private(url: str) -> bool:

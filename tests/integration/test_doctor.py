@@ -224,7 +224,7 @@ def test_private_redis_is_started_and_tried(folder: str, tmp_path: Path) -> None
     ((level, text),) = doctor("--data-dir", folder, "--redis", "spawn", PATH=str(tmp_path)).about("redis")
 
     assert sound == [("ok", shutil.which("redis-server"))]
-    assert (level, text.startswith(FAILS)) == ("error", True)
+    assert (level, text.startswith(FAILS)) == ("error", True), text
 
 
 @needs("redis-server")

@@ -93,6 +93,7 @@ def test_a_standby_refuses_and_names_the_active_server_until_that_hands_over(sta
     assert "No server stands by" in second.get("/ADMIN")[1]
 
 
+@pytest.mark.extended
 def test_a_paused_server_wakes_as_a_standby_and_later_serves_what_the_other_left(start):
     first, second = start("first"), start("second")
     url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]
@@ -115,6 +116,7 @@ def test_a_paused_server_wakes_as_a_standby_and_later_serves_what_the_other_left
     assert [one["Body"] for one in found] == ["sent meanwhile"]
 
 
+@pytest.mark.extended
 def test_a_wrong_master_key_or_a_weaker_mode_stops_the_start(start, settings):
     wrong = settings | {"CQS_MASTER_KEY": OTHER_KEY}
     first = start("first", "--auth", "signed")

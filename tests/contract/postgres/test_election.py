@@ -160,6 +160,7 @@ async def test_every_write_that_races_a_takeover_is_seen_by_the_successor_or_ref
     assert seen == sorted(acknowledged)
 
 
+@pytest.mark.extended
 async def test_a_transaction_that_a_dead_machine_left_open_is_ended(home):
     first, second = await home.join(), await home.join()
     assert await first.try_win()
@@ -300,6 +301,7 @@ async def test_a_restored_dump_ends_the_term(home, make):
     assert await home.elections[0].try_win()
 
 
+@pytest.mark.extended
 async def test_a_locked_table_fails_writes_and_is_named_but_ends_no_term(home, make):
     store = await home.open()
     queue = await store.create(make.queue())
