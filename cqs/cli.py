@@ -51,6 +51,7 @@ _COMMANDS = {
     "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),
     "stats": ("server.stats", "Show statistics of a server or a queue."),
     "metrics": ("server.metrics", "List all metrics."),
+    "audit": ("server.audit", "Find lost, repeated and reordered messages with Spark."),
     "journal": ("server.journal", "List, follow and prune the event journal."),
 }
 """For each command, its module in `cqs.commands` and its line of help."""

@@ -8,18 +8,25 @@
     streaming, stream/  the streaming audit           checks/     loss, duplicates, order, FIFO, latency, verdict
     proof, replay/      load, then audit it           stores/     reads SQLite and Cassandra
     workload            what load to generate         report/     the HTML report
-    common/             Spark set-up, arguments, errors
+    cli, bundle         `cqs audit`                   common/     Spark set-up, arguments, errors
 
 The jobs use three tables: events (one row per event of the journal), transitions (the events of each message in order
 of time) and lifecycles (one row per message). They run on one machine or, with `spark-submit`, on a cluster.
 """
 
 import importlib.util
+import os
 import sys
+
+from spark_jobs.common.crashes import exit_on_crash
 
 _BEFORE_A_COMMAND = ["-m"]
 """`sys.argv` while `python -m` looks for the module that it will run."""
 
+_IS_SCRIPT = os.path.basename(os.path.dirname(os.path.abspath(sys.argv[0] if sys.argv else "."))) == __name__
+
+if sys.argv[:1] == _BEFORE_A_COMMAND or _IS_SCRIPT:
+    exit_on_crash()
 if sys.argv[:1] == _BEFORE_A_COMMAND and importlib.util.find_spec("pyspark") is None:
     sys.stderr.write("audit: Spark is not installed: pip install 'cqs-server[spark]'\n")
     sys.exit(2)

@@ -1,6 +1,5 @@
 """`python -m spark_jobs FOLDER …`: audits journals and writes the report. The last line is the verdict; exit code 0
-proven, 1 violated, 3 unproven, 2 failed to run, 130 or 143 interrupted. On a cluster: `spark-submit
-spark_jobs/__main__.py FOLDER …`, with spark_jobs and cqs in --py-files (docs/guides/audit.md)."""
+proven, 1 violated, 3 unproven, 2 failed to run, 130 or 143 interrupted. It is also `cqs audit batch`."""
 
 from __future__ import annotations
 
@@ -28,15 +27,16 @@ from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.files import needs_spark
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
+from spark_jobs.common.workers import prepare_workers
 from spark_jobs.report.page import prepare_output, write_report
 from spark_jobs.stores.live import WindowOptions, add_window_arguments, check_clock_not_ahead, now_ms, snapshot_store
 from spark_jobs.stores.options import add_store_arguments, check_store, dropped_ms, read_store, store_settings
 
 
-def main(given: Sequence[str] | None = None) -> int:
+def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs") -> int:
     """Runs the command; returns its exit code."""
-    options = _arguments(given)
-    command = shlex.join(map(remove_passwords, ["python", "-m", "spark_jobs", *(given or sys.argv[1:])]))
+    options = _arguments(given, prog)
+    command = shlex.join(map(remove_passwords, [*prog.split(), *(given or sys.argv[1:])]))
     try:
         found, page = _audit_and_report(options, command)
     except JobError as error:
@@ -62,6 +62,7 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     try:
         with interruptible(spark):
             before = prepare_output(options.output, options.compare) if is_remote else before
+            prepare_workers(spark, options.folders, options.output)
             found = run_audit(spark, options)
             return found, write_report(found, options.output, title=options.title, command=command, before=before)
     finally:
@@ -91,8 +92,8 @@ def run_audit(spark: SparkSession, options: argparse.Namespace) -> Audit:
     return found
 
 
-def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m spark_jobs", description="Audit event journals.")
+def _arguments(given: Sequence[str] | None, prog: str = "python -m spark_jobs") -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog=prog, description="Audit event journals.")
     parser.add_argument(
         "folders", nargs="+", type=location, metavar="FOLDER", help="journal directory or URL; name those of all nodes"
     )

@@ -50,6 +50,7 @@ from spark_jobs.common.arguments import (
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.session import DRIVER_MEMORY, SMALL, interruptible, is_submitted, start_session, stop_session
+from spark_jobs.common.workers import NEEDED, NEEDED_BY_REPLAY, prepare_workers
 from spark_jobs.journal.reader import read_journal
 from spark_jobs.replay.client_checks import check_total_queue, count_faults_by_span, describe_faults, measure_load
 from spark_jobs.replay.driver import replay
@@ -63,6 +64,7 @@ from spark_jobs.stores.options import add_store_arguments, check_store, read_sto
 from spark_jobs.views import Load, Views
 from spark_jobs.workload import Workload, named
 
+_PROG = "python -m spark_jobs.proof"
 SPAN_MS = 1_000
 SMALL_MAX = 200_000
 """Runs with fewer messages end before Spark's compilers pay off."""
@@ -90,11 +92,11 @@ class Run:
         return f"{self.options.output}/observations"
 
 
-def main(given: Sequence[str] | None = None) -> int:
+def main(given: Sequence[str] | None = None, prog: str = _PROG) -> int:
     """Runs the command; returns its exit code."""
-    options = _arguments(given)
+    options = _arguments(given, prog)
     words = sys.argv[1:] if given is None else given
-    command = shlex.join(map(remove_passwords, ["python", "-m", "spark_jobs.proof", *words]))
+    command = shlex.join(map(remove_passwords, [*prog.split(), *words]))
     try:
         return _prove(_plan(options, command))
     except JobError as error:
@@ -133,8 +135,8 @@ def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
     return before
 
 
-def _arguments(given: Sequence[str] | None) -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m spark_jobs.proof", description=__doc__.partition("\n")[0])
+def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog=prog, description=__doc__.partition("\n")[0])
     played = parser.add_mutually_exclusive_group()
     played.add_argument("--workload", default="cqs-50", help="published workload, or .toml file (default: cqs-50)")
     played.add_argument(
@@ -207,6 +209,8 @@ def _prove(run: Run) -> int:
     try:
         with interruptible(spark), ExitStack() as until_audited:
             before = _prepare_output(options) if is_remote else before
+            journals = [*(options.recorded or ()), *(options.journal or ())]
+            prepare_workers(spark, journals, options.output, (*NEEDED, *NEEDED_BY_REPLAY))
             if options.endpoint:
                 target = until_audited.enter_context(_use_servers(run))
                 _run_load(spark, run, target)

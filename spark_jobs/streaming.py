@@ -20,11 +20,12 @@ from pyspark.sql.streaming.query import StreamingQuery
 
 from spark_jobs.checks.verdict import EXIT_CODES, State
 from spark_jobs.common import files
-from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, location, lock_output, master
+from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, heap, location, lock_output, master
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
 from spark_jobs.common.staging import coalesce_if_small
+from spark_jobs.common.workers import prepare_workers
 from spark_jobs.journal.files import FINISHED, UnreadableFiles, find_abandoned_files
 from spark_jobs.journal.reader import parse_lines
 from spark_jobs.stream.batch import Delays, process_batch
@@ -82,9 +83,9 @@ def start(
     return writer.trigger(processingTime=f"{every_s} seconds").start()
 
 
-def main(given: Sequence[str] | None = None) -> int:
+def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.streaming") -> int:
     """Runs the command; returns its exit code."""
-    parser = argparse.ArgumentParser(prog="python -m spark_jobs.streaming", description=__doc__.partition("\n")[0])
+    parser = argparse.ArgumentParser(prog=prog, description=__doc__.partition("\n")[0])
     parser.add_argument(
         "folders", nargs="+", type=location, metavar="FOLDER", help="journal directory or URL; name those of all nodes"
     )
@@ -105,13 +106,16 @@ def main(given: Sequence[str] | None = None) -> int:
         "--clock-skew-ms", type=duration_ms, default=0, help="tolerated difference between clocks (default: 0)"
     )
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")
+    parser.add_argument(
+        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"
+    )
     options = parser.parse_args(given)
     try:
         return _run(options)
     except JobError as error:
         return report_failure(str(error))
     except SPARK_FAILURES as error:
-        return report_failure(describe_failure(error, DRIVER_MEMORY))
+        return report_failure(describe_failure(error, options.memory))
 
 
 def say_verdict(path: str) -> int:
@@ -130,9 +134,10 @@ def _run(options: argparse.Namespace) -> int:
     unread = settings_for(options.folders, figures.stat().st_mtime if figures.exists() else 0.0)
     if unread and not options.once:
         unread |= _GOING_ON
-    spark = start_session("audit-stream", options.master, settings=unread)
+    spark = start_session("audit-stream", options.master, memory=options.memory, settings=unread)
     try:
         with interruptible(spark, "interrupted; the same command continues from here"):
+            prepare_workers(spark, options.folders, options.output)
             start(
                 spark,
                 options.folders,

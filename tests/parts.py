@@ -21,6 +21,7 @@ PARTS = {
     "integration": r"integration/",
     "backends": r"contract/|property/",
     "lowest-versions": r"versions/.*lowest",
+    "spark-versions": r"versions/test_spark",
     "newest-versions": r"versions/",
     "rest": r"",
 }

@@ -162,7 +162,7 @@ def check_timeline(line: DataFrame, early_ms: int) -> DataFrame:
     """The same of a timeline, in which finishes may be up to `early_ms` early."""
     ordered = partition_by(line, *GROUP).sortWithinPartitions(*GROUP, *TIMELINE_ORDER)
 
-    def check(batches: Iterable[pa.RecordBatch]) -> Iterable[pa.RecordBatch]:
+    def check(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         return _check_batches(batches, early_ms)
 
     return ordered.mapInArrow(check, FINDINGS)

@@ -182,7 +182,7 @@ class PatienceSort:
         return len(self._tops)
 
 
-def _count_misplaced(batches: Iterable[pa.RecordBatch]) -> Iterable[pa.RecordBatch]:
+def _count_misplaced(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
     """One row per group in this task: how many messages are outside the longest subsequences of their parts."""
     import pyarrow as pa
 

@@ -244,12 +244,10 @@ def decide_verdict(
     wrong = _describe_findings(totals, _CERTAIN, but=by_clocks)
     past = _describe_findings(totals, _CERTAIN_IF_COMPLETE, but=by_clocks | (set(Kind) - _DEPEND_ON_HISTORY))
     explicable = _describe_findings(totals, _CERTAIN_IF_COMPLETE, but=by_clocks | _DEPEND_ON_HISTORY)
-    if lost > totals.of(Kind.CORRUPTED):
-        explicable.append(
-            counted(lost - totals.of(Kind.CORRUPTED), "acknowledged message is lost", "acknowledged messages are lost")
-        )
     missing = _describe_missing_events(integrity)
     excuse = missing or _describe_missing_node(totals)
+    if lost > (changed := totals.of(Kind.CORRUPTED)):
+        explicable.append(_describe_loss(lost - changed, 0 if excuse else changed))
     doubts = _list_doubts(totals, integrity) + _describe_earlier(totals, has_store=store is not None)
     doubts += tuple(
         f"{text}: or clocks explain it, which differ by {totals.skew_ms} ms at least (--clock-skew-ms)"
@@ -277,12 +275,18 @@ def decide_verdict(
     )
 
 
+def _describe_loss(gone: int, changed: int) -> str:
+    """The verdict's one figure, with its parts."""
+    text = counted(gone + changed, "acknowledged message is lost", "acknowledged messages are lost")
+    return f"{text}: {gone} gone, and {changed} with a changed body" if changed else text
+
+
 def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) -> Verdict:
     """The verdict on what clients saw (`spark_jobs.clients`), of which nothing is missing. `early`: the deliveries
     before the end of a lease, of which those around an outage are no findings."""
     waiting = totals.of(Kind.NOT_RECEIVED)
     missing = waiting if is_drained else 0
-    wrong = [counted(missing, "acknowledged message is lost", "acknowledged messages are lost")] if missing else []
+    wrong = [_describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []
     wrong += _describe_findings(totals, _CERTAIN | _CERTAIN_IF_COMPLETE, but=())
     unended = (
         (waiting - missing + totals.of(Kind.NOT_DUE), "not received, and may still be waiting"),

@@ -21,6 +21,7 @@ from pyspark.sql import SparkSession
 
 from spark_jobs.common.files import is_url, local_journal
 
+IS_SPARK_3 = pyspark.__version__.startswith("3.")
 DRIVER_MEMORY = "1g"
 """Shared by two concurrent tasks. The whole JVM takes about twice as much."""
 _TASKS_SHARE = "0.4"
@@ -87,6 +88,11 @@ def is_submitted() -> bool:
     return "SPARK_ENV_LOADED" in os.environ
 
 
+def is_local(master: str) -> bool:
+    """Whether tasks run in the driver's JVM."""
+    return master.partition("[")[0] == "local"
+
+
 def qualify(path: str) -> str:
     """The path, such that Python and Spark mean the same by it. Under `spark-submit`, one without a scheme is on the
     cluster's default file system, and becomes a URL unless that is the local one. Needs no session."""
@@ -114,15 +120,15 @@ def start_session(
     the JVM's option about an archive of its classes; None: it maps the one that is kept."""
     wanted = dict(settings or {})
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
     builder = SparkSession.builder.appName(f"cqs-{name}")
+    if not is_submitted() and master.startswith("local"):  # Other machines must reach the driver of a cluster.
+        os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
+        builder = builder.config("spark.driver.host", "127.0.0.1").config("spark.driver.bindAddress", "127.0.0.1")
     if not is_submitted():
         builder = (
             builder.master(master)
             .config("spark.driver.memory", memory)
             .config("spark.memory.fraction", _TASKS_SHARE)
-            .config("spark.driver.host", "127.0.0.1")
-            .config("spark.driver.bindAddress", "127.0.0.1")
             .config("spark.ui.enabled", "false")
             .config("spark.ui.showConsoleProgress", "false")
             .config("spark.sql.shuffle.partitions", "8")

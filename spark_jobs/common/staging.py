@@ -14,6 +14,7 @@ from pyspark.sql import functions as F
 from pyspark.sql.types import StructType
 
 from spark_jobs.common.arguments import escape_glob
+from spark_jobs.common.session import IS_SPARK_3
 
 _PLAIN = ("address", "md5", "number", "crc", "receive_number", "message_id", "sequence", "index", "_at")
 _SMALL_MAX = 100_000
@@ -75,7 +76,9 @@ def union_all(*parts: DataFrame) -> DataFrame:
 
 def local_frame(spark: SparkSession, rows: Iterable[tuple[Any, ...]], schema: str | StructType) -> DataFrame:
     """Rows that the driver holds, gathered. They are part of the plan: no task starts Python to read them, as with
-    `createDataFrame`, and what follows from there being none is left out of the plan."""
+    `createDataFrame`, and what follows from there being none is left out of the plan. Not so on Spark 3."""
+    if IS_SPARK_3:
+        return coalesce_if_small(spark.createDataFrame(list(rows), schema))
     import pyarrow as pa
     from pyspark.sql.pandas.types import to_arrow_schema
 

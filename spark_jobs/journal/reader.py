@@ -190,7 +190,7 @@ def _value_of(name: str) -> str:
 
 def check_versions(lines: DataFrame) -> None:
     """Raises UnknownVersion; also for a bad line that is JSON and names a later version, whose layout may be any."""
-    named = F.get_json_object("text", "$.v").try_cast("long")
+    named = F.expr("try_cast(get_json_object(text, '$.v') AS long)")
     version = F.when(~F.col("is_bad"), F.col("v")).when(named > VERSION, named)
     others = lines.withColumn("v", version).where(F.col("v") != VERSION)
     foreign = others.select("path", "v").distinct().limit(100).collect()

@@ -30,15 +30,17 @@ from cqs.errors import UnreadableText
 from cqs.util.net import parse_hosts
 from cqs.util.text import read_text
 from spark_jobs.common.errors import JobError, NoStore
+from spark_jobs.common.session import IS_SPARK_3
 from spark_jobs.stores.shards import WRAPPED, assign_to_queues
 from spark_jobs.stores.sqlite import GENERATION_BITS
 
 VERSION = "3.5.1"
-PACKAGE = f"com.datastax.spark:spark-cassandra-connector_2.13:{VERSION}"
+_SCALA = "2.12" if IS_SPARK_3 else "2.13"
+PACKAGE = f"com.datastax.spark:spark-cassandra-connector_{_SCALA}:{VERSION}"
 FOLDER = "build"
 FETCH_S_MAX = 600
 _GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
-_LEFT_OUT = "scala-library,scala-reflect,slf4j-api,spark-cassandra-connector-test-support_2.13"
+_LEFT_OUT = f"scala-library,scala-reflect,slf4j-api,spark-cassandra-connector-test-support_{_SCALA}"
 _POM = Path(__file__).with_name("connector.xml")
 
 
@@ -54,7 +56,7 @@ def connector_settings(folder: str = FOLDER) -> dict[str, str]:
 
 def fetch_jars(below: Path) -> Path:
     """The directory with the jars. It appears complete or not at all: concurrent fetches do not interfere."""
-    folder = below.absolute() / f"spark-cassandra-connector-{VERSION}"
+    folder = below.absolute() / f"spark-cassandra-connector_{_SCALA}-{VERSION}"
     if folder.is_dir():
         return folder
     if shutil.which("mvn") is None:
@@ -74,7 +76,7 @@ def fetch_jars(below: Path) -> Path:
 
 def _fetch(folder: Path) -> None:
     command = ["mvn", "-q", "-B", "-f", str(_POM), _GOAL, f"-DoutputDirectory={folder}", "-DincludeScope=runtime"]
-    command += [f"-Dconnector.version={VERSION}", f"-DexcludeArtifactIds={_LEFT_OUT}"]
+    command += [f"-Dconnector.version={VERSION}", f"-Dscala.version={_SCALA}", f"-DexcludeArtifactIds={_LEFT_OUT}"]
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=FETCH_S_MAX)
     except subprocess.TimeoutExpired as error:

@@ -37,7 +37,7 @@ def check_timeline(line: DataFrame, carried: DataFrame, settled_ms: int, early_m
     rows = union_all(line.withColumn("is_new", F.lit(True)), carried.withColumn("is_new", F.lit(False)))
     ordered = partition_by(rows, *GROUP).sortWithinPartitions(*GROUP, "is_new", *TIMELINE_ORDER)
 
-    def check(batches: Iterable[pa.RecordBatch]) -> Iterable[pa.RecordBatch]:
+    def check(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         return _check_batches(batches, settled_ms, early_ms)
 
     return ordered.mapInArrow(check, _SCHEMA)

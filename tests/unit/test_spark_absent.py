@@ -1,7 +1,8 @@
-"""If Spark is not installed, the audits say so in one line."""
+"""If Spark is not installed, the audits say so in one line. If it is broken, they exit with 2 as well."""
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
@@ -17,3 +18,21 @@ def test_audit_without_spark_says_what_to_install(module: str) -> None:
 
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr == "audit: Spark is not installed: pip install 'cqs-server[spark]'\n"
+
+
+@pytest.mark.parametrize(
+    "words",
+    [("-m", "spark_jobs"), ("-m", "spark_jobs.streaming"), ("spark_jobs/proof.py",), ("-m", "cqs", "audit", "batch")],
+)
+def test_a_crash_is_not_taken_for_a_violation(words, tmp_path):
+    (tmp_path / ("pyspark.py" if words[0] == "-m" else "msgspec.py")).write_text(
+        "raise TypeError('of another version')"
+    )
+    environment = os.environ | {"PYTHONPATH": str(tmp_path)}
+
+    done = subprocess.run(
+        [sys.executable, *words, "journal"], capture_output=True, text=True, cwd=ROOT, env=environment
+    )
+
+    assert done.returncode == 2
+    assert "TypeError: of another version" in done.stderr

@@ -8,7 +8,7 @@ import pytest
 
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.reconcile import Reconciled
-from spark_jobs.checks.verdict import State, decide_verdict, format_verdict_line
+from spark_jobs.checks.verdict import State, decide_clients_verdict, decide_verdict, format_verdict_line
 from spark_jobs.journal.integrity import Gap, GapKind, Integrity
 
 WHOLE = Integrity()
@@ -305,3 +305,14 @@ def test_message_that_is_not_due_is_a_doubt_until_the_store_has_it() -> None:
         ("1 message was sent or became visible after the last receive",),
     )
     assert decide_verdict(found, WHOLE, is_drained=True, store=Reconciled(stored=1)).state is State.PROVEN
+
+
+def test_the_reason_gives_the_same_figure_of_loss_as_the_verdict():
+    totals = Totals(acknowledged=20, found={Kind.NOT_RECEIVED: 7, Kind.CORRUPTED: 5})
+
+    for verdict in (
+        decide_verdict(totals, Integrity(), is_drained=True),
+        decide_clients_verdict(totals, is_drained=True),
+    ):
+        assert verdict.lost == 12
+        assert "12 acknowledged messages are lost: 7 gone, and 5 with a changed body" in verdict.reasons

@@ -1,0 +1,34 @@
+"""`cqs audit`: hands over to the Spark jobs, which the server's package never imports."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+import click
+
+_JOBS = {
+    "batch": "Audit journals once, and write a report.",
+    "stream": "Audit journals continuously.",
+    "replay": "Run a workload or a recorded journal, and audit it.",
+    "bundle": "Write what spark-submit needs, and print the line to run.",
+}
+
+
+@click.group()
+def command() -> None:
+    """Find lost, repeated and reordered messages with Spark.
+
+    Needs Java and the extra `spark`. Exit codes: 0 proven, 1 violated, 3 unproven, 2 it could not run.
+    """
+
+
+def _add_job(name: str, summary: str) -> None:
+    @command.command(name, help=summary, add_help_option=False, context_settings={"ignore_unknown_options": True})
+    @click.argument("words", nargs=-1, type=click.UNPROCESSED)
+    def run(words: tuple[str, ...]) -> None:
+        os.execv(sys.executable, [sys.executable, "-P", "-m", "spark_jobs.cli", name, *words])
+
+
+for _name, _summary in _JOBS.items():
+    _add_job(_name, _summary)

@@ -1,0 +1,35 @@
+"""Writes what `spark-submit` needs to run the audits on machines that lack CQS, and prints the line to run."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from spark_jobs.common.failures import report_failure
+from spark_jobs.common.workers import NEEDED, NEEDED_BY_REPLAY, write_archive
+
+_LAUNCHER = "import sys\n\nfrom spark_jobs.cli import main\n\nsys.exit(main(sys.argv[1:]))\n"
+
+
+def main(given: Sequence[str], prog: str) -> int:
+    """Runs the command; returns its exit code."""
+    parser = argparse.ArgumentParser(prog=prog, description=__doc__)
+    parser.add_argument("folder", type=Path, metavar="FOLDER", help="where to write; created if missing")
+    folder = parser.parse_args(given).folder
+    archive, launcher, needs = folder / "cqs_audit.zip", folder / "cqs_audit.py", folder / "requirements.txt"
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        write_archive(archive)
+        launcher.write_text(_LAUNCHER)
+        needs.write_text("".join(f"{name}\n" for name in (*NEEDED, *NEEDED_BY_REPLAY)))
+    except OSError as error:
+        return report_failure(f"{error.filename or folder} can't be written: {error.strerror}.")
+    sys.stderr.write(
+        f"audit: each machine needs Python 3.11 or newer with `pip install -r {shlex.quote(str(needs))}`.\n"
+        "audit: after this line, put batch, stream or replay and its arguments:\n"
+    )
+    sys.stdout.write(shlex.join(["spark-submit", "--py-files", str(archive), str(launcher)]) + "\n")
+    return 0

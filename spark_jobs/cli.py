@@ -1,0 +1,24 @@
+"""`python -m spark_jobs.cli JOB …`: what `cqs audit` runs, and what its bundle runs under `spark-submit`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from importlib import import_module
+
+from spark_jobs.common.crashes import exit_on_crash
+
+_JOBS = {"batch": "__main__", "stream": "streaming", "replay": "proof", "bundle": "bundle"}
+
+
+def main(given: Sequence[str]) -> int:
+    """Runs the job that the first word names; returns its exit code."""
+    exit_on_crash()
+    if not given or given[0] not in _JOBS:
+        sys.stderr.write(f"audit: name one of {', '.join(_JOBS)} first\n")
+        return 2
+    return int(import_module(f"spark_jobs.{_JOBS[given[0]]}").main(given[1:], prog=f"cqs audit {given[0]}"))
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
