@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 
 import click
@@ -27,7 +28,11 @@ def _add_job(name: str, summary: str) -> None:
     @command.command(name, help=summary, add_help_option=False, context_settings={"ignore_unknown_options": True})
     @click.argument("words", nargs=-1, type=click.UNPROCESSED)
     def run(words: tuple[str, ...]) -> None:
-        os.execv(sys.executable, [sys.executable, "-P", "-m", "spark_jobs.cli", name, *words])
+        job = [sys.executable, "-P", "-m", "spark_jobs.cli", name]
+        if not {"-h", "--help"}.intersection(words):
+            os.execv(sys.executable, [*job, *words])
+        shown = subprocess.run([*job, "--help"], capture_output=True, text=True, check=False)
+        click.echo(shown.stdout or f"{summary}\n{shown.stderr}", nl=False)  # Without Spark, it says what to install.
 
 
 for _name, _summary in _JOBS.items():
