@@ -153,7 +153,8 @@ class PostgresStore(PostgresCatalog):
     async def _append_claimed(self, queue: Queue, messages: Sequence[Message], addresses: Sequence[int]) -> None:
         try:
             found = encode(queue.storage_id, messages)
-            await self._submit(Append(found, self._claims.pending(addresses)), _weigh(found) + _ROW_WEIGHT)
+            job = Append(found, self._claims.pending(addresses), _find_last_sequence(queue, messages))
+            await self._submit(job, _weigh(found) + _ROW_WEIGHT)
         except BaseException:
             self._claims.doubt(addresses)
             raise
@@ -192,11 +193,12 @@ class PostgresStore(PostgresCatalog):
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         addresses, found = [one.old_address for one in moves], encode(target.storage_id, (one.message for one in moves))
+        sequence = _find_last_sequence(target, [one.message for one in moves])
         self._leases_soon.discard(addresses)
         while True:
             present, definition = await self._read_queue(target.key)
             check_target(present, target)
-            job = Relocate(source.storage_id, addresses, to_key(target.key), definition, found)
+            job = Relocate(source.storage_id, addresses, to_key(target.key), definition, found, sequence)
             if (arrived := cast("list[bool] | None", await self._submit(job, _weigh(found)))) is not None:
                 return [one.message for one, is_there in zip(moves, arrived, strict=True) if is_there]
 
@@ -251,6 +253,10 @@ class PostgresStore(PostgresCatalog):
     def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
         if self._is_open and not self._term.reason:
             self._leases_soon.add(_locate(queue, leases))
+
+
+def _find_last_sequence(queue: Queue, messages: Sequence[Message]) -> int:
+    return max((one.sequence for one in messages), default=0) if queue.settings.is_fifo else 0
 
 
 def _weigh(found: Sequence[rows.Row]) -> int:

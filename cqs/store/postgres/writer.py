@@ -36,6 +36,8 @@ class QueueLease(Lease, frozen=True, gc=False):
 class Append(msgspec.Struct, frozen=True):
     rows: Sequence[rows.Row]
     claims: Sequence[tuple[Key, Held]] = ()
+    sequence: int = 0
+    """The highest FIFO sequence of the rows. Those of a pool have a digest in that column, which must not count."""
 
 
 class Leases(msgspec.Struct, frozen=True):
@@ -56,6 +58,8 @@ class Relocate(msgspec.Struct, frozen=True):
     target: str
     definition: str
     rows: Sequence[rows.Row]
+    sequence: int
+    """As in `Append`."""
 
 
 class Call(msgspec.Struct, frozen=True):
@@ -135,6 +139,7 @@ class Writer:
         for job in jobs:
             if isinstance(job, Append):
                 found += [row for row in job.rows if ids.pack(row[0], row[2]) not in self._tombstones]
+                sequence = max(sequence, job.sequence)
                 for (storage_id, scope, dedup_id), held in job.claims:
                     claims += ids.key_of(held.address), ids.tail_of(held.address), storage_id
                     claims += held.sequence, held.expires_ms
@@ -149,7 +154,7 @@ class Writer:
                 for storage_id, addresses in job.parts:
                     gone += addresses
                     deletes += _flatten(storage_id, addresses)
-        bound = self._find_bound(found, sequence)
+        bound = self._find_bound(sequence)
         try:
             await self._call("write_messages", *_to_columns(found), bound, claims, texts, leases, deletes)
         except CqsError as error:
@@ -167,7 +172,7 @@ class Writer:
             if isinstance(job, Call):
                 return await self._call(job.function, *job.values)
             old, columns = _flatten(job.source_id, job.addresses), _to_columns(job.rows)
-            bound = self._find_bound(job.rows, 0)
+            bound = self._find_bound(job.sequence)
             ((arrived,),) = await self._call("move_messages", job.target, job.definition, old, *columns, bound)
         except CqsError as error:
             return error
@@ -175,9 +180,8 @@ class Writer:
             self._tombstones.add(job.addresses)
         return arrived
 
-    def _find_bound(self, found: Sequence[rows.Row], sequence: int) -> int | None:
-        """The bound of sequences to store with these rows; None = the stored one is high enough."""
-        sequence = max([sequence, *(row[3] for row in found)])
+    def _find_bound(self, sequence: int) -> int | None:
+        """The bound of sequences to store with this one; None = the stored one is high enough."""
         return min(sequence + SEQUENCES_AHEAD, (1 << 63) - 1) if sequence > self._sequence_bound else None
 
     async def _call(self, function: str, *values: object) -> Rows:

@@ -12,7 +12,7 @@ from cqs.message import Message
 from cqs.queue import DedupScope, Queue
 from cqs.store.interface import Claim, Wanted
 from cqs.testing.clock import ManualClock
-from tests.contract.store.home import WINDOW_MS, Home, Maker, Store, purged
+from tests.contract.store.home import WINDOW_MS, Home, Maker, Store, moved, purged
 
 
 async def send(store: Store, queue: Queue, make: Maker, dedup_id: str, group: str = "g") -> tuple[Claim, Message]:
@@ -140,6 +140,17 @@ class ClaimContract:
         await store.append(fifo, [msgspec.structs.replace(message, sequence=first.sequence)])
 
         assert await waiting == [Claim(message.address, first.sequence, False)]
+
+    async def test_the_keys_of_a_pool_raise_no_sequence_of_a_fifo_queue(self, home, store, fifo, make):
+        """A pool keeps a digest where a FIFO queue keeps its sequence."""
+        pool, digest = await store.create(make.queue("pool")), 5 << 60
+        message = make.message(sequence=digest)
+        await store.append(pool, [message])
+        await store.move(pool, pool, [moved(make, message)])
+
+        store = await home.reopen(store)
+
+        assert (await send(store, fifo, make, "d"))[0].sequence < digest
 
     async def test_a_released_claim_is_taken_over_by_one_of_those_who_wait(
         self, store: Store, fifo: Queue, make: Maker
