@@ -5,20 +5,18 @@ from __future__ import annotations
 
 import http.client
 import json
-import random
 import ssl
 import urllib.error
 import urllib.request
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 
 from cqs.api.http.responses import SERVER
 from cqs.changes.notes import collect
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
-from cqs.config.settings import Backends, Listening
+from cqs.config.settings import Listening
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.identity import Identities
 from cqs.node import bootstrap
@@ -145,14 +143,9 @@ async def _check_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock
 
 async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[str]:
     """Creates or updates the declared queues and topics in memory, and returns the warnings. Raises ConfigError."""
-    config = loaded.config
-    here = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
-    rng = random.Random()
-    backend, cache = backends.build_backend(here, clock), backends.CacheServers(here, clock, rng)
-    await backend.store.open()
+    engine = await wiring.build_empty_engine(loaded.config, clock)
     for queue in stored:
-        await backend.store.create(queue)
-    engine = await wiring.engine_of(here, backend, cache, clock, rng, None)
+        await engine.store.create(queue)
     await bootstrap.start(engine)
     await declared_queues.declare(engine, loaded.queues)
     return await declared_topics.declare(engine, loaded.topics)

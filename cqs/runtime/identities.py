@@ -103,6 +103,11 @@ def _named(key_ids: list[str]) -> str:
     return f"access key {', '.join(key_ids[:3])}{' and others' if len(key_ids) > 3 else ''}"
 
 
+def build_empty_credentials(clock: Clock) -> Credentials:
+    """For a server that refuses every call before it looks at a signature."""
+    return Credentials(MemoryIdentities(), Cipher([os.urandom(KEY_BYTES)]), clock)
+
+
 def copy_accounts(config: Config, stored: Identities, clock: Clock) -> Accounts:
     """Accounts on a copy in memory, to try changes on. Creates no master key, and does without one that is unusable."""
     keys = [os.urandom(KEY_BYTES)]

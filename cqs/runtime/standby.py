@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 import html
-import random
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -23,10 +22,9 @@ from cqs.api.http.responses import SERVER
 from cqs.api.http.server import HttpServer
 from cqs.clock import SystemClock
 from cqs.config import Config, Loaded
-from cqs.config.settings import Backends
 from cqs.errors import ConfigError
+from cqs.identity import Mode
 from cqs.metrics.declarations import ACTIVE, STANDBYS, STORE_TROUBLE, TAKEOVERS
-from cqs.metrics.node import Build
 from cqs.runtime import backends, declared_users, identities, mounts, wiring
 from cqs.runtime.banner import Banner
 from cqs.runtime.tls import Certificate
@@ -35,7 +33,8 @@ from cqs.store.backend import Backend
 from cqs.store.election import Election, count_standbys
 from cqs.store.interface import PairServer
 
-_MODES = ("open", "signed", "enforced")
+_MODES: list[str] = list(Mode)
+"""From the most open to the strictest."""
 _STOP_S_MAX = 0.2
 _TAKING_OVER = "This server is taking over."
 _log = structlog.get_logger("cqs.server")
@@ -112,23 +111,17 @@ class Standby:
     async def start(self) -> None:
         if self._http is not None:
             return
-        config, clock, rng = self._config, SystemClock(), random.Random()
-        empty = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
-        backend = backends.build_backend(empty, clock)
-        await backend.store.open()
-        engine = await wiring.engine_of(empty, backend, backends.CacheServers(empty, clock, rng), clock, rng, None)
+        config, clock = self._config, SystemClock()
+        engine = await wiring.build_empty_engine(config, clock)
         follow(engine, self._election, self._refuse)
-        build = engine.metrics.build
-        engine.metrics.build = Build(version=build.version, python=build.python, store=self._name, cache=build.cache)
+        engine.metrics.build = msgspec.structs.replace(engine.metrics.build, store=self._name)
         engine.metrics.is_leader = lambda: False
         pages = build_metrics_apps(engine, wiring.build_origins(config)) if config.monitoring.is_metrics else {}
         if console := mounts.console_url(config, ""):
             pages[console] = web.Application()
             pages[console].router.add_route("*", "/{rest:.*}", self._show_page)
         self._http = HttpServer(
-            wiring.build_dispatcher(
-                engine, (await identities.load_identities(empty, backend, clock)).credentials, config
-            ),
+            wiring.build_dispatcher(engine, identities.build_empty_credentials(clock), config),
             why_not_ready=self._refuse,
             mounts=pages,
             limits=wiring.build_http_limits(config),

@@ -7,6 +7,7 @@ import platform
 import random
 import socket
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -33,7 +34,7 @@ from cqs.coherence.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
-from cqs.config.settings import Unset
+from cqs.config.settings import Backends, Unset
 from cqs.config.values import with_home
 from cqs.errors import CannotStart, ConfigError
 from cqs.event_listener import CompositeListener, EventListener
@@ -200,6 +201,14 @@ async def engine_of(
         accounts=accounts,
         tuning=tuning,
     )
+
+
+async def build_empty_engine(config: Config, clock: Clock) -> Engine:
+    """An engine with these settings, but on an empty store and cache in memory."""
+    config = replace(config, storage=replace(config.storage, is_in_memory=True), backends=Backends())
+    backend, rng = backends.build_backend(config, clock), random.Random()
+    await backend.store.open()
+    return await engine_of(config, backend, CacheServers(config, clock, rng), clock, rng, None)
 
 
 def _build_node_metrics(

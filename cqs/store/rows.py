@@ -10,11 +10,13 @@ The checksum covers every other column, so that a bit flip on the disk is detect
 from __future__ import annotations
 
 import struct
+from typing import Any
 
 import msgspec
 
 from cqs import ids
 from cqs.message import Attribute, Message
+from cqs.store.interface import Lease, Stored
 from cqs.util.crc import crc32
 
 COLUMNS = "id, queue, tail, sequence, sent_ms, visible_ms, grp, checksum, meta, body"
@@ -94,6 +96,27 @@ def decode(row: Row) -> Message | None:
         )
     except (msgspec.DecodeError, ValueError, TypeError, AttributeError, struct.error):
         return None
+
+
+def describe(
+    key: int,
+    tail: int,
+    sequence: int,
+    sent_ms: int | None,
+    visible_ms: int,
+    group: str | None,
+    *lease: Any,
+) -> Stored:
+    """From the columns without the contents, and then those of the lease, whose first is None if there is none."""
+    address = ids.pack(key, tail)
+    return Stored(
+        address,
+        ids.ms_of(address) if sent_ms is None else sent_ms,
+        visible_ms,
+        group,
+        sequence,
+        None if lease[0] is None else Lease(address, *lease),
+    )
 
 
 def _checksum(

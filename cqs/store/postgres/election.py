@@ -195,15 +195,16 @@ class PostgresElection:
     async def resign(self, failure: str = "") -> None:
         self._failure = failure
         self.term.end("It has handed over.")
+        await self._release(is_leaving=False)
+
+    async def _release(self, *, is_leaving: bool) -> None:
         if self._is_open and not self._problem:
             with suppress(StoreUnavailable, OutcomeUnknown):
-                await self._call("resign", self._id, False)
+                await self._call("resign", self._id, is_leaving)
 
     async def close(self) -> None:
         self.term.end("It has stopped.")
-        if self._is_open and not self._problem:
-            with suppress(StoreUnavailable, OutcomeUnknown):
-                await self._call("resign", self._id, True)
+        await self._release(is_leaving=True)
         self._is_open = False
         await self._connection.close()
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from functools import partial
-from itertools import starmap
 from typing import Any, cast
 
 import structlog
@@ -214,7 +212,7 @@ class PostgresStore(PostgresCatalog):
 
     async def _describe(self, queue: Queue, addresses: Sequence[int], *, has_leases: bool = False) -> dict[int, Stored]:
         found = await self._read("describe_messages", queue.storage_id, list(map(ids.key_of, addresses)))
-        return {one.address: one for one in starmap(partial(_to_stored, has_leases), found)}
+        return {one.address: one for one in (_to_stored(row, has_leases) for row in found)}
 
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         found = await self._describe(queue, addresses)
@@ -229,7 +227,7 @@ class PostgresStore(PostgresCatalog):
 
     async def _read_page(self, queue: Queue, start: int, limit: int, *, has_leases: bool) -> list[Stored]:
         found = await self._read("scan_messages", queue.storage_id, ids.key_of(start), ids.tail_of(start), limit)
-        return list(starmap(partial(_to_stored, has_leases), found))
+        return [_to_stored(row, has_leases) for row in found]
 
     async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
         return [] if row else await self._read_page(queue, start, limit, has_leases=False)
@@ -273,22 +271,7 @@ def _locate(queue: Queue, leases: Sequence[Lease]) -> list[Lease]:
     ]
 
 
-def _to_stored(
-    has_leases: bool,
-    key: int,
-    tail: int,
-    sequence: int,
-    sent_ms: int | None,
-    visible_ms: int,
-    group: bytes | None,
-    *lease: Any,
-) -> Stored:
-    address = ids.pack(key, tail)
-    return Stored(
-        address,
-        ids.ms_of(address) if sent_ms is None else sent_ms,
-        visible_ms,
-        None if group is None else group.decode(errors="replace"),
-        sequence,
-        Lease(address, *lease) if has_leases and lease[0] is not None else None,
-    )
+def _to_stored(row: Any, has_leases: bool) -> Stored:
+    key, tail, sequence, sent_ms, visible_ms, group, *lease = row
+    group = None if group is None else group.decode(errors="replace")
+    return rows.describe(key, tail, sequence, sent_ms, visible_ms, group, *(lease if has_leases else [None]))

@@ -142,27 +142,7 @@ def scan_step(storage_id: int, after: int, connection: sqlite3.Connection) -> St
         " WHERE m.id > ? AND m.id <= ? AND queue = ? ORDER BY m.id",
         (after, end, storage_id),
     )
-    return Step([_stored(*row) for row in found], end)
-
-
-def _stored(
-    key: int,
-    tail: int,
-    sequence: int,
-    sent_ms: int | None,
-    visible_ms: int,
-    group: str | None,
-    *lease: int,
-) -> Stored:
-    address = ids.pack(key, tail)
-    return Stored(
-        address,
-        ids.ms_of(address) if sent_ms is None else sent_ms,
-        visible_ms,
-        group,
-        sequence,
-        None if lease[0] is None else Lease(address, *lease),
-    )
+    return Step([rows.describe(*row) for row in found], end)
 
 
 def head_step(storage_id: int, after: int, limit: int, connection: sqlite3.Connection) -> Step:
@@ -172,14 +152,14 @@ def head_step(storage_id: int, after: int, limit: int, connection: sqlite3.Conne
         return Step([], None)
     select = f"{_WITHOUT_LEASE} AND id > ? AND id <= ? ORDER BY id LIMIT ?"
     found = connection.execute(select, (storage_id, after, end, limit)).fetchall()
-    return Step([_stored(*row) for row in found], found[-1][0] if len(found) == limit else end)
+    return Step([rows.describe(*row) for row in found], found[-1][0] if len(found) == limit else end)
 
 
 def describe(storage_id: int, addresses: Sequence[int], connection: sqlite3.Connection) -> list[Stored]:
     """For a `Query`: the messages that exist, without leases."""
     keys = list(map(ids.key_of, addresses))
     cursors = sql.over_ids(connection, f"{_WITHOUT_LEASE} AND id IN", keys, first=(storage_id,))
-    found = {one.address: one for cursor in cursors for one in starmap(_stored, cursor)}
+    found = {one.address: one for cursor in cursors for one in starmap(rows.describe, cursor)}
     return [found[address] for address in addresses if address in found]
 
 
