@@ -181,10 +181,11 @@ class ClaimContract:
         assert await parked(one)
 
         await store.release(fifo, [blocker.address])
-        first = await one
+        (winner,), (other,) = await asyncio.wait({one, two}, return_when=asyncio.FIRST_COMPLETED)  # Either may win.
+        first = await winner
         await store.release(fifo, [claim.address for claim in first])
 
-        assert [claim.is_new for claim in first + await two] == [True] * 4
+        assert [claim.is_new for claim in first + await other] == [True] * 4
 
     async def test_a_released_claim_whose_message_is_stored_is_confirmed(
         self, store: Store, fifo: Queue, make: Maker
