@@ -56,7 +56,8 @@ class EventName(StrEnum):
     DROPPED_EVENTS = "dropped_events"
     PRUNED = "pruned"
     ALIVE = "alive"
-    """Everything reported before by this incarnation is written: an idle server says so every now and then."""
+    """Everything reported before by this incarnation is written: an idle server says so every now and then.
+    With a queue, it also carries `oldest_ms`: released readers take an event of an unknown kind for a gap."""
     OPENED = "opened"
     CLOSED = "closed"
 
@@ -148,6 +149,9 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     endpoint: str = ""
     reason: str = ""
     """The ARN of a subscribed queue that did not take the copy, and why. A webhook's URL is always given."""
+    oldest_ms: int = 0
+    """alive: a message that was reported in this queue before this time, and whose address is older than it too, is no
+    longer in the store. It is the time in the lowest address of all shards, or that of the read if that is earlier."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -159,13 +159,17 @@ class Journal:
         if self._is_chosen(address):
             self._published.add(queue, [(address, *fields)], "")
 
+    def oldest(self, queue: Queue, oldest_ms: int) -> None:
+        """The store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
+        self.buffer.put(EventName.ALIVE, queue, [oldest_ms])
+
     def beat(self) -> None:
         """When due, writes that this node is alive, after everything reported before."""
         now_ms = self._now_ms()
         if not 0 <= now_ms - self._beaten_ms < BEAT_MS:
             self._beaten_ms = now_ms
             self.tell_nothing()
-            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [None])
+            self.buffer.put(EventName.ALIVE, _NO_QUEUE, [0])
 
     def tell_nothing(self) -> None:
         """Reports the empty receives summed up so far, and when the last one was."""

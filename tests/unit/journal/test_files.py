@@ -69,6 +69,18 @@ def test_only_the_file_that_ends_in_order_says_that_it_is_the_last(tmp_path: Pat
     assert [line.is_last for line in closing] == [False] * (len(closing) - 1) + [True]
 
 
+def test_oldest_time_of_a_queue_is_never_sampled_away_and_finishes_an_old_file(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path, file_age_ms=60_000, sample_every=1_000)
+    bench.clock.advance_ms(60_000)
+    bench.journal.beat()
+    bench.journal.oldest(QUEUE, 5)
+    bench.flush()
+
+    alive = [(one.queue, one.uid, one.oldest_ms) for one in bench.lines() if one.event is EventName.ALIVE]
+    assert alive == [("", 0, 0), ("orders", 7, 5)]
+    assert [file.is_finished for file in find_files(tmp_path)] == [True, False]
+
+
 def test_old_file_is_finished_unless_nothing_was_told(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path, file_age_ms=60_000)
     bench.clock.advance_ms(60_000)
