@@ -14,8 +14,9 @@ import random
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from spark_jobs.common.errors import EndpointFailed
@@ -79,20 +80,29 @@ def never_sending() -> bool:
 def run_clients(
     parts: list[ClientSpec], workload: Workload, is_sending: IsSending = never_sending
 ) -> Iterator[list[Observation]]:
-    """Runs all the clients and yields their observations as they are made, until the last client ends. Raises the
-    exception of a client that fails."""
+    """Runs all the clients, as `run_in_threads` does."""
+
+    def run(part: ClientSpec, observe: Observe) -> None:
+        LoadClient(part, workload, observe, is_sending).run()
+
+    return run_in_threads([(part.name, partial(run, part)) for part in parts])
+
+
+def run_in_threads(jobs: Sequence[tuple[str, Callable[[Observe], None]]]) -> Iterator[list[Observation]]:
+    """Runs each job in a thread of its name, and yields their observations as they are made, until the last job ends.
+    Raises the exception of a job that fails. Nothing starts before the first batch is asked for."""
     seen: queue.Queue[Observation | BaseException | None] = queue.Queue(HELD_MAX)
 
-    def run(part: ClientSpec) -> None:
+    def run(job: Callable[[Observe], None]) -> None:
         try:
-            LoadClient(part, workload, seen.put, is_sending).run()
+            job(seen.put)
             seen.put(None)
         except BaseException as error:
             seen.put(error)
 
-    for part in parts:
-        threading.Thread(target=run, args=(part,), name=part.name, daemon=True).start()
-    left = len(parts)
+    for name, job in jobs:
+        threading.Thread(target=run, args=(job,), name=name, daemon=True).start()
+    left = len(jobs)
     while left:
         batch: list[Observation] = []
         item = seen.get()

@@ -15,13 +15,13 @@ kept.
 from __future__ import annotations
 
 import math
-import queue
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from queue import Queue
 from typing import TYPE_CHECKING, Generic, TypeVar
 from zlib import crc32
@@ -41,8 +41,8 @@ from spark_jobs.journal.reader import Journal
 from spark_jobs.journal.tables import is_event
 from spark_jobs.replay.connection import Access
 from spark_jobs.replay.driver import Tell, plan_clients, run_in_tasks, run_once, write_observations
-from spark_jobs.replay.load_clients import HELD_MAX, ClientSpec, LoadClient
-from spark_jobs.replay.observations import OBSERVATION, Observation
+from spark_jobs.replay.load_clients import ClientSpec, LoadClient, run_in_threads
+from spark_jobs.replay.observations import OBSERVATION, Observation, Observe
 from spark_jobs.replay.progress import show_progress
 from spark_jobs.workload import Workload
 
@@ -265,43 +265,29 @@ def _send_rows(
 ) -> Iterator[list[Observation]]:
     """Sends each row at its time, and yields the observations."""
     task = _task_number()
-    waiting: queue.Queue[tuple[int, RecordedSend] | None] = queue.Queue(SENDER_THREADS)
-    seen: queue.Queue[Observation | BaseException | None] = queue.Queue(HELD_MAX)
+    waiting: Queue[tuple[int, RecordedSend] | None] = Queue(SENDER_THREADS)
     dispatcher = KeyedDispatcher(waiting, lambda item: _group_of(item[1]))
 
-    def sender(number: int) -> None:
+    def send(number: int, observe: Observe) -> None:
         clients: dict[str, LoadClient] = {}
-
-        def send(index: int, row: RecordedSend) -> None:
+        for index, row in dispatcher.pieces():
             name, url = urls[row.queue]
             if name not in clients:
                 seed = crc32(f"{task} {number} {name}".encode())
                 endpoint = endpoints[number % len(endpoints)]
                 part = ClientSpec(run, f"s{task}-{number}-{len(clients)}", True, endpoint, name, url, 0, seed, access)
-                clients[name] = LoadClient(part, Workload("recorded", is_fifo=row.is_fifo), seen.put)
+                clients[name] = LoadClient(part, Workload("recorded", is_fifo=row.is_fifo), observe)
             delay_s = round(row.delay_ms / 1_000 / speed) if speed else 0
             clients[name].send(index, row.bytes, row.tenant, delay_s)
 
-        try:
-            for item in dispatcher.pieces():
-                send(*item)
-            seen.put(None)
-        except BaseException as error:
-            seen.put(error)
+    def feed(_: Observe) -> None:
+        for item in _paced(rows, start_s, speed):
+            waiting.put(item)
+        for _sender in range(SENDER_THREADS):
+            waiting.put(None)
 
-    def feed() -> None:
-        try:
-            for item in _paced(rows, start_s, speed):
-                waiting.put(item)
-            for _ in range(SENDER_THREADS):
-                waiting.put(None)
-        except BaseException as error:
-            seen.put(error)
-
-    senders = [threading.Thread(target=sender, args=(number,), daemon=True) for number in range(SENDER_THREADS)]
-    for thread in (*senders, threading.Thread(target=feed, daemon=True)):
-        thread.start()
-    yield from _until_all_ended(seen)
+    senders = [(f"s{task}-{number}", partial(send, number)) for number in range(SENDER_THREADS)]
+    return run_in_threads([*senders, ("feed", feed)])
 
 
 def _paced(rows: Iterator[RecordedSend], start_s: float, speed: float) -> Iterator[tuple[int, RecordedSend]]:
@@ -310,16 +296,3 @@ def _paced(rows: Iterator[RecordedSend], start_s: float, speed: float) -> Iterat
         due_s = start_s + (row.offset_ms / 1_000 / speed if speed else 0.0)
         time.sleep(max(0.0, due_s - time.time()))
         yield index, row
-
-
-def _until_all_ended(seen: queue.Queue[Observation | BaseException | None]) -> Iterator[list[Observation]]:
-    """The observations of all senders, one by one; raises what made a sender fail."""
-    left = SENDER_THREADS
-    while left:
-        one = seen.get()
-        if isinstance(one, BaseException):
-            raise one
-        if one is None:
-            left -= 1
-        else:
-            yield [one]
