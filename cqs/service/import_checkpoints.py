@@ -66,10 +66,11 @@ async def advance(
 
 
 async def _undo(engine: Engine, shard: Queue, addresses: Sequence[int]) -> None:
-    """Only messages that were stored are reported as deleted."""
+    """Only messages that were stored are reported as deleted. A slow node may yet report the others as sent."""
     write_path, stored = engine.coherence.write_path, await engine.store.filter_stored(shard, addresses)
     if stored:
         await write_path.delete(shard, sorted(stored))
     if others := [one for one in addresses if one not in stored]:
+        engine.listener.doubtful(shard, others)
         await engine.store.delete(shard, others)
         await write_path.remove_from_cache(shard, others)

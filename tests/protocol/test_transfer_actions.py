@@ -136,6 +136,11 @@ async def test_a_slow_call_that_is_overtaken_by_its_repeat_adds_nothing(monkeypa
 
     assert (await slow)[0] == "ServiceUnavailable"
     assert await list_pages(world) == [["a", "b"]] and await world.bench.drain(world.standard) == ["a", "b"]
+    sent, deleted, doubtful = (
+        {one for _, addresses in world.bench.listener.of(name) for one in addresses}
+        for name in ("sent", "deleted", "doubtful")
+    )
+    assert len(sent) == 4 and sent == deleted | doubtful
 
 
 async def test_they_need_the_permissions_of_a_peek_and_of_an_import():

@@ -149,6 +149,8 @@ class Transfer:
         target, epoch, arrived = await self._move_until_known(source, target, moves)
         new = {message.address for message in arrived}
         self.listener.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
+        if missing := [move.old_address for move in moves if move.message.address not in new]:
+            self.listener.doubtful(source, missing)  # Deleted before the move, or in the target right after it.
         entries = self.entries.build_new(target, arrived)
         await self.write_path.remove_from_cache(source, [move.old_address for move in moves])
         await self.write_path.put_in_cache(target, entries, epoch)
@@ -186,6 +188,7 @@ class Transfer:
             try:
                 return await self._move_once(source, target, moves)
             except OutcomeUnknown:
+                self.listener.doubtful(source, [move.old_address for move in moves])
                 moved = await retry_forever(self.clock, "move", lambda: self._move_again(source, target, moves))
             if moved is None:
                 await self._remove_unstored(source, [move.old_address for move in moves])

@@ -285,3 +285,18 @@ async def test_a_move_ends_when_the_target_is_deleted_before_it_is_made_again(is
         await sleeping(a.engine, delete, step(a.engine, handle))
 
     assert await b.bodies(dead) == ([] if is_done else ["one"])
+    assert [name for name, _ in a.listener.of("doubtful")] == [dead.name]
+
+
+async def test_a_move_whose_message_is_deleted_in_the_target_at_once_leaves_an_end_in_the_source() -> None:
+    town, a, _, orders, dead = await with_dead_letters("one")
+    handle, move = await move_tasks.start(a.engine, dead.arn, orders.arn, 0), town.store.move
+
+    async def move_and_lose_the_race(source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+        await town.store.delete(target, [one.address for one in await move(source, target, moves)])
+        return []
+
+    town.store.move = move_and_lose_the_race
+    await sleeping(a.engine, no_pause, step(a.engine, handle))
+
+    assert [name for name, _ in a.listener.of("doubtful")] == [dead.name]
