@@ -104,8 +104,6 @@ class Encoded:
     checksum: int
     counts: dict[str, int]
     """Number of events by kind."""
-    has_news: bool
-    """Whether it says more than that a file has begun, or that the node is alive."""
 
 
 class Numberer:
@@ -132,8 +130,7 @@ class Numberer:
             call_members = encode_members(of_calls(event, by_kind[event]))
             pieces = (f'{self._head}{event}"'.encode(), call_members, *of_raw(raw), members)
             lines.append(b",".join(filter(None, pieces)) + b"}")
-        has_news = any(event != EventName.ALIVE or members for event, (_, members, _) in groups.items())
-        return _encoded(lines, {event: events for event, (events, _, _) in groups.items()}, has_news)
+        return _encoded(lines, {event: events for event, (events, _, _) in groups.items()})
 
     def one(self, event: EventName, at_ms: int, **fields: Any) -> Encoded:
         """A line about the journal itself."""
@@ -147,7 +144,7 @@ class Numberer:
             at_ms=at_ms,
             **fields,
         )
-        return _encoded([encode_line(line)], {event.value: 1}, event is not EventName.OPENED)
+        return _encoded([encode_line(line)], {event.value: 1})
 
 
 def encode_line(line: Line) -> bytes:
@@ -156,7 +153,7 @@ def encode_line(line: Line) -> bytes:
     return msgspec.json.encode({name: [value] if name in COLUMNS else value for name, value in fields.items()})
 
 
-def _encoded(lines: list[bytes], counts: dict[str, int], has_news: bool) -> Encoded:
+def _encoded(lines: list[bytes], counts: dict[str, int]) -> Encoded:
     checksum = sum(map(crc32, lines))
     lines.append(b"")
-    return Encoded(b"\n".join(lines), checksum, counts, has_news)
+    return Encoded(b"\n".join(lines), checksum, counts)

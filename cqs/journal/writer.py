@@ -43,7 +43,6 @@ class Writer:
         self._bytes += len(encoded.block)
         self._checksum += encoded.checksum
         self._counts.update(encoded.counts)
-        self._has_news |= encoded.has_news
 
     def open(self) -> None:
         """Begins a file with its opening line, if none is open, and recreates the directory if it was deleted. The
@@ -75,9 +74,11 @@ class Writer:
 
     @property
     def is_due(self) -> bool:
-        """The file is full, or it is old and says more than that the node is alive."""
+        """The file is full, or it is old and has more than its opening line. `alive` counts: only finished files tell
+        the streaming audit that time has passed."""
+        happened = self._counts.total() - 1
         is_old = self._clock.now_ms() - self._opened_ms >= self._file_age_ms
-        return self._fd >= 0 and (self._bytes >= self._file_bytes_max or (is_old and self._has_news))
+        return self._fd >= 0 and (self._bytes >= self._file_bytes_max or (is_old and happened > 0))
 
     def close(self, *, is_last: bool = False) -> None:
         """Ends the file with its closing line, if one is open. It is synced to the disk only once compressed: syncing
@@ -116,7 +117,6 @@ class Writer:
 
     def _forget(self) -> None:
         self._bytes = self._checksum = self._opened_ms = 0
-        self._has_news = False
         self._counts: Counter[str] = Counter()
 
 

@@ -84,12 +84,10 @@ def test_oldest_time_of_a_queue_is_never_sampled_away_and_finishes_an_old_file(t
 def test_old_file_is_finished_unless_nothing_was_told(tmp_path: Path) -> None:
     bench = JournalBench(tmp_path, file_age_ms=60_000)
     bench.clock.advance_ms(60_000)
-    bench.journal.beat()
     bench.flush()
-    assert bench.names() == ["opened", "alive"]
-    assert len(find_files(tmp_path)) == 1
+    assert bench.names() == ["opened"]
 
-    bench.send("x")
+    bench.journal.beat()
     bench.flush()
 
     assert [file.is_finished for file in find_files(tmp_path)] == [True, False]
