@@ -346,3 +346,34 @@ groups:
           summary: "Events are missing in the journal of {{ $labels.instance }}"
           description: "Clients are served, but an audit of this period can't prove that nothing was lost."
           runbook: docs/guides/alerts.md#cqsjournalincomplete
+      # The audit's counts only grow. These two hold while a count differs from that of a day ago, or had no series then.
+      - alert: CqsMessagesLost
+        expr: >-
+          max by (account, queue, uid) (cqs_audit_lost) > 0 unless max by (account, queue, uid) (cqs_audit_lost) == max by (account, queue, uid) (last_over_time(cqs_audit_lost[1d] offset 1d))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.queue }} has lost messages"
+          description: "They were acknowledged and are no longer in the store, and nobody deleted them. The audit lists their ids."
+          runbook: docs/guides/alerts.md#cqsmessageslost
+      - alert: CqsMessagesPerhapsLost
+        expr: >-
+          max by (account, queue, uid) (cqs_audit_perhaps_ended) > 0 unless max by (account, queue, uid) (cqs_audit_perhaps_ended) == max by (account, queue, uid) (last_over_time(cqs_audit_perhaps_ended[1d] offset 1d))
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} may have lost messages"
+          description: "They are no longer in the store. The journals show no end for them, but some events are missing."
+          runbook: docs/guides/alerts.md#cqsmessagesperhapslost
+      - alert: CqsAuditStopped
+        expr: >-
+          time() - cqs_audit_read_until_seconds > 1800
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The audit on {{ $labels.instance }} is more than 45 minutes behind"
+          description: "It has stopped, can't keep up, or gets no journal files. A loss would go unnoticed."
+          runbook: docs/guides/alerts.md#cqsauditstopped

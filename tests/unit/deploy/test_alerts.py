@@ -7,6 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest
+
 from tests.needs import needs
 from tests.unit.deploy.test_monitoring import PROMETHEUS, alerts
 
@@ -17,6 +19,7 @@ class Case(NamedTuple):
 
     series: dict[str, str]
     firing: dict[int, list[str]]
+    evaluated_every: str = "1m"
 
 
 def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
@@ -33,6 +36,12 @@ def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
 
 
 ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
+LOSSES = {
+    'account="1", queue="grown", uid="1"': "0x9 2x20 3x1450",
+    'account="1", queue="new", uid="2"': "_x10 7x1470",
+    'account="1", queue="sound", uid="3"': "0x1480",
+}
+GROWN, APPEARED, _ = LOSSES
 NEW = 'account="1", topic="new"'
 CASES = {
     "CqsDown": Case(
@@ -258,6 +267,24 @@ CASES = {
         },
         {10: ['instance="a"'], 30: []},
     ),
+    **{
+        name: Case(
+            {f"{metric}{{{labels}}}": values for labels, values in LOSSES.items()},
+            {0: [], 20: [GROWN, APPEARED], 1_440: [GROWN, APPEARED], 1_460: [GROWN], 1_480: []},
+            evaluated_every="20m",
+        )
+        for name, metric in [
+            ("CqsMessagesLost", "cqs_audit_lost"),
+            ("CqsMessagesPerhapsLost", "cqs_audit_perhaps_ended"),
+        ]
+    },
+    "CqsAuditStopped": Case(
+        {
+            'cqs_audit_read_until_seconds{instance="stopped"}': "0x59 3600x10",
+            'cqs_audit_read_until_seconds{instance="running"}': "-1200+60x70",
+        },
+        {44: [], 47: ['instance="stopped"'], 61: []},
+    ),
 }
 
 
@@ -285,10 +312,11 @@ def build_test(name: str, case: Case) -> dict[str, object]:
 
 
 @needs("promtool")
-def test_alerts_fire_and_end_as_their_cases_say(tmp_path: Path) -> None:
-    tests = [build_test(name, case) for name, case in CASES.items()]
-    path = tmp_path / "tests.json"
-    path.write_text(json.dumps({"rule_files": [str(PROMETHEUS / "alerts.yml")], "tests": tests}))
+@pytest.mark.parametrize("interval", sorted({case.evaluated_every for case in CASES.values()}))
+def test_alerts_fire_and_end_as_their_cases_say(tmp_path: Path, interval: str) -> None:
+    tests = [build_test(name, case) for name, case in CASES.items() if case.evaluated_every == interval]
+    path, rules = tmp_path / "tests.json", [str(PROMETHEUS / "alerts.yml")]
+    path.write_text(json.dumps({"rule_files": rules, "evaluation_interval": interval, "tests": tests}))
 
     done = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True, timeout=300)
 

@@ -31,12 +31,15 @@ FOREIGN = {
     "process_open_fds",
     "process_max_fds",
 }
+AUDITED = {"cqs_audit_lost", "cqs_audit_perhaps_ended"}
+"""The streaming audit's gauges with the labels of a queue."""
+FOREIGN |= AUDITED | {"cqs_audit_read_until_seconds"}
 ADDED = {"instance", "job", "le"}
 """Labels that Prometheus itself or histograms add."""
 _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NOT_METRICS = {
     "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
-    "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless",
+    "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless", "time",
 }  # fmt: skip
 
 
@@ -85,6 +88,8 @@ def test_every_metric_exists(where: str, expression: str) -> None:
 def test_every_label_exists(where: str, expression: str) -> None:
     metrics: list[Metric] = [SERIES[name] for name in metrics_of(expression) if name in SERIES]
     known = ADDED | {label for metric in metrics for label in metric.labels}
+    if AUDITED.intersection(metrics_of(expression)):
+        known |= {"account", "queue", "uid"}
 
     assert labels_of(expression) - known == set()
 
