@@ -31,6 +31,7 @@ from cqs.config import Config, Loaded
 from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ConfigError, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
+from cqs.journal.journal import Journal
 from cqs.metrics.declarations import (
     CACHE_TROUBLE,
     CONNECTIONS,
@@ -42,6 +43,7 @@ from cqs.metrics.declarations import (
     UNREAD_BYTES,
 )
 from cqs.node import bootstrap, drain, heartbeat, statistics
+from cqs.node.oldest import OldestRecorder
 from cqs.runtime import (
     admin_socket,
     backends,
@@ -226,6 +228,7 @@ class _Server:
     tracing: Tracing | None
     readiness: Readiness
     webhook_client: WebhookClient
+    journal: Journal | None
 
     def loops(self, stop: Shutdown) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
@@ -236,6 +239,8 @@ class _Server:
         reloader = declared_users.Reloader(config, self.auth.accounts, self.engine, stop.reload_requested)
         self.readiness.sources["users file"] = lambda: reloader.trouble
         own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, reloader.run)]
+        if self.journal is not None:
+            own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
         return [*build_loops(self.engine), *own]
 
 
@@ -354,7 +359,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             await rpc.start()
             await drain.join(engine)
         await readiness.check()
-        server = _Server(process, pair, backend, engine, auth, mounted, tracing, readiness, webhook_client)
+        server = _Server(process, pair, backend, engine, auth, mounted, tracing, readiness, webhook_client, journal)
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()

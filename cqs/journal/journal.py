@@ -38,6 +38,8 @@ class Journal:
         self._now_ms = clock.now_ms
         self._folder = rules.folder
         self._sample_every = rules.sample_every
+        self.file_age_ms = rules.file_age_ms
+        self._arrivals: dict[int, int] = {}
         self._nothing: dict[int, tuple[Queue, int, int]] = {}
         """By uid: the queue, the number of empty receives, and the time of the last one."""
         self._nothing_since_ms = 0
@@ -74,6 +76,8 @@ class Journal:
         await self.recorder.close()
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
+        if messages:
+            self._note_arrival(queue, messages[0].address)  # The addresses of a call ascend.
         if self._sample_every > 1:
             messages = [message for message in messages if self._is_chosen(message.address)]
         if messages:
@@ -83,6 +87,7 @@ class Journal:
         self.buffer.put(EventName.DEDUPLICATED, queue, self._chosen(addresses))
 
     def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
+        self._note_arrival(queue, min(addresses, default=ids.END))
         self.buffer.put(EventName.DOUBTFUL, queue, self._chosen(addresses))
 
     def received(
@@ -123,6 +128,7 @@ class Journal:
         self.buffer.put(EventName.EXPIRED, queue, self._chosen(addresses))
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self._note_arrival(target, min((new.address for _, new in messages), default=ids.END))
         chosen = [(old, new) for old, new in messages if self._is_chosen(old) or self._is_chosen(new.address)]
         self.buffer.put(EventName.MOVED, source, chosen, (target.name, target.uid, target.generation, target.shard))
 
@@ -162,6 +168,15 @@ class Journal:
     def oldest(self, queue: Queue, oldest_ms: int) -> None:
         """The store holds no message of the queue from before that time (`cqs.events.Line.oldest_ms`)."""
         self.buffer.put(EventName.ALIVE, queue, [oldest_ms])
+
+    def take_arrivals(self) -> dict[int, int]:
+        """By the uid of each queue that may have got messages since the last call: an address that none is below."""
+        arrivals, self._arrivals = self._arrivals, {}
+        return arrivals
+
+    def _note_arrival(self, queue: Queue, address: int) -> None:
+        if address < self._arrivals.get(queue.uid, ids.END):
+            self._arrivals[queue.uid] = address
 
     def beat(self) -> None:
         """When due, writes that this node is alive, after everything reported before."""

@@ -143,6 +143,11 @@ class MessageStore(Protocol):
         so the caller may stop at any page. Unless `has_leases`, leases may be left out. With a `start` of 0, a store
         may pass over expired messages, and those that were replicated late."""
 
+    def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
+        """For each of the queues that holds messages, in any shard, expired or not: its uid and the lowest address.
+        Each queue comes with an address below which the caller knows of no message. A store that several nodes share
+        also finds those below it that were stored more than LATE_MS_MAX after the time in their address."""
+
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         """Stores leases; durable when it returns (callers of standard receives do not wait). A later receive number
         replaces an earlier one; a lease of a deleted message does no harm."""
@@ -167,6 +172,7 @@ class MessageStore(Protocol):
 
 
 LEASE_SOON_MS = 15
+LATE_MS_MAX = 30_000
 READ_AT_ONCE = 16
 
 

@@ -31,6 +31,7 @@ from cqs.store.interface import (
     Wanted,
     check_target,
 )
+from cqs.store.oldest import scan_heads
 from cqs.store.tombstones import Tombstones
 from cqs.topic import Topic, TopicName
 
@@ -175,6 +176,9 @@ class MemoryStore:
         while page := self._read_range(queue, start, end, SCAN_PAGE):
             yield [Stored.from_message(one, self._leases.get(one.address)) for one in page]
             start = page[-1].address + 1
+
+    def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
+        return scan_heads(self, starts)
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import random
+import sqlite3
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from cqs import ids
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from spark_jobs.replay.lossy_client import Content, LossyClient
@@ -56,3 +59,38 @@ def test_killed_server_leaves_a_file_without_an_end_and_the_next_one_finishes_it
     assert second[-1].event is EventName.CLOSED
     assert second[-1].counts["sent"] == 2
     assert {line.node for line in first + second} == {"api-1"}
+
+
+def test_the_journal_shows_that_rows_have_vanished_from_the_store(tmp_path: Path) -> None:
+    server = ServerProcess(tmp_path, "--journal", "full", "--journal-file-age", "1s")
+    server.start()
+    try:
+        client = LossyClient(server.url, "c", random.Random(1))
+        url = client.create_queue("orders", 30)
+        for index in range(3):
+            client.send(url, f"body {index}", Content("run", "s", index, True))
+            time.sleep(0.01)
+        client.close()
+        with closing(sqlite3.connect(next(tmp_path.glob("*.db")), timeout=30)) as db:
+            times_ms = [key >> ids.COUNTER_BITS for (key,) in db.execute("SELECT id FROM messages ORDER BY id")]
+            wait_for_oldest(tmp_path / "journal", lambda oldest_ms: oldest_ms == times_ms[0])
+            with db:
+                db.execute("DELETE FROM messages WHERE id < (SELECT max(id) FROM messages)")
+            wait_for_oldest(tmp_path / "journal", lambda oldest_ms: oldest_ms == times_ms[2])
+            with db:
+                db.execute("DELETE FROM messages")
+            wait_for_oldest(tmp_path / "journal", lambda oldest_ms: oldest_ms > times_ms[2])
+    finally:
+        assert server.stop() == 0
+
+
+def wait_for_oldest(folder: Path, is_wanted) -> None:
+    """Returns when a finished file has such a record."""
+    until_s = time.monotonic() + _WRITTEN_S_MAX
+    while True:
+        lines = [line for file in find_files(folder) if file.is_finished for line in lines_of(file.path)]
+        found = [line.oldest_ms for line in lines if (line.event, line.queue) == (EventName.ALIVE, "orders")]
+        if any(map(is_wanted, found)):
+            return
+        assert time.monotonic() < until_s, found
+        time.sleep(0.1)

@@ -130,6 +130,10 @@ class LowWaterMarks:
         floor = self.floor(queue, row)
         return sorted([address for address in late if ids.key_of(address) < floor])
 
+    async def list_late(self, queue: Queue) -> list[int]:
+        """The late addresses of all rows, as the store has them now."""
+        return [join_address(*columns) for columns in await self._session.all(cql.READ_LATE, (queue.storage_id,))]
+
     async def deep_start(self, queue: Queue) -> DeepStart:
         """For a deep scan that begins now. Reads no marks."""
         await self._time.look()

@@ -13,7 +13,7 @@ import structlog
 
 from cqs import ids
 from cqs.clock import Clock
-from cqs.errors import StoreUnavailable
+from cqs.errors import StoreUnavailable, after_a_write
 from cqs.message import Message
 from cqs.store import rows
 from cqs.store.cassandra import statements as cql
@@ -27,10 +27,10 @@ from cqs.store.cassandra.addresses import (
 from cqs.store.cassandra.body_reader import BodyReader
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import LowWaterMarks
+from cqs.store.cassandra.low_water import LATE_MS, LowWaterMarks
 from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
-from cqs.store.interface import Stored
+from cqs.store.interface import LATE_MS_MAX, Stored
 
 LANE_MS = 32
 """Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
@@ -50,8 +50,9 @@ class Messages:
 
     async def append(self, storage_id: int, messages: Sequence[Message], *, confirmed_s: int = 0) -> None:
         """Durable when it returns. `confirmed_s`: how many seconds to keep the proof that these were stored; 0 = write
-        none."""
-        await self._marks.expect_late(storage_id, [message.address for message in messages])
+        none. Messages that have become late on the way, as when this process was paused, are recorded as such too."""
+        addresses, began_ms = [message.address for message in messages], self._clock.now_ms()
+        await self._marks.expect_late(storage_id, addresses)
         now_ms = self._clock.now_ms()
         writes: dict[int, list[Write]] = {}
         weights: dict[int, list[int]] = {}
@@ -65,6 +66,9 @@ class Messages:
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
                 weight.append(0)
         await self._write(storage_id, writes, weights)
+        if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS:
+            with after_a_write("The messages were stored late, and that could not be noted."):
+                await self._marks.expect_late(storage_id, addresses)
 
     async def delete(self, storage_id: int, addresses: Sequence[int], *, is_unsaid: bool = False) -> None:
         """Durable when it returns. `is_unsaid`: as if they had never been stored, even if they arrive later."""

@@ -21,11 +21,11 @@ from cqs import ids
 from cqs.clock import Clock
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.addresses import join_address
+from cqs.store.cassandra.addresses import by_row, join_address
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
-from cqs.store.cassandra.low_water import LowWaterMarks
+from cqs.store.cassandra.low_water import TRAIL_MS, LowWaterMarks
 from cqs.store.cassandra.messages import Messages, to_stored
 from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.interface import Stored
@@ -104,6 +104,27 @@ class Scanner:
             yield page
         unread = dict.fromkeys(range(self.rows), ids.key_of(end)) if end < ids.END else {}
         self.marks.learn_deep(queue, deep, unread | firsts)
+
+    async def find_oldest(self, queue: Queue, start: int) -> int:
+        """The lowest address in any shard, from `start` on or among the late arrivals; ids.END = there is none. It does
+        not go by the marks, which pass over expired messages. Nor does it read the rows while a message is at `start`,
+        since the tombstones behind that grow for as long as it stays."""
+        shards, oldest = queue.list_shards(), ids.END
+        for shard in shards:
+            late = {one for one in await self.marks.list_late(shard) if one < start}
+            stored = await self.messages.existing(shard.storage_id, [*late, start])
+            for row, gone in by_row(late - stored).items():
+                self.marks.miss_late(shard, row, gone)
+            oldest = min([oldest, *stored])
+        if oldest < ids.END:
+            return oldest
+        start = max(start, ids.first_at(queue.created_ms - TRAIL_MS), 1)
+        for shard in shards:
+            for cursor in sorted((await self._open_rows(shard, start)).values(), key=attrgetter("read_to")):
+                while cursor.read_to < oldest and not cursor.unused:
+                    await cursor.advance()
+                oldest = min([oldest, *map(_ADDRESS, cursor.unused)])
+        return oldest
 
     async def _open_rows(self, queue: Queue, start: int, end: int = ids.END) -> dict[int, _RowCursor]:
         rows = range(self.rows)

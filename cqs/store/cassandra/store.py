@@ -209,6 +209,12 @@ class CassandraStore:
         self._check_open()
         return self.scanner.scan_deep(queue, end)
 
+    async def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
+        self._check_open()
+        for queue, start in starts:
+            if (oldest := await self.scanner.find_oldest(queue, start)) < ids.END:
+                yield queue.uid, oldest
+
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         self._check_open()
         self._soon.overtake(queue.storage_id, leases)

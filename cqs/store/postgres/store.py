@@ -18,6 +18,7 @@ from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, GroupCommit
 from cqs.store.interface import Claim, Held, Lease, Move, Stored, Wanted, check_target
 from cqs.store.lease_buffer import LeaseBuffer
+from cqs.store.oldest import scan_heads
 from cqs.store.postgres.catalog import PostgresCatalog, to_key
 from cqs.store.postgres.connection import Connection, Pool, Rows
 from cqs.store.postgres.election import Term
@@ -243,6 +244,9 @@ class PostgresStore(PostgresCatalog):
             start = found[-1].address + 1 if len(found) == PAGE else end
             if page := [one for one in found if one.address < end]:
                 yield page
+
+    def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
+        return scan_heads(self, starts)
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         self._leases_soon.overtake(leases)

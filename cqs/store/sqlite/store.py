@@ -23,7 +23,7 @@ from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, CommitStats
 from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
-from cqs.store.sqlite import catalog, dedup, reader, schema, sql, startup_scan, topics
+from cqs.store.sqlite import catalog, dedup, oldest, reader, schema, sql, startup_scan, topics
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
@@ -232,6 +232,9 @@ class SqliteStore:
             stored, after = await executors.read(partial(reader.scan_step, queue.storage_id, after))
             if page := [one for one in stored if start <= one.address < end]:
                 yield page
+
+    def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
+        return oldest.scan_oldest(self.executors, starts)
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         return await self.executors.read(partial(reader.read_leases, queue.storage_id, addresses))

@@ -16,7 +16,7 @@ from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.low_water import FULL_MINUTES, LATE_KEPT_MS, MINUTE_MS, RELOAD_MS, TRAIL_MS
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
-from tests.contract.store.home import Maker, addresses_of, described, held, moved
+from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held, moved
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -65,6 +65,13 @@ class TestTombstones(OnCassandra):
         assert await cold.head(queue, 0, 10) == described([first, *last])
         assert await held(cold, queue) == addresses_of([first, *last])
         assert await cold.occupied(queue, range(100)) == [0]
+
+    async def test_the_oldest_message_is_found_behind_too_many_tombstones(self, store, queue, make, clock) -> None:
+        await fill_with_tombstones(store, queue, make, clock)
+        assert await find_oldest(store, (queue, 0)) == {}
+
+        await store.append(queue, [message := make.message()])
+        assert await find_oldest(store, (queue, 0)) == {queue.uid: message.address}
 
     async def test_a_row_of_tombstones_alone_is_empty(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock, home: CassandraHome
@@ -178,6 +185,25 @@ class TestLateArrivals(OnCassandra):
         assert await store.head(queue, 0, 10) == []
         await store.append(queue, [late])
         return late
+
+    async def test_a_late_arrival_is_the_oldest_message_until_it_is_deleted(self, store, queue, make, late) -> None:
+        await store.append(queue, [young := make.message()])
+        assert await find_oldest(store, (queue, young.address)) == {queue.uid: late.address}
+
+        await store.delete(queue, [late.address])
+        assert await find_oldest(store, (queue, young.address)) == {queue.uid: young.address}
+
+    async def test_a_message_whose_writer_was_paused_is_a_late_arrival(self, store, queue, make, clock) -> None:
+        message, write = make.message(), store.partitions.write
+
+        def write_after_a_pause(*args):
+            clock.advance_ms(MINUTE_MS)
+            return write(*args)
+
+        with patch.object(store.partitions, "write", write_after_a_pause):
+            await store.append(queue, [message])
+
+        assert await find_oldest(store, (queue, make.address())) == {queue.uid: message.address}
 
     async def test_a_message_stored_below_the_mark_is_found(
         self, store: CassandraStore, queue: Queue, make: Maker, home: CassandraHome, late: Message

@@ -96,6 +96,12 @@ async def held(store: Store, queue: Queue) -> list[int]:
     return [stored.address for stored in await scanned(store, queue)]
 
 
+async def find_oldest(store: Store, *starts: tuple[Queue, int]) -> dict[int, int]:
+    found = [pair async for pair in store.scan_oldest(starts)]
+    assert len(found) == len(dict(found))
+    return dict(found)
+
+
 def addresses_of(messages: list[Message]) -> list[int]:
     return [message.address for message in messages]
 

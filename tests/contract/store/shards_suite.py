@@ -10,7 +10,7 @@ import pytest
 from cqs.layout import Layout
 from cqs.queue import DedupScope
 from tests.contract.store.dedup_suite import send
-from tests.contract.store.home import addresses_of, held, lease_of, moved, purged, scanned, stored_of
+from tests.contract.store.home import addresses_of, find_oldest, held, lease_of, moved, purged, scanned, stored_of
 
 LAYOUT = Layout(writable=2, readable=3, extent=4)
 REMOVED_S_MAX = 20
@@ -22,6 +22,21 @@ async def create(store, queue):
 
 class ShardContract:
     """Each shard, also a retired one, has messages of its own and shares the fate of its queue."""
+
+    async def test_the_oldest_message_of_each_queue_is_found_in_whichever_shard(self, store, make, clock):
+        wide, plain, empty = await create(store, make.queue()), *[await store.create(make.queue(n)) for n in "ab"]
+        places, messages = [wide.with_shard(3), plain, wide, wide.with_shard(1), plain], make.messages(5)
+        for shard, message in zip(places, messages, strict=True):
+            await store.append(shard, [message])
+        first, second, third, _, last = addresses_of(messages)
+        clock.advance_ms(wide.settings.retention_ms * 2)
+
+        assert await find_oldest(store, (empty, 0), (plain, 0), (wide, 0)) == {wide.uid: first, plain.uid: second}
+        assert await find_oldest(store, (wide, first), (plain, first)) == {wide.uid: first, plain.uid: second}
+        await store.delete(places[0], [first])
+        await store.delete(plain, [second])
+        assert await find_oldest(store, (plain, second), (wide, first)) == {wide.uid: third, plain.uid: last}
+        assert await find_oldest(store, (purged(wide), 0), (empty, last)) == {}
 
     @pytest.mark.parametrize("restart", ["reopen", "crash"])
     async def test_every_shard_keeps_its_own_messages_and_leases(self, home, store, make, restart):

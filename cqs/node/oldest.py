@@ -1,0 +1,149 @@
+"""Records in the journal how old each queue's oldest message in the store is (`cqs.events.Line.oldest_ms`), so that an
+audit can tell a lost message from a waiting one. A time that is too late would be a false alarm.
+
+Each read of a queue starts where the last one ended, so that it passes over deleted messages only once. But a message
+may be stored after a read has passed its address:
+
+    send        takes the address of m ─────────────────────────► stores m, reports it
+    this loop                 reads the clock, finds nothing, records                   next read: from m on
+
+The first record does not cover m, which was reported after its time. For the next read, a standalone node learns of m
+from its own journal. In a cluster the records stay LATE_MS_MAX behind, and the store finds what is later still.
+
+A queue is read after a start, and then from each send until a record shows it empty. In a cluster the node that sweeps
+does that, and learns of sends from their marks. With several data centres nothing is recorded: a message that one has
+acknowledged may be missing in the other for any length of time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import structlog
+
+from cqs import ids
+from cqs.coherence.expiry import SKEW_MS_MAX
+from cqs.journal.journal import Journal
+from cqs.queue import Queue
+from cqs.service.engine import Engine
+from cqs.store.interface import LATE_MS_MAX
+from cqs.util.tasks import report_failure
+
+PERIOD_MS = 60_000
+PAUSE_S, PAUSE_FACTOR = 0.01, 9
+"""It pauses before each read, and after it for so many times as long as the read took, up to PERIOD_MS."""
+UNSEEN_AT_ONCE = 200
+"""In a cluster, a round reads so many of the queues that have no record yet and no mark."""
+QUEUES_AT_ONCE = 1_000
+"""After so many, requests get their turn."""
+_log = structlog.get_logger("cqs.journal")
+
+
+@dataclass(slots=True)
+class _Due:
+    """A queue that needs a record. It holds nothing below `start`, and may have been sent to until `sent_ms`."""
+
+    start: int
+    sent_ms: int
+
+
+class OldestRecorder:
+    """Belongs to one engine. Its dictionaries are by the queues' uids."""
+
+    def __init__(self, engine: Engine, journal: Journal) -> None:
+        self._engine, self._journal = engine, journal
+        self._due: dict[int, _Due] = {}
+        self._recorded: dict[int, int] = {}
+        """The address whose time was recorded last."""
+        self._unseen: list[int] | None = None
+        """The queues that were not read since this node took up the work, the most urgent last; None = it has not."""
+        self._behind_ms = SKEW_MS_MAX if engine.tuning.is_elected else 0  # The next active server has another clock.
+        if not engine.cluster.is_standalone:
+            self._behind_ms = LATE_MS_MAX + SKEW_MS_MAX
+
+    async def run(self) -> None:
+        """Runs for ever: a round for each journal file, and at least one in PERIOD_MS."""
+        if self._engine.cluster.homes is not None:
+            _log.warning("oldest_not_recorded", reason="with several data centres only the batch audit finds a loss")
+        while True:
+            await self._engine.clock.sleep(min(PERIOD_MS, self._journal.file_age_ms) / 1_000)
+            await self.step()
+
+    async def step(self) -> None:
+        """One round. A queue that can't be read gets no record, and is read again in the next one."""
+        clock, cluster, problem = self._engine.clock, self._engine.cluster, ""
+        self._take_arrivals()
+        if cluster.homes is not None or not cluster.maintenance.is_held:
+            self._due, self._recorded, self._unseen = {}, {}, None
+            return
+        uids = self._list_due()
+        for batch in [uids] if cluster.is_standalone else [[uid] for uid in uids]:
+            await clock.sleep(PAUSE_S)
+            began_s = clock.monotonic_s()
+            try:
+                if batch and cluster.maintenance.is_held:
+                    await self._record(batch)
+            except Exception as error:
+                problem = report_failure(error)
+            await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), PERIOD_MS / 1_000))
+        if problem:
+            _log.warning("oldest_not_recorded", reason=problem)
+
+    def _take_arrivals(self) -> None:
+        arrivals, now_ms = self._journal.take_arrivals(), self._engine.clock.now_ms()
+        if self._engine.cluster.is_standalone:
+            for uid, address in arrivals.items():
+                self._add_due(uid, address, now_ms)
+
+    def _add_due(self, uid: int, start: int, sent_ms: int) -> None:
+        known = self._due.get(uid)
+        self._due[uid] = _Due(start if known is None else min(start, known.start), sent_ms)
+
+    def _list_due(self) -> list[int]:
+        """Adds the queues that are unseen or marked, and forgets deleted ones."""
+        engine, activity, now_ms = self._engine, self._engine.coherence.activity, self._engine.clock.now_ms()
+        if self._unseen is None:
+            self._unseen = [queue.uid for queue in sorted(engine.registry, key=activity.__contains__)]
+        if engine.cluster.is_standalone:
+            added, self._unseen = self._unseen, []
+        else:
+            added = self._unseen[-UNSEEN_AT_ONCE:] + [queue.uid for queue in activity.list_marked()]
+            del self._unseen[-UNSEEN_AT_ONCE:]
+        for uid in added:
+            self._add_due(uid, self._recorded.get(uid, 0), now_ms)
+        for known in (self._due, self._recorded):
+            for uid in known.keys() - engine.registry.uids:
+                del known[uid]
+        return list(self._due)
+
+    async def _record(self, uids: Sequence[int]) -> None:
+        """The clock is read first: the arrivals, the queues' shards and the store then have all that came before."""
+        engine = self._engine
+        read_ms = await engine.coherence.expiry.read_earlier_clock_ms() - self._behind_ms
+        engine.addresses.raise_above(ids.first_at(read_ms))  # No later send is covered if the clock is set back.
+        self._take_arrivals()
+        starts = [(queue, self._due[queue.uid].start) for queue in await self._read_queues(uids)]
+        found = {uid: address async for uid, address in engine.store.scan_oldest(starts)}
+        for number, (queue, _) in enumerate(starts, 1):
+            due = self._due[queue.uid]
+            due.start = min(found.get(queue.uid, ids.END), ids.first_at(read_ms))
+            if self._recorded.get(queue.uid) != due.start:
+                self._recorded[queue.uid] = due.start
+                self._journal.oldest(queue, ids.ms_of(due.start))
+            if queue.uid not in found and due.sent_ms < read_ms:
+                del self._due[queue.uid]
+            if number % QUEUES_AT_ONCE == 0:
+                await asyncio.sleep(0)
+
+    async def _read_queues(self, uids: Sequence[int]) -> list[Queue]:
+        """As they are now: another node may just have purged one, or given it more shards."""
+        registry, queues = self._engine.registry, []
+        for number, known in enumerate(filter(None, map(registry.of_uid, uids))):
+            if number % QUEUES_AT_ONCE == 0:
+                await asyncio.sleep(0)
+            current = await self._engine.coherence.registry_sync.read_current(known.key)
+            if current is not None and current.uid == known.uid:
+                queues.append(current)
+        return queues
