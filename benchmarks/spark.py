@@ -93,8 +93,8 @@ def _audited(events: int, folder: Path) -> dict[str, float]:
 def _ordered(messages: int, folder: Path) -> dict[str, float]:
     from pyspark.sql import functions as F
 
-    from spark_jobs.checks.order import measure_order, rank_messages
     from spark_jobs.common.session import start_session
+    from spark_jobs.order import order_of, places_of
 
     shutil.rmtree(folder, ignore_errors=True)
     spark = start_session("bench", "local[2]", settings=SETTINGS)
@@ -103,8 +103,8 @@ def _ordered(messages: int, folder: Path) -> dict[str, float]:
         queue = spark.range(messages).select(F.lit(7).alias("uid"), "id", last.alias("received_at"))
         with peaks(spark) as peak:
             began_s = time.monotonic()
-            places = rank_messages(queue, ["uid"], ["id"], ["received_at"], str(folder))
-            [found] = measure_order(places, ["uid"], str(folder)).collect()
+            places = places_of(queue, ["uid"], ["id"], ["received_at"], str(folder))
+            [found] = order_of(places, ["uid"], str(folder)).collect()
             took_s = time.monotonic() - began_s
     finally:
         spark.stop()

@@ -10,8 +10,8 @@
     workload            what load to generate         report/     the HTML report
     cli, bundle         `cqs audit`                   common/     Spark set-up, arguments, errors
 
-The jobs use three tables: events (one row per event of the journal), transitions (the events of each message in order
-of time) and lifecycles (one row per message). They run on one machine or, with `spark-submit`, on a cluster.
+Both audits gather the events of each message in one row (`checks/messages.py`), and derive all else from it. They run
+on one machine or, with `spark-submit`, on a cluster.
 """
 
 import importlib.util

@@ -1,7 +1,7 @@
 """Audits a journal: computes all figures, per queue, tenant and run, and the verdict.
 
-    journal ─► events ─► sums ─► (transitions) ─► lifecycles ─┬─► findings   one row per message with something wrong
-                                                              └─► figures    one row per queue, tenant, run
+    journal ─┬─► one row per message ─┬─► findings   one row for each thing that is wrong
+    store ───┘                        └─► tables     one row per queue, tenant, run and span
 
 Figures and findings are written to the output directory as Parquet. Nothing about single messages is collected to the
 driver, except for the few that a report shows. `python -m spark_jobs FOLDER` is the command.
@@ -16,67 +16,33 @@ from typing import Any
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.contents import Contents, find_contents
-from spark_jobs.checks.deliveries import (
-    count_redeliveries,
-    find_duplicates,
-    find_hidden_too_short,
-    find_resends,
-    find_resurrected,
-)
-from spark_jobs.checks.fairness import measure_fairness, measure_tenants
-from spark_jobs.checks.fifo import find_fifo_violations
-from spark_jobs.checks.findings import Kind, Totals, is_kind, select_examples
-from spark_jobs.checks.groups import COUNTS, GROUPS, group_figures, group_latencies, select_lost, without_loss
-from spark_jobs.checks.latency import HOUR_MS, choose_span, count_receives, distribution, figures_over_time
-from spark_jobs.checks.lifecycles import (
-    build_lifecycles,
-    build_simple_lifecycles,
-    find_purges,
-    select_eventful,
-    summarize_messages,
-    with_fate,
-)
-from spark_jobs.checks.loss import (
-    ALWAYS_STORED_MS,
-    drop_explained,
-    exclude_perhaps_ended,
-    find_corrupted,
-    find_last_receives,
-    find_never_stored,
-    find_not_received,
-    find_perhaps_ended,
-    find_unexpected,
-    with_doubt,
-)
-from spark_jobs.checks.missing_nodes import count_missing_node_signs, measure_skew
-from spark_jobs.checks.order import (
-    IS_PLACED,
-    ORDER_RECEIVED,
-    ORDER_SENT,
-    SHARD,
-    average_order,
-    measure_order,
-    measure_order_by,
-    rank_messages,
-)
-from spark_jobs.checks.pops import find_lost_to_pops, find_popped_twice, with_lost_to_pops
-from spark_jobs.checks.publishes import TABLES, Publishes, count_publishes, find_not_sent
-from spark_jobs.checks.reconcile import Reconciled, count_reconciled, reconcile
+from spark_jobs.checks import deliveries, publishes
+from spark_jobs.checks.fairness import count_turns
+from spark_jobs.checks.fifo import build_timeline, check_timeline
+from spark_jobs.checks.figures import GROUPS, HOUR_MS, LABELS, with_span
+from spark_jobs.checks.findings import COLUMNS, Kind, Rule, Totals, apply_rules, kind_in
+from spark_jobs.checks.loss import ALWAYS_STORED_MS, Evidence, list_loss_rules, with_absence
+from spark_jobs.checks.messages import CALL_COUNTS, LIVES, build_messages, summarize_queues
+from spark_jobs.checks.missing_nodes import count_signs
+from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
+from spark_jobs.checks.publishes import Publishes
+from spark_jobs.checks.reconcile import Reconciled, count_reconciled
+from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
 from spark_jobs.checks.verdict import Verdict, decide_verdict
-from spark_jobs.checks.window import Window, count_too_old, filter_by_time, filter_findings, filter_messages
+from spark_jobs.checks.window import Window, filter_findings, is_within
 from spark_jobs.common import files
-from spark_jobs.common.staging import aggregate, hold_if_small, materialize, union_all, write_and_hold, write_parquet
+from spark_jobs.common.staging import materialize, union_all, write_parquet
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.reader import Journal, read_journal
-from spark_jobs.journal.tables import QUEUE, build_simple_transitions, build_transitions, select_message_events
+from spark_jobs.journal.tables import QUEUE, STORED, select_steps, sent_at_ms
 
-ROWS_SHOWN = 1_000
-"""Maximum number of groups in the JSON; the Parquet beside it has all of them."""
+__all__ = ["OUTPUT_TABLES", "ROWS_SHOWN", "Audit", "Rules", "audit", "choose_span"]
+
 OUTPUT_TABLES = (
-    *(*GROUPS, *TABLES, "spans", "latencies", "redeliveries"),
-    *("pools", "pool_tenants", "lives", "findings", "bad_lines"),
+    *(*GROUPS, *POOL_TABLES, *publishes.TABLES),
+    *("spans", "latencies", "redeliveries", "lives", "findings", "bad_lines"),
 )
+_SPANS_MAX = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,222 +107,136 @@ def audit(
         files.remove(f"{output}/stage")
 
 
+def choose_span(began_ms: int, ended_ms: int, window: Window | None) -> int:
+    """An hour; or a minute or a second, if the judged part of a journal of this period is too short to plot hours."""
+    if window is not None:
+        began_ms, ended_ms = max(began_ms, window.since_ms), min(ended_ms, window.until_ms)
+    return next((span_ms for span_ms in (1_000, 60_000) if ended_ms - began_ms <= _SPANS_MAX * span_ms), HOUR_MS)
+
+
 def _audit_journal(journal: Journal, output: str, rules: Rules, stored: DataFrame | None) -> Audit:
-    stage, window = f"{output}/stage", rules.window
-    message_events = hold_if_small(select_message_events(journal.events))
-    sums = materialize(summarize_messages(message_events), f"{stage}/sums")
-    contents = find_contents(journal.events, sums)
-    eventful = select_eventful(message_events, sums) if contents.has_eventful else message_events.limit(0)
-    transitions = materialize(build_transitions(eventful, rules.skew_ms), f"{stage}/transitions")
-    every = union_all(build_lifecycles(transitions), build_simple_lifecycles(sums, message_events, stage))
-    dropped_ms = journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms
-    fates = with_fate(every, find_purges(contents.rare))
-    lifecycles = write_and_hold(with_doubt(fates, contents.rare, dropped_ms), f"{output}/lives")
-    there = materialize(stored, f"{stage}/stored") if stored is not None else None
-    parts = _find_all(journal, contents, transitions, lifecycles, there, rules)
-    if contents.has_fifo:
-        simple = build_simple_transitions(select_eventful(message_events.where("is_fifo"), sums, "left_anti"))
-        parts.append(find_fifo_violations(union_all(simple, transitions), lifecycles, rules.skew_ms))
-    found = _explain(union_all(*parts), journal, contents, lifecycles, there, rules, stage)
-    found = filter_findings(found, message_events, lifecycles, window, has_store=there is not None)
-    found = write_and_hold(found, f"{output}/findings")
-    lifecycles, events = filter_messages(lifecycles, window), filter_by_time(journal.events, window)
-    told = filter_by_time(transitions, window, "time_ms")
-    places = rank_messages(lifecycles.where(IS_PLACED), SHARD, ORDER_SENT, ORDER_RECEIVED, f"{stage}/order")
-    lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained + [Kind.LOST] * (there is not None)
-    groups = _groups(events, lifecycles, found, places, stage, lost_kinds)
-    tables = _tables(told, lifecycles, found, places, output, rules) | _pool_tables(lifecycles, contents, output)
-    skew_ms = measure_skew(journal.events, transitions)
+    window, has_store = rules.window, stored is not None
+    seen = window.classify_gaps(journal.integrity) if window else journal.integrity  # An open file is no kill.
+    evidence = Evidence(
+        journal.began_ms, [*seen.before, *seen.gaps, *seen.after], rules.skew_ms, has_store, rules.is_drained
+    )
+    queues, messages = _follow(journal, rules, stored, output)
+    [(has_fifo, has_pools, behind_ms)] = queues.selectExpr("max(has_fifo)", "max(has_pool)", "max(behind_ms)").collect()
+    again = deliveries.select_redeliveries(messages, rules.skew_ms)
+    found = write_parquet(_find(journal, messages, again, rules, evidence, has_fifo), f"{output}/findings")
+    sent = messages.where(is_within(window, f"coalesce(sent_ms, {sent_at_ms()})"))
+    tables = Tables(
+        sent,
+        again.where(is_within(window, "received_ms")),
+        found,
+        [
+            _count_orders(sent, rules.bucket_ms),
+            queues.select(*QUEUE, *CALL_COUNTS),
+            *[count_turns(sent)] * bool(has_pools),
+        ],
+        lost_kinds=[Kind.LOST, *[Kind.NOT_RECEIVED] * rules.is_drained],
+        span_ms=rules.bucket_ms,
+        output=output,
+    )
+    totals, rows = tables.collect(**_count_doubts(journal, messages, found, window))
+    doubts = rows.pop("of_messages")[0] | rows.pop("of_findings")[0]
+    skew_ms = max(behind_ms or 0, doubts["stepped_ms"] or 0)
+    totals = replace(
+        totals,
+        lost_older=doubts["lost_older"],
+        too_old=doubts["too_old"],
+        skew_ms=skew_ms if skew_ms > rules.skew_ms else 0,
+        signs=count_signs(sent, queues, journal.events, window) if totals.found and not rules.has_all_nodes else None,
+    )
+    store = count_reconciled(totals, doubts["stored"]) if has_store else None
+    judged = _conclude(journal, totals, rules, store, _count_publishes(journal, found, window, output))
+    is_loss_known = judged.verdict.lost is not None and (has_store or rules.is_drained or totals.of(Kind.LOST) > 0)
+    tables.write_times()
     write_parquet(journal.bad, f"{output}/bad_lines")
-    totals = sum_totals(found, lost_kinds, groups["queues"])
-    if totals.found and not rules.has_all_nodes:
-        taken = filter_by_time(journal.events, window, "received_ms")
-        others = lifecycles.join(found.where(is_kind(Kind.LOST_TO_POP)), "address", "left_anti")
-        totals = replace(totals, signs=count_missing_node_signs(events, taken, others))
-    if skew_ms > rules.skew_ms:
-        totals = replace(totals, skew_ms=skew_ms)
-    if window is not None and totals.of(Kind.LOST):
-        is_older = (F.col("kind") == Kind.LOST.value) & ((F.col("at_ms") < window.since_ms) | (F.col("detail") != ""))
-        totals = replace(totals, lost_older=found.where(is_older).count())
-    if window is not None and journal.unread:
-        totals = replace(totals, too_old=count_too_old(window, journal.events, there))
-    store = count_reconciled(totals, there) if there is not None else None
-    publishes = _publish_tables(journal, found, window, output)
-    return add_groups(_conclude(journal, totals, rules, tables, store, publishes), groups, output)
+    return replace(judged, tables=tables.write_groups(is_loss_known=is_loss_known, has_pools=has_pools) | rows)
+
+
+def _follow(journal: Journal, rules: Rules, stored: DataFrame | None, output: str) -> tuple[DataFrame, DataFrame]:
+    """One row per queue, and one per message. What servers recorded of their store counts only if nothing better is
+    known: that it is drained, or its contents."""
+    window, steps = rules.window, select_steps(journal.events)
+    until_ms = 0 if stored is not None or rules.is_drained else window.until_ms if window else None
+    queues = materialize(summarize_queues(steps, is_within(window), until_ms), f"{output}/stage/queues")
+    if stored is not None:
+        steps = union_all(steps, stored.selectExpr("address", "uid", "md5", f"'{STORED}' AS event"))
+    dropped_ms = journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms
+    messages = materialize(build_messages(steps, queues, rules.skew_ms, dropped_ms, window), f"{output}/stage/messages")
+    write_parquet(messages.where("is_heard").select(LIVES), f"{output}/lives")
+    return queues, messages
+
+
+def _find(
+    journal: Journal, messages: DataFrame, again: DataFrame, rules: Rules, evidence: Evidence, has_fifo: bool
+) -> DataFrame:
+    """All findings. Without a store, whatever was sent before the window and has no end is EARLIER."""
+    window, skew_ms = rules.window, rules.skew_ms
+    checks = [deliveries.DUPLICATE, deliveries.POPPED_TWICE, *list_loss_rules(evidence)]
+    if window is not None and not evidence.has_store:
+        is_open = f"fate = '' AND NOT is_passed AND sent_ms < {window.since_ms}"
+        checks.append(Rule(Kind.EARLIER, is_open, "sent_ms"))
+    parts = [
+        apply_rules(with_absence(messages, evidence), checks, "is_active"),
+        apply_rules(again, [deliveries.resurrected(skew_ms), deliveries.hidden_too_short(skew_ms)]),
+        deliveries.find_resends(messages),
+    ]
+    if has_fifo:
+        parts.append(check_timeline(build_timeline(messages, skew_ms), 2 * skew_ms).select(COLUMNS))
+    if journal.publishes is not None:
+        parts.append(publishes.find_not_sent(journal.publishes, journal.events, journal.began_ms))
+    found = union_all(*parts)
+    return (found if window is None else filter_findings(found, window)).select(COLUMNS)
+
+
+def _count_orders(messages: DataFrame, span_ms: int) -> DataFrame:
+    """The order of each shard, and of each tenant and run in it. Where a queue has only one, that is the shard's."""
+    scopes = (
+        "(true AS of_queues, NOT has_tenants AS of_tenants, NOT has_runs AS of_runs, '' AS label)",
+        "(false AS of_queues, true AS of_tenants, false AS of_runs, if(has_tenants, 't' || tenant, NULL) AS label)",
+        "(false AS of_queues, false AS of_tenants, true AS of_runs, if(has_runs, 'r' || run, NULL) AS label)",
+    )
+    copies = messages.where(IS_PLACED).selectExpr("*", f"inline(array({', '.join(scopes)}))").where("label IS NOT NULL")
+    places = with_span(
+        rank_messages(copies, [*SHARD, "label"], ORDER_SENT, ORDER_RECEIVED), "first_received_ms", span_ms
+    )
+    return count_order(places, [*LABELS, "from_ms", *(f"of_{name}" for name in GROUPS)])
+
+
+def _count_doubts(
+    journal: Journal, messages: DataFrame, found: DataFrame, window: Window | None
+) -> dict[str, DataFrame]:
+    """`too_old` are messages in the store, or received in the window, of which the earlier events may not have been
+    read."""
+    is_unread = f"{sent_at_ms()} < {window.reach.from_ms}" if window and journal.unread else "false"
+    is_older = f"(at_ms < {window.since_ms} OR detail != '')" if window else "false"
+    too_old = f"count_if({is_unread} AND (is_stored OR is_received_now)) AS too_old"
+    return {
+        "of_messages": messages.selectExpr("count_if(is_stored) AS stored", "max(stepped_ms) AS stepped_ms", too_old),
+        "of_findings": found.selectExpr(f"count_if({kind_in(Kind.LOST)} AND {is_older}) AS lost_older"),
+    }
+
+
+def _count_publishes(journal: Journal, found: DataFrame, window: Window | None, output: str) -> Publishes | None:
+    """Without publishes, no earlier run's tables remain."""
+    if journal.publishes is None:
+        for name in publishes.TABLES:
+            files.remove(f"{output}/{name}")
+        return None
+    return publishes.count_publishes(journal.publishes.where(is_within(window)), found, output, ROWS_SHOWN)
 
 
 def _conclude(
-    journal: Journal,
-    totals: Totals,
-    rules: Rules,
-    tables: dict[str, list[dict[str, Any]]],
-    store: Reconciled | None,
-    publishes: Publishes | None,
+    journal: Journal, totals: Totals, rules: Rules, store: Reconciled | None, published: Publishes | None
 ) -> Audit:
     window = rules.window.begun_with(journal.began_ms) if rules.window else None
     integrity = window.classify_gaps(journal.integrity) if window else journal.integrity
-    verdict = decide_verdict(totals, integrity, is_drained=rules.is_drained, store=store, publishes=publishes)
+    verdict = decide_verdict(totals, integrity, is_drained=rules.is_drained, store=store, publishes=published)
     if window:
         unread = [window.describe_unread(journal.unread)] if journal.unread else []
         verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
     period = journal.began_ms, journal.ended_ms
-    return Audit(totals, verdict, integrity, tables, store, journal.nodes, *period, window, journal.unread, publishes)
-
-
-def _find_all(
-    journal: Journal,
-    contents: Contents,
-    transitions: DataFrame,
-    lifecycles: DataFrame,
-    stored: DataFrame | None,
-    rules: Rules,
-) -> list[DataFrame]:
-    events = journal.events
-    parts = [
-        find_duplicates(lifecycles),
-        find_resends(lifecycles),
-        find_not_received(exclude_perhaps_ended(lifecycles, stored), find_last_receives(events), rules.skew_ms),
-        find_perhaps_ended(lifecycles, stored),
-        find_corrupted(lifecycles),
-        find_unexpected(lifecycles),
-        find_never_stored(contents.rare, lifecycles, stored),
-    ]
-    if contents.has_eventful:
-        parts += [find_resurrected(transitions, rules.skew_ms), find_hidden_too_short(transitions, rules.skew_ms)]
-    if stored is not None:
-        parts.append(reconcile(lifecycles, stored))
-    if journal.publishes is not None:
-        parts.append(find_not_sent(journal.publishes, events, journal.began_ms))
-    return parts
-
-
-def _explain(
-    found: DataFrame,
-    journal: Journal,
-    contents: Contents,
-    lifecycles: DataFrame,
-    stored: DataFrame | None,
-    rules: Rules,
-    stage: str,
-) -> DataFrame:
-    if contents.has_pops:
-        found = _with_pops(materialize(found, f"{stage}/before_pops"), journal, lifecycles, stored, rules)
-    return drop_explained(
-        found,
-        contents.rare,
-        journal.began_ms,
-        skew_ms=rules.skew_ms,
-        is_drained=rules.is_drained,
-        has_store=stored is not None,
-    )
-
-
-def _with_pops(
-    found: DataFrame, journal: Journal, lifecycles: DataFrame, stored: DataFrame | None, rules: Rules
-) -> DataFrame:
-    """The open file of a running server is no sign of a kill."""
-    integrity = rules.window.classify_gaps(journal.integrity) if rules.window else journal.integrity
-    gaps = [*integrity.before, *integrity.gaps, *integrity.after]
-    gone = [Kind.LOST] if stored is not None else [Kind.NOT_RECEIVED] * rules.is_drained
-    missing = found.where(is_kind(*gone)).select("address")
-    lost = find_lost_to_pops(lifecycles, journal.events, missing, gaps, rules.skew_ms)
-    return union_all(with_lost_to_pops(found, lost), find_popped_twice(lifecycles))
-
-
-def _groups(
-    events: DataFrame,
-    lifecycles: DataFrame,
-    found: DataFrame,
-    places: DataFrame,
-    stage: str,
-    lost_kinds: Sequence[Kind],
-) -> dict[str, DataFrame]:
-    first = lifecycles.where(IS_PLACED)
-    order = materialize(measure_order(places, SHARD, f"{stage}/order"), f"{stage}/by_queue")
-    groups = {}
-    for name, by in GROUPS.items():
-        ranked = (
-            average_order(order, ["uid"], F.sum("longest").alias("longest"))
-            if by == QUEUE
-            else measure_order_by(order, first, by, f"{stage}/order_{name}")
-        )
-        called = count_receives(events, ["uid"]) if by == QUEUE else None
-        placed = ranked.withColumnRenamed("messages", "placed")
-        figures = group_figures(lifecycles, found, by, order=placed, called=called, lost_kinds=lost_kinds)
-        groups[name] = materialize(figures, f"{stage}/{name}")
-    return groups
-
-
-def add_groups(judged: Audit, groups: dict[str, DataFrame], output: str) -> Audit:
-    """Writes the groups' figures, once it is known whether they may tell a loss rate."""
-    tables = {}
-    for name, figures in groups.items():
-        told = write_parquet(without_loss(figures) if judged.verdict.lost is None else figures, f"{output}/{name}")
-        tables[name] = collect_rows(told.orderBy(F.desc("acknowledged"), *GROUPS[name]).limit(ROWS_SHOWN))
-    return replace(judged, tables=tables | judged.tables)
-
-
-def _tables(
-    transitions: DataFrame, lifecycles: DataFrame, found: DataFrame, places: DataFrame, output: str, rules: Rules
-) -> dict[str, list[dict[str, Any]]]:
-    again = write_parquet(
-        count_redeliveries(transitions, [*QUEUE, "tenant", "run"], rules.skew_ms), f"{output}/redeliveries"
-    )
-    spans = write_parquet(figures_over_time(lifecycles, transitions, places, rules.bucket_ms), f"{output}/spans")
-    write_parquet(group_latencies(lifecycles, rules.bucket_ms), f"{output}/latencies")
-    return {
-        "redeliveries": collect_rows(again.groupBy("reason").agg(F.sum("count").alias("count")).orderBy("reason")),
-        "findings": select_examples(found),
-        "spans": collect_rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
-        "waits": collect_rows(distribution(lifecycles).orderBy("below_ms")),
-    }
-
-
-def _pool_tables(lifecycles: DataFrame, contents: Contents, output: str) -> dict[str, list[dict[str, Any]]]:
-    """The pools, and those of their tenants that fared worst. Without pools, no earlier run's tables remain."""
-    pooled = lifecycles.where("is_pool")
-    if not contents.has_pools or pooled.isEmpty():
-        for name in ("pools", "pool_tenants"):
-            files.remove(f"{output}/{name}")
-        return {"pools": [], "pool_tenants": []}
-    tenants = write_parquet(measure_tenants(pooled, f"{output}/stage/fairness"), f"{output}/pool_tenants")
-    pools = write_parquet(measure_fairness(tenants), f"{output}/pools")
-    worst = tenants.orderBy(F.asc_nulls_last("share"), F.desc("p99"), *QUEUE, "tenant")
-    return {
-        "pools": collect_rows(pools.orderBy(F.desc("received"), *QUEUE).limit(ROWS_SHOWN)),
-        "pool_tenants": collect_rows(worst.limit(ROWS_SHOWN)),
-    }
-
-
-def _publish_tables(journal: Journal, found: DataFrame, window: Window | None, output: str) -> Publishes | None:
-    """Without publishes, no earlier run's tables remain."""
-    if journal.publishes is None:
-        for name in TABLES:
-            files.remove(f"{output}/{name}")
-        return None
-    return count_publishes(filter_by_time(journal.publishes, window), found, output, ROWS_SHOWN)
-
-
-def sum_totals(found: DataFrame, lost_kinds: Sequence[Kind], queues: DataFrame) -> Totals:
-    """Order is the mean over all queues but pools, weighted by their messages."""
-    counts = [f"coalesce(sum({name}), 0) AS {name}" for name in COUNTS]
-    means = [
-        f"coalesce(sum({name} * placed) / nullif(sum(placed), 0), 0) AS {name}"
-        for name in ("out_of_order", "displacement")
-    ]
-    [summed] = collect_rows(queues.selectExpr(*counts, *means))
-    kinds = {row["kind"]: row["amount"] for row in aggregate(found, ["kind"], "sum(amount) AS amount").collect()}
-    kinds.pop(Kind.DUPLICATE.value, None)
-    lost = sum(kinds.get(kind, 0) for kind in (*lost_kinds, Kind.CORRUPTED))
-    return Totals(**summed, found=kinds, lost_twice=twice_in(found, lost_kinds) if lost > 1 else 0)
-
-
-def twice_in(found: DataFrame, lost_kinds: Sequence[Kind]) -> int:
-    """How many findings of lost messages concern a message that already has such a finding."""
-    counted = select_lost(found, lost_kinds).agg(F.count("*") - F.count_distinct("address"))
-    return int(counted.collect()[0][0])
-
-
-def collect_rows(rows: DataFrame) -> list[dict[str, Any]]:
-    """For JSON."""
-    return [row.asDict() for row in rows.collect()]
+    return Audit(totals, verdict, integrity, {}, store, journal.nodes, *period, window, journal.unread, published)

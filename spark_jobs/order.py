@@ -1,17 +1,36 @@
-"""The names that `spark_jobs.checks.order` had in version 0.1.0."""
+"""The released functions that measure order, on top of `spark_jobs.checks.order`."""
 
-from spark_jobs.checks.order import (
-    ORDER_RECEIVED,
-    ORDER_SENT,
-    PatienceSort,
-    measure_order,
-    measure_order_by,
-    rank_messages,
-)
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pyspark.sql import DataFrame
+
+from spark_jobs.checks.order import ORDER_RECEIVED, ORDER_SENT, SHARD, PatienceSort, count_order, rank_messages
+from spark_jobs.common.staging import aggregate
 
 __all__ = ["ORDER_RECEIVED", "ORDER_SENT", "Piles", "order_by", "order_of", "places_of"]
 
 Piles = PatienceSort
-order_by = measure_order_by
-order_of = measure_order
-places_of = rank_messages
+
+
+def places_of(
+    messages: DataFrame, by: Sequence[str], sent: Sequence[str], received: Sequence[str], stage: str
+) -> DataFrame:
+    """Each message's group, `received` columns and places. No function here needs the directory `stage`."""
+    return rank_messages(messages, by, sent, received).select(*by, "sent", *received, "received")
+
+
+def order_of(places: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
+    """For each group: `messages`, `longest` (L), `out_of_order` (a rate), `displacement` (in places)."""
+    counts = count_order(places.repartition(*by).sortWithinPartitions(*by, "received"), by)
+    rates = "(placed - in_order) / placed AS out_of_order", "displaced / placed AS displacement"
+    return counts.selectExpr(*by, "placed AS messages", "in_order AS longest", *rates)
+
+
+def order_by(order: DataFrame, messages: DataFrame, by: Sequence[str], stage: str) -> DataFrame:
+    """For each group of `messages`: their number, and the means over its queues, or its shards if `order` has them."""
+    names = list(dict.fromkeys([*(name for name in SHARD if name in order.columns), *by]))
+    ranked = order_of(places_of(messages, names, ORDER_SENT, ORDER_RECEIVED, stage), names, stage)
+    means = [f"sum({name} * messages) / sum(messages) AS {name}" for name in ("out_of_order", "displacement")]
+    return aggregate(ranked, by, "sum(messages) AS messages", *means)

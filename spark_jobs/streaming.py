@@ -13,7 +13,7 @@ import argparse
 import json
 import sys
 from collections.abc import Sequence
-from dataclasses import replace
+from functools import partial
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.streaming.query import StreamingQuery
@@ -23,21 +23,27 @@ from spark_jobs.common import files
 from spark_jobs.common.arguments import build_glob, check_journal_dirs, duration_ms, heap, location, lock_output, master
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
-from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
-from spark_jobs.common.staging import coalesce_if_small
+from spark_jobs.common.session import (
+    DRIVER_MEMORY,
+    JAVA_OPTIONS,
+    fit_session,
+    interruptible,
+    settings_for,
+    start_session,
+    stop_session,
+)
 from spark_jobs.common.workers import prepare_workers
 from spark_jobs.journal.files import FINISHED, UnreadableFiles, find_abandoned_files
+from spark_jobs.journal.integrity import Gap
 from spark_jobs.journal.reader import parse_lines
 from spark_jobs.stream.batch import Delays, process_batch
-from spark_jobs.stream.figures import FIGURES, publish
+from spark_jobs.stream.figures import FIGURES
 
 DELAY_MS = 1_200_000
 """Twice the age at which a node finishes a file: lines that are one file behind another node's are not late."""
 
 FILE_AGE_MAX = "36500d"
 """Old files in the given directories are read too: by default Spark skips files a week older than the latest."""
-_GOING_ON = {"spark.sql.shuffle.partitions": "2"}
-"""A continuous stream will eventually read more than what exists at its start."""
 
 
 def start(
@@ -65,17 +71,17 @@ def start(
 
     unread = UnreadableFiles(folders)
 
+    def find_gaps(mark_ms: int) -> list[Gap]:
+        return [*find_abandoned_files(folders, mark_ms), *unread.gaps()]
+
     def step(lines: DataFrame, number: int) -> None:
+        resize = partial(fit_session, lines.sparkSession, spark)
+        resize(None)
         try:
-            state, integrity = process_batch(
-                coalesce_if_small(lines).persist(), number, output, Delays(delay_ms, skew_ms)
-            )
+            process_batch(lines, number, output, Delays(delay_ms, skew_ms), find_gaps=find_gaps, resize=resize)
         except JobError:
             spark.sparkContext.setLogLevel("OFF")
             raise
-        lines.unpersist()
-        unended = find_abandoned_files(folders, state.read_metadata().mark_ms)
-        publish(state, output, replace(integrity, gaps=[*integrity.gaps, *unended, *unread.gaps()]))
 
     writer = parse_lines(raw).writeStream.foreachBatch(step).option("checkpointLocation", f"{output}/checkpoint")
     if is_once:
@@ -133,7 +139,7 @@ def _run(options: argparse.Namespace) -> int:
     figures = lock_output(options.output) / FIGURES
     unread = settings_for(options.folders, figures.stat().st_mtime if figures.exists() else 0.0)
     if unread and not options.once:
-        unread |= _GOING_ON
+        unread.pop(JAVA_OPTIONS, None)  # The JVM of a small job compiles too little for one that may grow.
     spark = start_session("audit-stream", options.master, memory=options.memory, settings=unread)
     try:
         with interruptible(spark, "interrupted; the same command continues from here"):

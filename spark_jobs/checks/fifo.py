@@ -10,22 +10,29 @@ twice that. A delete counts from when it began, because it is logged after the c
 be taken before that. A receive that finds the first message dead or expired delivers the next one, and the move or
 expiry is logged when it is done: it counts from LOGGED_LATE_MS before that, but not from before the message was
 visible. The state is the unfinished messages of one group, about 200 bytes per message.
+
+The streaming audit checks one section of the timeline at a time:
+
+    carried │ steps until `settled_ms` │ later steps
+            └─ final findings          └─ preliminary findings: later lines may explain them
+                                       └─► carried: each message that is unfinished then, or just finished
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, NamedTuple
+from itertools import groupby, islice
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pyspark.sql import DataFrame
-from pyspark.sql import functions as F
 
 from cqs.events import EventName
-from spark_jobs.checks.findings import COLUMNS, Kind
+from spark_jobs.checks.findings import Kind
 from spark_jobs.common.staging import partition_by
-from spark_jobs.journal.tables import ARRIVED, is_event
+from spark_jobs.journal.tables import ARRIVED, BEGINS, IS_HIDE, QUEUE, event_in
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -36,11 +43,14 @@ _UNFINISHED, _FINISHED = "unfinished", "finished"
 LOGGED_LATE_MS = 10_000
 GROUP = ("uid", "generation", "tenant")
 """The columns that identify a message group. A purge ends its messages: later messages belong to a new group."""
-TIMELINE_ORDER = ("time_ms", "is_send", "receive_number", "at_ms", "number")
-FINDINGS = (
-    "kind string, account string, queue string, uid long, tenant string, run string, address string, at_ms long, "
-    "amount long, detail string"
+TIMELINE_ORDER = ("is_new", "time_ms", "is_send", "receive_number", "at_ms", "number")
+CARRIED = (
+    "account string, queue string, uid long, generation long, tenant string, "
+    "event string, time_ms long, address string, sequence long, call string, until_ms long"
 )
+"""A group, and the fields of a GroupEvent."""
+_CHECKED = f"{CARRIED}, run string, kind string, at_ms long, amount long, detail string, is_closed boolean"
+_ROWS_A_BATCH = 10_000
 
 
 class GroupEvent(NamedTuple):
@@ -60,6 +70,8 @@ class GroupChecker:
     def __init__(self, early_ms: int = 0) -> None:
         self._early_ms = early_ms
         self._just_finished: deque[tuple[int, str]] = deque()
+        self._finished_ms: dict[str, int] = {}
+        """The latest time of each address in `_just_finished`."""
         self._unfinished: dict[int, str] = {}
         self._lowest: list[int] = []
         self._held: dict[int, tuple[int, str]] = {}
@@ -76,7 +88,7 @@ class GroupChecker:
             self._unfinished.pop(sequence, None)
             self._held.pop(sequence, None)
             self._sequences.pop(entry.address, None)
-            self._just_finished.append((entry.time_ms, entry.address))
+            self._finish(entry)
             return []
         if entry.event == EventName.HIDDEN.value:
             if sequence in self._held:
@@ -107,17 +119,23 @@ class GroupChecker:
     def carry(self, entry: GroupEvent) -> None:
         """Restores carried state; call it before any step, in order of time."""
         if entry.event == _FINISHED:
-            self._just_finished.append((entry.time_ms, entry.address))
+            self._finish(entry)
             return
         self._begin(entry)
         if entry.call:
             self._held[entry.sequence] = (entry.until_ms, entry.call)
 
+    def _finish(self, entry: GroupEvent) -> None:
+        self._just_finished.append((entry.time_ms, entry.address))
+        self._finished_ms[entry.address] = entry.time_ms
+
     def _is_finished(self, entry: GroupEvent) -> bool:
         """Whether its finish was already seen, early."""
         while self._just_finished and self._just_finished[0][0] < entry.time_ms - self._early_ms:
-            self._just_finished.popleft()
-        return any(address == entry.address for _, address in self._just_finished)
+            time_ms, address = self._just_finished.popleft()
+            if self._finished_ms.get(address) == time_ms:
+                del self._finished_ms[address]
+        return entry.address in self._finished_ms
 
     def _begin(self, entry: GroupEvent) -> None:
         if entry.sequence and entry.address not in self._sequences:
@@ -153,78 +171,66 @@ class GroupChecker:
         return lowest
 
 
-def find_fifo_violations(transitions: DataFrame, lifecycles: DataFrame, skew_ms: int = 0) -> DataFrame:
-    """Findings of kind FIFO_ORDER and FIFO_TWO_CONSUMERS, one per wrong delivery."""
-    return check_timeline(build_timeline(transitions, lifecycles, skew_ms), 2 * skew_ms)
-
-
-def check_timeline(line: DataFrame, early_ms: int) -> DataFrame:
-    """The same of a timeline, in which finishes may be up to `early_ms` early."""
-    ordered = partition_by(line, *GROUP).sortWithinPartitions(*GROUP, *TIMELINE_ORDER)
-
-    def check(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        return _check_batches(batches, early_ms)
-
-    return ordered.mapInArrow(check, FINDINGS)
-
-
-def build_timeline(transitions: DataFrame, lifecycles: DataFrame, skew_ms: int = 0, after_ms: int = 0) -> DataFrame:
-    """Transitions of messages in FIFO queues with their GROUP: the fields of a GroupEvent, and the rest of
-    TIMELINE_ORDER. A step that happened after `after_ms` never counts from before it. Excluded are sends logged after
-    their message was already received, and early doubts about a send."""
-    own = ("generation", "tenant", "run", "sent_ms")
-    seen_ms = F.least("first_received_ms", "deleted_ms", "moved_ms", "expired_ms").alias("seen_ms")
-    known = lifecycles.where("is_fifo").select("address", *[F.col(name).alias(f"of_{name}") for name in own], seen_ms)
-    finishes, is_old = is_event(*_FINISHES), F.col("received_ms") > F.col("deleted_before_ms") + skew_ms
-    found_ms = F.greatest(F.col("time_ms") - LOGGED_LATE_MS, F.col("of_sent_ms") + 1, "previous_until_ms")
-    left_ms = F.when(is_event(EventName.MOVED, EventName.EXPIRED), found_ms)
-    early_ms = F.when(finishes | is_event(EventName.HIDDEN), skew_ms).otherwise(0)
-    begun_ms = F.when(F.col("begun_ms") > 0, F.col("begun_ms"))
-    hidden_ms = F.when(is_event(EventName.HIDDEN), F.col("received_ms"))
-    time_ms = F.greatest(F.least("time_ms", left_ms, begun_ms) - early_ms, hidden_ms)
-    is_late = is_event(*_SENDS) & (F.col("seen_ms") < F.col("time_ms"))
-    is_early = is_event(EventName.DOUBTFUL) & (F.col("time_ms") <= F.col("of_sent_ms"))
-    message_events = (
-        transitions.where("is_fifo")
-        .join(known, "address")
-        .where(~F.coalesce(is_old | is_late | is_early, F.lit(False)))
+def build_timeline(messages: DataFrame, skew_ms: int = 0, after_ms: int = 0) -> DataFrame:
+    """The steps of messages in FIFO queues after `after_ms`, with their GROUP: the fields of a GroupEvent, and the rest
+    of TIMELINE_ORDER. A step that happened after `after_ms` never counts from before it. Excluded are resurrections,
+    sends logged after their message was already received, and early doubts about a send."""
+    own = *QUEUE, "generation", "tenant", "run", "address"
+    seen_ms = "least(first_received_ms, deleted_ms, moved_ms, expired_ms) AS seen_ms"
+    steps = messages.where("is_fifo AND is_heard").selectExpr(
+        *own, "sent_ms", "gone_ms", "left_after_ms", seen_ms, "inline(timeline)"
     )
-    return message_events.select(
-        *[F.col(name) for name in ("account", "queue", "uid", "address")],
-        *[F.col(f"of_{name}").alias(name) for name in own if name != "sent_ms"],
-        F.when(F.col("is_replay"), EventName.HIDDEN.value).otherwise(F.col("event")).alias("event"),
-        F.greatest(time_ms, F.least("time_ms", F.lit(after_ms + 1))).alias("time_ms"),
-        "sequence",
-        F.concat_ws("/", "node", "incarnation", F.col("call").cast("string")).alias("call"),
-        F.col("hidden_until_ms").alias("until_ms"),
-        is_event(*_SENDS).alias("is_send"),
+    is_excluded = (
+        f"received_ms > gone_ms + {skew_ms} OR {BEGINS} AND seen_ms < time_ms "
+        f"OR {event_in(EventName.DOUBTFUL)} AND time_ms <= sent_ms"
+    )
+    found_ms = f"greatest(time_ms - {LOGGED_LATE_MS}, sent_ms + 1, left_after_ms)"
+    left_ms = f"if({event_in(EventName.MOVED, EventName.EXPIRED)}, {found_ms}, NULL)"
+    early_ms = f"if({event_in(*_FINISHES)} OR {IS_HIDE}, {skew_ms}, 0)"
+    earliest_ms = f"if({IS_HIDE}, received_ms, NULL), least(time_ms, {after_ms + 1})"
+    line = steps.where(f"NOT coalesce({is_excluded}, false)").selectExpr(
+        *own,
+        f"if(is_replay, '{EventName.HIDDEN}', event) AS event",
+        f"greatest(least(time_ms, {left_ms}, nullif(begun_ms, 0)) - {early_ms}, {earliest_ms}) AS time_ms",
+        *("sequence", "call", "hidden_until_ms AS until_ms", f"{BEGINS} AS is_send", "true AS is_new"),
         *("receive_number", "at_ms", "number"),
     )
+    return line.where(f"time_ms > {after_ms}")
 
 
-def _check_batches(batches: Iterable[pa.RecordBatch], early_ms: int) -> Iterator[pa.RecordBatch]:
-    import pyarrow as pa
+def check_timeline(line: DataFrame, early_ms: int, settled_ms: int | None = None) -> DataFrame:
+    """Findings, one per wrong delivery, of a timeline in which finishes may be up to `early_ms` early. With
+    `settled_ms`, those until then have `is_closed`, and rows without a `kind` are the state at that time, as CARRIED.
+    Such rows are taken back as steps that are not `is_new`."""
 
-    present: tuple[object, ...] = ()
-    group = GroupChecker(early_ms)
-    for batch in batches:
-        told: list[dict[str, object]] = []
-        for row in batch.to_pylist():
-            if group_key(row) != present:
-                present, group = group_key(row), GroupChecker(early_ms)
-            entry = GroupEvent(*(row[name] for name in GroupEvent._fields))
-            told += [to_finding(row, entry, *wrong) for wrong in group.step(entry)]
-        if told:
-            yield pa.RecordBatch.from_pylist(told)
+    def check(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        import pyarrow as pa
+
+        groups = groupby((row for batch in batches for row in batch.to_pylist()), itemgetter(*QUEUE, *GROUP))
+        found = (row for _, steps in groups for row in _check_group(steps, early_ms, settled_ms))
+        fields = [
+            (name, {"long": "int64", "boolean": "bool"}.get(kind, kind))
+            for name, kind in map(str.split, _CHECKED.split(","))
+        ]
+        while some := list(islice(found, _ROWS_A_BATCH)):
+            yield pa.RecordBatch.from_pylist(some, pa.schema(fields))
+
+    return partition_by(line, *GROUP).sortWithinPartitions(*GROUP, *TIMELINE_ORDER).mapInArrow(check, _CHECKED)
 
 
-def group_key(row: Mapping[str, object]) -> tuple[object, ...]:
-    """The message group of a row of the timeline."""
-    return tuple(row[name] for name in GROUP)
-
-
-def to_finding(row: Mapping[str, object], entry: GroupEvent, kind: Kind, other: int) -> dict[str, object]:
-    """The finding for what is wrong with the moment in a row of the timeline."""
-    detail = f"sequence number {other} was {'unfinished' if kind is Kind.FIFO_ORDER else 'held'}"
-    told = {"kind": kind.value, "at_ms": entry.time_ms, "amount": 1, "detail": detail}
-    return {name: told.get(name, row.get(name)) for name in COLUMNS}
+def _check_group(steps: Iterable[dict[str, Any]], early_ms: int, settled_ms: int | None) -> Iterator[dict[str, Any]]:
+    group, fields_of = GroupChecker(early_ms), itemgetter(*GroupEvent._fields)
+    for step in steps:
+        entry = GroupEvent(*fields_of(step))
+        if not step["is_new"]:
+            group.carry(entry)
+            continue
+        if settled_ms is not None and entry.time_ms > settled_ms:
+            yield from (step | left._asdict() for left in group.carried(settled_ms))
+            settled_ms = None
+        for kind, other in group.step(entry):
+            detail = f"sequence number {other} was {'unfinished' if kind is Kind.FIFO_ORDER else 'held'}"
+            found = {"kind": kind.value, "at_ms": entry.time_ms, "amount": 1, "detail": detail}
+            yield step | found | {"is_closed": settled_ms is not None}
+    if settled_ms is not None:
+        yield from (step | left._asdict() for left in group.carried(settled_ms))

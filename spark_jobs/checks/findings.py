@@ -3,13 +3,12 @@ verdict and drill-down all use one table."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
+from typing import NamedTuple
 
-from pyspark.sql import Column, DataFrame, Window
-from pyspark.sql import functions as F
+from pyspark.sql import DataFrame
 
 
 class Kind(StrEnum):
@@ -36,7 +35,7 @@ class Kind(StrEnum):
     LOST = "lost"
     """Acknowledged, not ended, and not in the store."""
     LOST_TO_POP = "lost to single delivery"
-    """Deleted by a pop that a fault kept from answering (`spark_jobs.checks.pops`); no violation."""
+    """Deleted by a pop that a fault kept from answering (`spark_jobs.checks.loss`); no violation."""
     PERHAPS_ENDED = "perhaps ended"
     """Lost or not received, unless it ended without a record (`spark_jobs.checks.loss`)."""
     EARLIER = "open before the window"
@@ -49,44 +48,53 @@ class Kind(StrEnum):
     """The clients saw something else than the journal says (`spark_jobs.clients.differences`)."""
 
 
-COLUMNS = ["kind", "account", "queue", "uid", "tenant", "run", "address", "at_ms", "amount", "detail"]
+_MESSAGE = ["account", "queue", "uid", "tenant", "run", "address"]
+COLUMNS = ["kind", *_MESSAGE, "at_ms", "amount", "detail"]
 EXAMPLES_MAX = 20
 """Of each kind."""
 _YEAR_10000_MS = 253_402_300_800_000
 
 
-def is_kind(*kinds: Kind) -> Column:
-    """Whether a finding is of one of these kinds."""
-    return F.expr(f"kind IN ({', '.join(repr(kind.value) for kind in kinds)})") if kinds else F.lit(False)
+class Rule(NamedTuple):
+    """A finding as SQL over a row that has the queue, tenant, run and address of a message."""
+
+    kind: Kind
+    condition: str
+    at_ms: str
+    detail: str = "''"
+    amount: str = "1"
 
 
-def to_findings(
-    rows: DataFrame, kind: Kind | Column, *, at_ms: Column, amount: Column | None = None, detail: Column
-) -> DataFrame:
-    """The rows, which have queue, tenant, run and address, as findings. `amount`: how often; default 1."""
-    return rows.select(
-        F.lit(kind).alias("kind"),
-        *("account", "queue", "uid", "tenant", "run", "address"),
-        at_ms.cast("long").alias("at_ms"),
-        (F.lit(1) if amount is None else amount).cast("long").alias("amount"),
-        detail.cast("string").alias("detail"),
+def kind_in(*kinds: Kind) -> str:
+    """Whether a finding is of one of these kinds, as SQL."""
+    return f"kind IN ({', '.join(repr(kind.value) for kind in kinds)})"
+
+
+def apply_rules(rows: DataFrame, rules: Sequence[Rule], *kept: str) -> DataFrame:
+    """The findings, in one pass over the rows; with COLUMNS and the `kept` ones."""
+    found = ", ".join(
+        f"if({rule.condition}, named_struct('kind', '{rule.kind}', 'at_ms', bigint({rule.at_ms}), "
+        f"'amount', bigint({rule.amount}), 'detail', string({rule.detail})), NULL)"
+        for rule in rules
     )
+    wrong = rows.where(" OR ".join(f"({rule.condition})" for rule in rules))
+    listed = wrong.selectExpr(*_MESSAGE, *kept, f"inline(array({found}))")
+    return listed.where("kind IS NOT NULL").select(*COLUMNS, *kept)
 
 
-def time_text(ms: str) -> Column:
-    """The column `ms` for a finding's `detail`: 2026-09-21 22:40:00.250 UTC; the number itself if there is no such
-    date, which a damaged line may contain."""
+def time_text(ms: str) -> str:
+    """The column `ms` for a finding's `detail`, as SQL: 2026-09-21 22:40:00.250 UTC; the number itself if there is no
+    such date, which a damaged line may contain."""
     date = f"date_format(timestamp_millis({ms}), 'yyyy-MM-dd HH:mm:ss.SSS z')"
-    return F.expr(f"if({ms} >= 0 AND {ms} < {_YEAR_10000_MS}, {date}, concat(cast({ms} AS string), ' ms'))")
+    return f"if({ms} >= 0 AND {ms} < {_YEAR_10000_MS}, {date}, concat({ms}, ' ms'))"
 
 
-def select_examples(found: DataFrame, by: Column | str = "kind") -> list[dict[str, Any]]:
+def select_examples(found: DataFrame, by: str = "kind") -> DataFrame:
     """The earliest EXAMPLES_MAX findings for each value of `by`, by kind and time. Spark applies the limit in each
     partition before it shuffles, so that no task gets all findings of a kind."""
-    place = F.row_number().over(Window.partitionBy(by).orderBy("at_ms", "address"))
-    rows = found.withColumn("place", place).where(f"place <= {EXAMPLES_MAX}").collect()
-    ordered = sorted(rows, key=lambda row: (row["kind"], row["place"]))
-    return [{name: value for name, value in row.asDict().items() if name != "place"} for row in ordered]
+    numbered = found.selectExpr("*", f"row_number() OVER (PARTITION BY {by} ORDER BY at_ms, address) AS place")
+    first = numbered.where(f"place <= {EXAMPLES_MAX}").orderBy("kind", "place")
+    return first.limit(EXAMPLES_MAX * len(Kind)).drop("place")
 
 
 @dataclass(frozen=True, slots=True)

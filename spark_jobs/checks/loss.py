@@ -2,13 +2,22 @@
 
 Loss is ε = Mloss / M (BDQS, section V.A): a message is lost if it was never received, or arrived with a different
 checksum. It is not lost if it expired, was purged, moved, or deleted with its queue; nor if it was sent or became
-visible after the last receive. The journal alone can't distinguish waiting from lost: either the queues were drained,
-or `spark_jobs.checks.reconcile` checks the store.
+visible after the last receive. Waiting differs from lost only if the queues were drained, or if the message is known
+to be missing from the store: by reading that, or because a server has recorded that it holds only younger ones.
 
 A message may have ended without a record, so that it is neither lost nor proven to have ended:
 
     in doubt        a purge or deletion of its queue had an unknown outcome, and the client got an error
     by age          Cassandra drops what is as old as the longest retention period, also while no server runs
+
+A fault during a pop may cost its message, which is the price of single delivery and no loss:
+
+    unanswered      the journal says that a pop deleted the message and that it reached nobody
+    in doubt        it is missing, and a pop's delete of it had an unknown outcome
+    unrecorded      it is missing, and a node was killed since its send, whose last events are not in the journal.
+                    That node may have answered, which only the clients know
+
+The last two apply only to messages that nobody received, in queues that have single delivery or were popped from.
 
 A message without a recorded send is unexpected, unless:
 
@@ -20,148 +29,104 @@ A message without a recorded send is unexpected, unless:
 
 from __future__ import annotations
 
-from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F
+from collections.abc import Sequence
+from dataclasses import dataclass
 
-from cqs.events import EventName
+from pyspark.sql import DataFrame
+
 from cqs.topic import KEPT_ACCOUNT
-from spark_jobs.checks.findings import COLUMNS, Kind, is_kind, to_findings
-from spark_jobs.checks.lifecycles import GONE_MS
-from spark_jobs.common.staging import broadcast_if_small, union_all
+from spark_jobs.checks.findings import Kind, Rule
+from spark_jobs.journal.integrity import Gap, GapKind
 from spark_jobs.journal.pruning import RETENTION_MS
-from spark_jobs.journal.tables import is_event
-
-
-def find_not_received(lifecycles: DataFrame, asked: DataFrame, skew_ms: int = 0) -> DataFrame:
-    """Findings: acknowledged, never delivered, and not ended otherwise. `asked`: see `find_last_receives`; by a clock
-    that may be `skew_ms` ahead of the sender's. No receiver can drain a topic's kept copies."""
-    waiting = lifecycles.where("is_known AND deliveries = 0 AND fate = ''").join(F.broadcast(asked), "uid", "left")
-    is_early = f"greatest(sent_ms, visible_ms) + {skew_ms} > asked_ms OR account = '{KEPT_ACCOUNT}'"
-    kind = F.expr(f"if({is_early}, '{Kind.NOT_DUE}', '{Kind.NOT_RECEIVED}')")
-    return to_findings(waiting, kind, at_ms=F.col("sent_ms"), detail=F.lit(""))
-
-
-def find_last_receives(events: DataFrame) -> DataFrame:
-    """For each queue (`uid`) that was received from: `asked_ms`, the time of the last receive."""
-    receives = events.where(is_event(EventName.RECEIVED, EventName.FROM_STORE, EventName.RECEIVED_NOTHING))
-    is_empty = is_event(EventName.RECEIVED_NOTHING) & (F.col("received_ms") > 0)
-    asked_ms = F.when(is_empty, F.col("received_ms")).otherwise(F.col("at_ms"))
-    return receives.groupBy("uid").agg(F.max(asked_ms).alias("asked_ms"))
-
-
-def is_corrupted() -> Column:
-    """The condition on lifecycles."""
-    return (F.col("received_md5_min") != F.col("md5")) | (F.col("received_md5_max") != F.col("md5"))
-
-
-def find_corrupted(lifecycles: DataFrame) -> DataFrame:
-    """Findings: delivered, or moved to another queue, with a body whose MD5 is not that of the body sent."""
-    wrong = F.when(F.col("received_md5_min") != F.col("md5"), F.col("received_md5_min"))
-    return to_findings(
-        lifecycles.where(is_corrupted()),
-        Kind.CORRUPTED,
-        at_ms=F.coalesce("first_received_ms", "moved_ms"),
-        detail=F.concat_ws(" ", F.lit("sent"), "md5", F.lit("received"), F.coalesce(wrong, F.col("received_md5_max"))),
-    )
-
-
-def find_unexpected(lifecycles: DataFrame) -> DataFrame:
-    """Findings: delivered, but never sent according to the journal."""
-    unknown = lifecycles.where("NOT is_known AND deliveries > 0")
-    return to_findings(unknown, Kind.UNEXPECTED, at_ms=F.col("first_received_ms"), detail=F.lit(""))
-
-
-_UNSENT = (Kind.UNEXPECTED, Kind.ORPHAN)
-
-
-def find_never_stored(events: DataFrame, lifecycles: DataFrame, stored: DataFrame | None) -> DataFrame:
-    """Findings: answered, but neither sent nor mentioned again, nor in the store if that is given."""
-    answered = (
-        events.where(is_event(EventName.DEDUPLICATED))
-        .groupBy("account", "queue", "uid", "address")
-        .agg(F.min("at_ms").alias("at_ms"), F.lit("").alias("tenant"), F.lit("").alias("run"))
-    )
-    there = lifecycles.where("is_known OR deliveries > 0 OR fate != ''").select("address")
-    if stored is not None:
-        there = there.union(stored.select("address"))
-    nowhere = answered.join(there, "address", "left_anti")
-    return to_findings(nowhere, Kind.NEVER_STORED, at_ms=F.col("at_ms"), detail=F.lit(""))
-
-
-def drop_explained(
-    found: DataFrame,
-    events: DataFrame,
-    began_ms: int,
-    *,
-    skew_ms: int = 0,
-    is_drained: bool = False,
-    has_store: bool = False,
-) -> DataFrame:
-    """The findings that neither an answer nor a doubtful outcome explains; those sent before `began_ms` become OLDER.
-    Unless queues were drained or there is a store, a message of a doubtful send that was answered later may wait
-    (NOT_RECEIVED)."""
-    is_doubtful = is_event(EventName.DOUBTFUL)
-    tried = (
-        events.where(is_doubtful | is_event(EventName.DEDUPLICATED))
-        .groupBy("address")
-        .agg(F.max("at_ms").alias("tried_ms"), F.max(F.when(is_doubtful, F.col("at_ms"))).alias("doubtful_ms"))
-    )
-    told = found.join(broadcast_if_small(tried), "address", "left")
-    gone = (Kind.LOST, Kind.NOT_RECEIVED) if is_drained else (Kind.LOST,)
-    was_deleted = is_kind(*gone) & (F.col("doubtful_ms") + skew_ms > F.col("at_ms"))
-    is_explained = (is_kind(*_UNSENT) & F.col("tried_ms").isNotNull()) | was_deleted
-    is_older = is_kind(*_UNSENT, Kind.NEVER_STORED) & (sent_at_ms(F.col("address")) < began_ms)
-    may_wait = is_kind(Kind.NEVER_STORED) & F.col("doubtful_ms").isNotNull() & F.lit(not (is_drained or has_store))
-    kind = F.when(is_older, Kind.OLDER.value).when(may_wait, Kind.NOT_RECEIVED.value).otherwise(F.col("kind"))
-    return told.where(~F.coalesce(is_explained, F.lit(False))).withColumn("kind", kind).select(*COLUMNS)
-
-
-def sent_at_ms(address: Column) -> Column:
-    """When a message was assigned its address (`cqs.ids`), by the clock of its node."""
-    digits = F.concat(F.substring(address, 1, 8), F.substring(address, 10, 4))
-    return F.shiftright(F.conv(digits, 16, 10).cast("long"), 6)
-
+from spark_jobs.journal.tables import sent_at_ms
 
 ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
 """Every store keeps messages at least this long, whatever the clocks of its nodes say."""
-_IN_DOUBT = "a purge or deletion of its queue had an unknown outcome"
-_BY_AGE = "it is older than any retention period"
+UNANSWERED = "its pop reached nobody"
+IN_DOUBT = "the delete of its pop had an unknown outcome"
+UNRECORDED = "a node was killed before it recorded the pop, which it may have answered"
+IS_WAITING = "is_known AND deliveries = 0 AND fate = ''"
+IS_THERE = "(is_known OR deliveries > 0 OR fate != '')"
+"""Whether the journal shows that the message existed."""
+CORRUPTED = Rule(
+    Kind.CORRUPTED,
+    "received_md5_min != md5 OR received_md5_max != md5",
+    "coalesce(first_received_ms, moved_ms)",
+    "concat('sent ', md5, ' received ', if(received_md5_min != md5, received_md5_min, received_md5_max))",
+)
+"""Delivered, or moved to another queue, with a body whose MD5 is not that of the body sent."""
+_NEVER_MS = 1 << 62
 
 
-def with_doubt(lifecycles: DataFrame, events: DataFrame, dropped_ms: int) -> DataFrame:
-    """Adds `may_have_ended`: how those without a fate may have ended, "" = in no way. `dropped_ms`: the store may have
-    dropped by itself what was sent before this; 0 = it drops nothing."""
-    doubts = (
-        events.where(is_event(EventName.QUEUE_DOUBTFUL))
-        .groupBy("uid")
-        .agg(F.max("generation").alias("doubted_generation"), F.max("at_ms").alias("doubted_ms"))
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What is known besides the events."""
+
+    began_ms: int
+    """When the journal began."""
+    gaps: Sequence[Gap]
+    skew_ms: int = 0
+    has_store: bool = False
+    is_drained: bool = False
+
+
+def not_received(condition: str, skew_ms: int = 0, unless: str = "false") -> list[Rule]:
+    """For messages that meet the condition: they were due when their queue was last asked (`asked_ms`, by a clock that
+    may be `skew_ms` ahead), or not. No receiver can drain a topic's kept copies. `unless` excuses those that were."""
+    return [
+        Rule(Kind.NOT_RECEIVED, f"{condition} AND {_is_due(skew_ms)} AND NOT ({unless})", "sent_ms"),
+        Rule(Kind.NOT_DUE, f"{condition} AND NOT {_is_due(skew_ms)}", "sent_ms"),
+    ]
+
+
+def _is_due(skew_ms: int) -> str:
+    return f"(coalesce(greatest(sent_ms, visible_ms) + {skew_ms} <= asked_ms, true) AND account != '{KEPT_ACCOUNT}')"
+
+
+def with_absence(messages: DataFrame, evidence: Evidence) -> DataFrame:
+    """Adds what the rules need: `is_missing` from the store without an end; `is_unreceived`, and may be waiting;
+    `is_end_doubted`; and `pop_loss`, how single delivery cost it, or null."""
+    skew_ms, since_ms = evidence.skew_ms, f"coalesce(sent_ms, {sent_at_ms()})"
+    is_missing = f"{IS_THERE} AND fate = '' AND NOT is_stored" if evidence.has_store else "is_passed"
+    known = messages.selectExpr(
+        "*",
+        f"{is_missing} AS is_missing",
+        f"{IS_WAITING} AND NOT is_passed AND (may_have_ended = '' OR is_stored) AS is_unreceived",
+        f"coalesce(doubtful_ms + {skew_ms} > coalesce(sent_ms, first_received_ms), false) AS is_end_doubted",
     )
-    is_open = F.col("fate") == ""
-    is_in_time = F.coalesce(F.col("sent_ms") <= F.col("doubted_ms") + GONE_MS, F.lit(True))
-    is_in_doubt = is_open & (F.col("generation") <= F.col("doubted_generation")) & is_in_time
-    is_old = is_open & (sent_at_ms(F.col("address")) < dropped_ms)
-    how = F.when(is_in_doubt, _IN_DOUBT).when(is_old, _BY_AGE).otherwise("")
-    joined = lifecycles.join(F.broadcast(doubts), "uid", "left").withColumn("may_have_ended", how)
-    return joined.drop("doubted_generation", "doubted_ms")
+    is_drained = evidence.is_drained and not evidence.has_store
+    is_gone = f"is_unreceived AND {_is_due(skew_ms)}" if is_drained else "is_missing AND may_have_ended = ''"
+    kills = [gap.until_ms or _NEVER_MS for gap in evidence.gaps if gap.kind in (GapKind.NO_END, GapKind.NO_LAST)]
+    pop_loss = f"""CASE WHEN is_unanswered THEN '{UNANSWERED}'
+        WHEN NOT (has_pops AND deliveries = 0 AND {is_gone}) THEN NULL
+        WHEN is_end_doubted THEN '{IN_DOUBT}'
+        WHEN {since_ms} - {skew_ms} <= {max(kills, default="NULL")} THEN '{UNRECORDED}' END"""
+    return known.selectExpr("*", f"{pop_loss} AS pop_loss")
 
 
-def exclude_perhaps_ended(lifecycles: DataFrame, stored: DataFrame | None) -> DataFrame:
-    """Lifecycles without those that may have ended unrecorded: with a store, these are not in it."""
-    sure = lifecycles.where("may_have_ended = ''")
-    if stored is None:
-        return sure
-    return union_all(
-        sure, lifecycles.where("may_have_ended != ''").join(stored.select("address"), "address", "left_semi")
-    )
-
-
-def find_perhaps_ended(lifecycles: DataFrame, stored: DataFrame | None) -> DataFrame:
-    """Findings: they are not in the store; without one: nobody received them."""
-    doubted = lifecycles.where("may_have_ended != ''")
-    if stored is None:
-        gone = doubted.where("is_known AND deliveries = 0")
-    else:
-        known = doubted.where("is_known OR deliveries > 0")
-        gone = known.join(stored.select("address"), "address", "left_anti")
-    at_ms = F.coalesce("sent_ms", "first_received_ms")
-    return to_findings(gone, Kind.PERHAPS_ENDED, at_ms=at_ms, detail=F.col("may_have_ended"))
+def list_loss_rules(evidence: Evidence) -> list[Rule]:
+    """The rules for the rows of `with_absence`. Those about the store find nothing if it was not read."""
+    since_ms, is_older = "coalesce(sent_ms, first_received_ms)", f"{sent_at_ms()} < {evidence.began_ms}"
+    is_lost = "is_missing AND may_have_ended = '' AND pop_loss IS NULL AND NOT is_end_doubted"
+    is_away = "is_missing" if evidence.has_store else f"(is_missing OR {IS_WAITING})"
+    is_untried = "doubtful_ms IS NULL AND answered_ms IS NULL"
+    is_nowhere = f"answered_ms IS NOT NULL AND NOT {IS_THERE} AND NOT is_stored"
+    may_wait = "false" if evidence.is_drained or evidence.has_store else "doubtful_ms IS NOT NULL"
+    unsent = [
+        Rule(Kind.UNEXPECTED, f"NOT is_known AND deliveries > 0 AND {is_untried}", "first_received_ms"),
+        Rule(Kind.ORPHAN, f"is_stored AND NOT is_heard AND {is_untried}", "NULL"),
+        Rule(Kind.NEVER_STORED, f"{is_nowhere} AND NOT ({may_wait})", "answered_ms"),
+        Rule(Kind.NOT_RECEIVED, f"{is_nowhere} AND {may_wait}", "answered_ms"),
+    ]
+    excuse = "is_end_doubted" if evidence.is_drained else "false"
+    return [
+        CORRUPTED,
+        Rule(Kind.LOST, is_lost, since_ms, "if(is_known, '', 'received, but its send is not recorded')"),
+        *not_received("is_unreceived AND pop_loss IS NULL", evidence.skew_ms, excuse),
+        Rule(Kind.PERHAPS_ENDED, f"may_have_ended != '' AND {is_away}", since_ms, "may_have_ended"),
+        Rule(Kind.LOST_TO_POP, "pop_loss IS NOT NULL", f"coalesce(sent_ms, {sent_at_ms()})", "pop_loss"),
+        Rule(Kind.STILL_STORED, "is_stored AND fate != ''", "ended_ms", "fate"),
+        Rule(Kind.STORED_CORRUPTED, "stored_md5 != md5", "sent_ms", "fate"),
+        *[rule._replace(condition=f"{rule.condition} AND NOT {is_older}") for rule in unsent],
+        *[rule._replace(kind=Kind.OLDER, condition=f"{rule.condition} AND {is_older}") for rule in unsent],
+    ]

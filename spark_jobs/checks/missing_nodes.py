@@ -14,62 +14,39 @@ not used on another node.
 
 from __future__ import annotations
 
-from pyspark.sql import Column, DataFrame, Window
-from pyspark.sql import functions as F
+from pyspark.sql import DataFrame
 
 from cqs.events import EventName
-from spark_jobs.checks.pops import HAS_POPS
-from spark_jobs.journal.tables import is_event
+from spark_jobs.checks.window import Window, is_within
+from spark_jobs.common.staging import aggregate, collect_all
+from spark_jobs.journal.tables import event_in
 
 RESTART = 1 << 20
 """A counter that starts over begins above every number it assigned before: at 2,000,000 for each second since 2020."""
+IS_UNSENT = "is_heard AND NOT is_known"
+IS_UNRECEIVED = "is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_pool AND NOT is_unanswered"
+"""The conditions on messages."""
 
 
-def count_missing_node_signs(events: DataFrame, taken: DataFrame, lifecycles: DataFrame) -> dict[str, int]:
-    """How often each sign occurs. `taken`: events, including all receives of some period; `lifecycles` with their
-    fate."""
-    told = lifecycles.agg(
-        F.count_if(~F.col("is_known")).alias("unsent"),
-        F.count_if(F.expr("is_known AND deliveries = 0 AND fate = 'deleted' AND NOT is_pool")).alias("unreceived"),
+def count_signs(messages: DataFrame, queues: DataFrame, events: DataFrame, window: Window | None) -> dict[str, int]:
+    """How often each sign occurs. `messages`: those of the window."""
+    unsent = f"count_if({IS_UNSENT} AND NOT is_unanswered) AS unsent"
+    rows = collect_all(
+        messages=messages.selectExpr(unsent, f"count_if({IS_UNRECEIVED}) AS unreceived"),
+        numbers=_count_untaken(events.where(is_within(window, "received_ms"))),
+        queues=queues.selectExpr("count_if(is_silent) AS silent"),
     )
-    signs: dict[str, int] = told.collect()[0].asDict()
-    return signs | {"untaken": _untaken(taken), "silent": _silent(events)}
+    return {name: count for (row,) in rows.values() for name, count in row.items()}
 
 
-def measure_skew(events: DataFrame, transitions: DataFrame) -> int:
-    """A lower bound, in ms, of how far a node's clock is behind its cache's clock, or was set back: a receive is logged
-    after it was taken, and what a server logs later happened later."""
-    parts = events.agg(behind_ms()), transitions.agg(F.max("stepped_ms"))
-    return max(int(part.collect()[0][0] or 0) for part in parts)
-
-
-def behind_ms() -> Column:
-    """The same as an aggregate over events; null without a receive."""
-    return F.max(F.when(is_event(EventName.RECEIVED), F.col("received_ms") - F.col("at_ms")))
-
-
-def _untaken(events: DataFrame) -> int:
+def _count_untaken(events: DataFrame) -> DataFrame:
     """Numbers from a node that received from the store come from its own counter and have no neighbours."""
-    is_taken = is_event(EventName.RECEIVED) | (is_event(EventName.GIVEN_BACK) & F.expr(HAS_POPS))
-    numbers = events.where(is_taken).select("uid", "shard", "receive_number").distinct()
-    by_bucket = numbers.withColumn("bucket", F.floor(F.col("receive_number") / RESTART))
-    inner = Window.partitionBy("uid", "shard", "bucket").orderBy("receive_number")
-    steps = by_bucket.withColumn("step", F.col("receive_number") - F.lag("receive_number").over(inner))
-    buckets = steps.groupBy("uid", "shard", "bucket").agg(
-        F.coalesce(F.sum(F.col("step") - 1), F.lit(0)).alias("within"),
-        F.min("receive_number").alias("first"),
-        F.max("receive_number").alias("last"),
+    is_popped = f"{event_in(EventName.GIVEN_BACK)} AND (is_pop OR is_single_delivery)"
+    taken = events.where(f"{event_in(EventName.RECEIVED)} OR {is_popped}")
+    buckets = aggregate(
+        taken.selectExpr("uid", "shard", "receive_number AS number", f"floor(receive_number / {RESTART}) AS bucket"),
+        ["uid", "shard", "bucket"],
+        *("min(number) AS first", "max(number) AS last", "count(DISTINCT number) AS taken"),
     )
-    outer = Window.partitionBy("uid", "shard").orderBy("bucket")
-    ahead = F.col("first") - F.lag("last").over(outer) - 1
-    between = F.when(ahead < RESTART, ahead).otherwise(0)
-    total = buckets.select((F.col("within") + F.coalesce(between, F.lit(0))).alias("missing")).agg(F.sum("missing"))
-    return int(total.collect()[0][0] or 0)
-
-
-def _silent(events: DataFrame) -> int:
-    answered = is_event(EventName.RECEIVED, EventName.FROM_STORE, EventName.RECEIVED_NOTHING)
-    queues = events.groupBy("uid").agg(
-        F.max(is_event(EventName.SENT)).alias("is_sent_to"), F.max(answered).alias("is_answered")
-    )
-    return queues.where("is_sent_to AND NOT is_answered").count()
+    ahead = buckets.selectExpr("*", "first - lag(last) OVER (PARTITION BY uid, shard ORDER BY bucket) - 1 AS ahead")
+    return ahead.selectExpr(f"coalesce(sum(last - first + 1 - taken + if(ahead < {RESTART}, ahead, 0)), 0) AS untaken")

@@ -16,6 +16,7 @@ Which subscriptions matched is the server's word: the journal has neither filter
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -24,10 +25,9 @@ from pyspark.sql import functions as F
 
 from cqs.events import DUPLICATE, UNMATCHED, EventName
 from cqs.topic import Outcome
-from spark_jobs.checks.findings import Kind, is_kind, to_findings
-from spark_jobs.checks.loss import sent_at_ms
-from spark_jobs.common.staging import union_all, write_parquet
-from spark_jobs.journal.tables import is_event
+from spark_jobs.checks.findings import Kind, Rule, apply_rules, kind_in
+from spark_jobs.common.staging import aggregate, collect_all, union_all, write_parquet
+from spark_jobs.journal.tables import is_event, sent_at_ms
 
 TABLES = ("topics", "dropped_copies", "webhooks")
 _OUTCOMES = (*(outcome.value for outcome in Outcome), UNMATCHED, DUPLICATE)
@@ -61,48 +61,36 @@ class Publishes:
 
 def find_not_sent(publishes: DataFrame, events: DataFrame, began_ms: int) -> DataFrame:
     """Findings: one per copy. A pool may have answered with a message that was moved there before `began_ms`: OLDER."""
-    copies = publishes.where(F.col("uid") != 0)
     sent = events.where(is_event(EventName.SENT, EventName.DEDUPLICATED)).select("uid", "address")
     moved = events.where(is_event(EventName.MOVED)).selectExpr("to_uid AS uid", "message_id AS address")
-    missing = copies.join(union_all(sent, moved), ["uid", "address"], "left_anti")
-    is_older = F.col("is_pool") & (sent_at_ms(F.col("address")) < began_ms)
-    at_ms, detail = F.col("at_ms"), F.format_string("publish %s to %s", "publish_id", "topic")
-    return union_all(
-        to_findings(missing.where(~is_older), Kind.NOT_SENT, at_ms=at_ms, detail=detail),
-        to_findings(missing.where(is_older), Kind.OLDER, at_ms=at_ms, detail=detail),
-    )
+    missing = publishes.where("uid != 0").join(union_all(sent, moved), ["uid", "address"], "left_anti")
+    is_older = f"is_pool AND {sent_at_ms()} < {began_ms}"
+    told = "at_ms", "format_string('publish %s to %s', publish_id, topic)"
+    return apply_rules(missing, [Rule(Kind.NOT_SENT, f"NOT ({is_older})", *told), Rule(Kind.OLDER, is_older, *told)])
 
 
 def count_publishes(publishes: DataFrame, found: DataFrame, output: str, rows_max: int) -> Publishes:
     """Also writes TABLES below `output`."""
-    outcome = F.col("outcome")
-    figures = publishes.groupBy("topic").agg(
-        F.count_distinct(F.when(outcome != DUPLICATE, F.col("publish_id"))).alias("acknowledged"),
-        *[F.count_if(outcome == name).alias(name) for name in _OUTCOMES],
-    )
-    topics = write_parquet(figures, f"{output}/topics")
-    sums = topics.agg(*[F.coalesce(F.sum(name), F.lit(0)).alias(name) for name in ("acknowledged", *_OUTCOMES)])
+    acknowledged = f"count(DISTINCT if(outcome != '{DUPLICATE}', publish_id, NULL)) AS acknowledged"
+    topics = write_parquet(aggregate(publishes, ["topic"], acknowledged, *_count(_OUTCOMES)), f"{output}/topics")
     by = ["topic", "endpoint", "reason"]
-    dropped = publishes.where(outcome == Outcome.DROPPED.value).select(*by, "publish_id", "at_ms")
-    drops = (
-        write_parquet(dropped, f"{output}/dropped_copies")
-        .groupBy(*by)
-        .agg(F.count("*").alias("copies"), F.min("publish_id").alias("publish_id"))
-    )
-    webhooks = write_parquet(_count_webhooks(publishes), f"{output}/webhooks")
+    dropped = publishes.where(f"outcome = '{Outcome.DROPPED}'").select(*by, "publish_id", "at_ms")
+    dropped = write_parquet(dropped, f"{output}/dropped_copies")
+    drops = aggregate(dropped, by, "count(*) AS copies", "min(publish_id) AS publish_id")
+    reason = "coalesce(max_by(reason, if(reason = '', NULL, at_ms)), '') AS reason"
+    calls = aggregate(publishes.where("endpoint LIKE 'http%'"), ["topic", "endpoint"], *_count(Outcome), reason)
+    webhooks = write_parquet(calls, f"{output}/webhooks")
     tables = {
+        "sums": topics.selectExpr(*[f"coalesce(sum({name}), 0) AS {name}" for name in ("acknowledged", *_OUTCOMES)]),
         "webhooks": webhooks.orderBy(F.expr("retried + dead_lettered + kept + dropped").desc(), "topic", "endpoint"),
         "topics": topics.orderBy(F.desc("acknowledged"), "topic"),
         "drops": drops.orderBy(F.desc("copies"), *by),
-        "not_sent": found.where(is_kind(Kind.NOT_SENT)).orderBy("at_ms", "address"),
+        "not_sent": found.where(kind_in(Kind.NOT_SENT)).orderBy("at_ms", "address"),
     }
-    fields: dict[str, Any] = sums.collect()[0].asDict()
-    for name, rows in tables.items():
-        fields[name] = [row.asDict() for row in rows.limit(rows_max).collect()]
+    rows = collect_all(**{name: table.limit(rows_max) for name, table in tables.items()})
+    fields: dict[str, Any] = rows.pop("sums")[0] | rows
     return Publishes(**fields)
 
 
-def _count_webhooks(publishes: DataFrame) -> DataFrame:
-    counts = [F.count_if(F.col("outcome") == one.value).alias(one.value) for one in Outcome]
-    reason = F.expr("coalesce(max_by(reason, if(reason = '', NULL, at_ms)), '')").alias("reason")
-    return publishes.where(F.col("endpoint").startswith("http")).groupBy("topic", "endpoint").agg(*counts, reason)
+def _count(outcomes: Iterable[str]) -> list[str]:
+    return [f"count_if(outcome = '{name}') AS {name}" for name in outcomes]

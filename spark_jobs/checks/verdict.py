@@ -238,7 +238,7 @@ def decide_verdict(
     """`is_drained`: receivers ran until the queues were empty, so what was not received is lost. `store`: the result of
     reconciling with the store; None = not reconciled."""
     waiting = totals.of(Kind.NOT_RECEIVED)
-    lost = (store.lost if store is not None else 0) + (waiting if is_drained else 0)
+    lost = (store.lost if store is not None else totals.of(Kind.LOST)) + (waiting if is_drained else 0)
     lost += totals.of(Kind.CORRUPTED) - totals.lost_twice
     by_clocks = _DEPEND_ON_CLOCKS if totals.skew_ms else set()
     wrong = _describe_findings(totals, _CERTAIN, but=by_clocks)
@@ -247,7 +247,7 @@ def decide_verdict(
     missing = _describe_missing_events(integrity)
     excuse = missing or _describe_missing_node(totals)
     if lost > (changed := totals.of(Kind.CORRUPTED)):
-        explicable.append(_describe_loss(lost - changed, 0 if excuse else changed))
+        explicable.append(describe_loss(lost - changed, 0 if excuse else changed))
     doubts = _list_doubts(totals, integrity) + _describe_earlier(totals, has_store=store is not None)
     doubts += tuple(
         f"{text}: or clocks explain it, which differ by {totals.skew_ms} ms at least (--clock-skew-ms)"
@@ -275,7 +275,7 @@ def decide_verdict(
     )
 
 
-def _describe_loss(gone: int, changed: int) -> str:
+def describe_loss(gone: int, changed: int) -> str:
     """The verdict's one figure, with its parts."""
     text = counted(gone + changed, "acknowledged message is lost", "acknowledged messages are lost")
     return f"{text}: {gone} gone, and {changed} with a changed body" if changed else text
@@ -286,7 +286,7 @@ def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) 
     before the end of a lease, of which those around an outage are no findings."""
     waiting = totals.of(Kind.NOT_RECEIVED)
     missing = waiting if is_drained else 0
-    wrong = [_describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []
+    wrong = [describe_loss(missing, totals.of(Kind.CORRUPTED))] if missing else []
     wrong += _describe_findings(totals, _CERTAIN | _CERTAIN_IF_COMPLETE, but=())
     unended = (
         (waiting - missing + totals.of(Kind.NOT_DUE), "not received, and may still be waiting"),

@@ -31,17 +31,14 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from cqs.events import EventName
 from cqs.util.plural import counted
-from spark_jobs.checks.findings import COLUMNS, Kind, Totals, is_kind, to_findings
-from spark_jobs.checks.loss import sent_at_ms
-from spark_jobs.common.staging import broadcast_if_small, union_all
+from spark_jobs.checks.findings import Kind, Totals, kind_in
 from spark_jobs.journal.integrity import Gap, Integrity
 from spark_jobs.journal.pruning import EVERYTHING, TimeRange
-from spark_jobs.journal.tables import is_event
+from spark_jobs.journal.tables import sent_at_ms
 
 
 class _Position(Enum):
@@ -114,61 +111,24 @@ _OF_A_STRANGER = (Kind.UNEXPECTED, Kind.NEVER_STORED)
 _OF_A_DELIVERY = (Kind.RESURRECTED, Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS)
 
 
-def filter_messages(lifecycles: DataFrame, window: Window | None) -> DataFrame:
-    """Lifecycles of messages that were sent, or arrived from another queue, in the window."""
-    if window is None:
-        return lifecycles
-    return lifecycles.where(
-        F.coalesce("sent_ms", sent_at_ms(F.col("address"))).between(window.since_ms, window.until_ms)
-    )
+def is_within(window: Window | None, time_ms: str = "at_ms") -> str:
+    """Whether that time is in the window, as SQL."""
+    return "true" if window is None else f"{time_ms} BETWEEN {window.since_ms} AND {window.until_ms}"
 
 
-def filter_by_time(rows: DataFrame, window: Window | None, time: str = "at_ms") -> DataFrame:
-    """The rows whose time is in the window."""
-    return rows if window is None else rows.where(F.col(time).between(window.since_ms, window.until_ms))
-
-
-def filter_findings(
-    found: DataFrame, message_events: DataFrame, lifecycles: DataFrame, window: Window | None, *, has_store: bool
-) -> DataFrame:
-    """The findings that count. EARLIER are messages sent before the window that have no end and, if a store is given,
-    are not in it either."""
-    if window is None:
-        return found
-    sent_ms = F.when(is_kind(*_TELL_THE_SEND), F.col("at_ms")).otherwise(sent_at_ms(F.col("address")))
-    dated = found.withColumn("begun_ms", sent_ms)
-    is_older, is_in_time = F.col("begun_ms") < window.since_ms, F.col("begun_ms") <= window.until_ms
-    old = broadcast_if_small(dated.where(is_kind(*_OF_ONE_HEARD_OF) & is_older).select("address").distinct())
-    heard = filter_by_time(message_events, window).join(old, "address", "left_semi").select("address").distinct()
-    told = dated.join(broadcast_if_small(heard.withColumn("is_heard", F.lit(True))), "address", "left")
+def filter_findings(found: DataFrame, window: Window) -> DataFrame:
+    """The findings that count; `is_active` says that their message has an event in the window. Messages that were sent
+    before it and are gone without one become EARLIER."""
+    sent_ms = f"if({kind_in(*_TELL_THE_SEND)}, at_ms, {sent_at_ms()})"
+    is_older, is_in_time = f"{sent_ms} < {window.since_ms}", f"{sent_ms} <= {window.until_ms}"
     counts = (
-        (is_kind(*_OF_A_MESSAGE) & ~is_older & is_in_time)
-        | (is_kind(*_OF_ONE_HEARD_OF) & is_in_time & (~is_older | F.coalesce("is_heard", F.lit(False))))
-        | (is_kind(*_OF_A_STRANGER) & ~is_older & _in(window))
-        | (is_kind(*_OF_A_DELIVERY, Kind.NOT_SENT) & _in(window))
-        | (is_kind(Kind.STORED_CORRUPTED) & is_in_time)
-        | (is_kind(Kind.STILL_STORED) & (F.col("at_ms") <= window.until_ms))
+        f"{kind_in(*_OF_A_MESSAGE)} AND {is_within(window, sent_ms)}",
+        f"{kind_in(*_OF_ONE_HEARD_OF)} AND {is_in_time} AND (NOT {is_older} OR is_active)",
+        f"{kind_in(*_OF_A_STRANGER)} AND NOT {is_older} AND {is_within(window)}",
+        f"{kind_in(*_OF_A_DELIVERY, Kind.NOT_SENT)} AND {is_within(window)}",
+        f"{kind_in(Kind.STORED_CORRUPTED)} AND {is_in_time}",
+        f"{kind_in(Kind.STILL_STORED)} AND at_ms <= {window.until_ms}",
+        kind_in(Kind.EARLIER),
     )
-    is_earlier = is_kind(Kind.LOST, Kind.PERHAPS_ENDED) & is_older & ~counts
-    kind = F.when(is_earlier, Kind.EARLIER.value).otherwise(F.col("kind"))
-    kept = told.where(counts | is_earlier).withColumn("kind", kind).select(*COLUMNS)
-    return kept if has_store else union_all(kept, _unended_before(lifecycles, window))
-
-
-def count_too_old(window: Window, events: DataFrame, stored: DataFrame | None) -> int:
-    """How many messages are in the store or were received in the window, although they were sent so long before it that
-    what happened to them may not have been read."""
-    received = (
-        filter_by_time(events, window).where(is_event(EventName.RECEIVED, EventName.FROM_STORE)).select("address")
-    )
-    rows = received if stored is None else union_all(received, stored.select("address"))
-    return rows.where(sent_at_ms(F.col("address")) < window.reach.from_ms).distinct().count()
-
-
-def _unended_before(lifecycles: DataFrame, window: Window) -> DataFrame:
-    before = lifecycles.where(F.col("is_known") & (F.col("fate") == "") & (F.col("sent_ms") < window.since_ms))
-    return to_findings(before, Kind.EARLIER, at_ms=F.col("sent_ms"), detail=F.lit(""))
-
-
-def _in(window: Window) -> Column:
-    return F.col("at_ms").between(window.since_ms, window.until_ms)
+    is_earlier = f"{kind_in(Kind.LOST, Kind.PERHAPS_ENDED)} AND {is_older} AND NOT is_active"
+    return found.withColumn("kind", F.expr(f"if({is_earlier}, '{Kind.EARLIER}', kind)")).where(" OR ".join(counts))

@@ -5,33 +5,32 @@ observations ─► sends, steps ─► lifecycles, transitions, places ─► f
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.audit import ROWS_SHOWN, Audit, Rules, add_groups, collect_rows, sum_totals
-from spark_jobs.checks.deliveries import (
-    TOO_SHORT,
-    count_redeliveries,
-    find_duplicates,
-    find_hidden_too_short,
-    find_resurrected,
-)
+from spark_jobs.audit import Audit, Rules
+from spark_jobs.checks import deliveries
 from spark_jobs.checks.fifo import check_timeline
-from spark_jobs.checks.findings import Kind, select_examples, to_findings
-from spark_jobs.checks.groups import GROUPS, group_figures
-from spark_jobs.checks.latency import distribution, figures_over_time
-from spark_jobs.checks.loss import find_corrupted, find_not_received, find_unexpected
-from spark_jobs.checks.order import average_order, measure_order
+from spark_jobs.checks.figures import LABELS, with_span
+from spark_jobs.checks.findings import COLUMNS, Kind, Rule, apply_rules
+from spark_jobs.checks.loss import CORRUPTED, IS_WAITING, not_received
+from spark_jobs.checks.order import count_order
+from spark_jobs.checks.tables import Tables
 from spark_jobs.checks.verdict import decide_clients_verdict
 from spark_jobs.clients import tables
 from spark_jobs.clients.tables import IS_UNANSWERED, SCOPE
 from spark_jobs.common import files
-from spark_jobs.common.staging import materialize, union_all, write_parquet
+from spark_jobs.common.staging import aggregate, materialize, partition_by, union_all, write_parquet
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.tables import QUEUE
+
+_RULES = [
+    deliveries.DUPLICATE,
+    CORRUPTED,
+    Rule(Kind.SENT_AGAIN, "copy > 0", "sent_ms"),
+    Rule(Kind.UNEXPECTED, "tries IS NULL AND deliveries > 0", "first_received_ms"),
+    *not_received(IS_WAITING),
+]
 
 
 def audit_clients(observations: DataFrame, output: str, rules: Rules) -> Audit:
@@ -50,36 +49,36 @@ def _audit_calls(calls: DataFrame, output: str, rules: Rules) -> Audit:
     transitions = materialize(tables.build_transitions(steps), f"{stage}/transitions")
     places = materialize(tables.find_places(lifecycles), f"{stage}/places")
     fifo = check_timeline(tables.build_timeline(lifecycles, steps, transitions, places), 2_000 * rules.skew_ms)
-    parts = (
-        find_duplicates(lifecycles),
-        to_findings(lifecycles.where("copy > 0"), Kind.SENT_AGAIN, at_ms=F.col("sent_ms"), detail=F.lit("")),
-        _find_not_received(lifecycles, calls),
-        find_corrupted(lifecycles),
-        find_unexpected(lifecycles.where("tries IS NULL")),
-        find_resurrected(transitions),
-        find_hidden_too_short(_exclude_outages(transitions, calls)),
-        fifo.withColumn("at_ms", F.expr("at_ms DIV 1000")),
+    found = union_all(
+        apply_rules(_with_due_time(lifecycles, calls), _RULES),
+        apply_rules(transitions, [deliveries.resurrected()]),
+        apply_rules(_exclude_outages(transitions, calls), [deliveries.hidden_too_short()]),
+        fifo.withColumn("at_ms", F.expr("at_ms DIV 1000")).select(COLUMNS),
     )
-    found = write_parquet(union_all(*parts), f"{output}/findings")
-    lost_kinds = [Kind.NOT_RECEIVED] * rules.is_drained
-    groups = _measure_groups(calls, lifecycles, found, places, stage, lost_kinds)
-    totals = sum_totals(found, lost_kinds, groups["queues"])
-    again = count_redeliveries(transitions, [])
-    spans = figures_over_time(lifecycles, transitions, places.where("is_whole"), rules.bucket_ms)
-    rows = {
-        "redeliveries": collect_rows(again.orderBy("reason")),
-        "findings": select_examples(found),
-        "spans": collect_rows(spans.orderBy("from_ms").limit(ROWS_SHOWN)),
-        "waits": collect_rows(distribution(lifecycles).orderBy("below_ms")),
-    }
-    early = sum(row["count"] for row in rows["redeliveries"] if row["reason"] == TOO_SHORT)
+    called = aggregate(
+        calls,
+        QUEUE,
+        "count_if(event = 'receive' AND outcome IN ('ok', 'empty') AND position = 0) AS receives",
+        "count_if(outcome = 'empty') AS empty",
+    )
+    figures = Tables(
+        lifecycles.selectExpr("*", "true AS is_heard", "false AS is_passed", "false AS is_pool"),
+        deliveries.with_reason(transitions),
+        write_parquet(found, f"{output}/findings"),
+        [_count_orders(places, rules.bucket_ms), called],
+        lost_kinds=[Kind.NOT_RECEIVED] * rules.is_drained,
+        span_ms=rules.bucket_ms,
+        output=output,
+    )
+    totals, rows = figures.collect(period=calls.selectExpr("min(at_ms) AS first", "max(ended_us) DIV 1000 AS last"))
+    [period] = rows.pop("period")
+    early = sum(row["count"] for row in rows["redeliveries"] if row["reason"] == deliveries.TOO_SHORT)
     verdict = decide_clients_verdict(totals, is_drained=rules.is_drained, early=early)
-    period = calls.selectExpr("min(at_ms)", "max(ended_us) DIV 1000").collect()[0]
-    judged = replace(Audit(totals, verdict, Integrity(), rows), from_ms=period[0] or 0, until_ms=period[1] or 0)
-    return add_groups(judged, groups, output)
+    rows = figures.write_groups(is_loss_known=rules.is_drained and verdict.lost is not None) | rows
+    return Audit(totals, verdict, Integrity(), rows, from_ms=period["first"] or 0, until_ms=period["last"] or 0)
 
 
-def _find_not_received(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
+def _with_due_time(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
     """A message is due if a receive found its queue empty after it was acknowledged and visible, and after the lease of
     each unanswered receive."""
     queues = calls.groupBy("uid").agg(
@@ -87,8 +86,7 @@ def _find_not_received(lifecycles: DataFrame, calls: DataFrame) -> DataFrame:
         F.expr(f"max(IF({IS_UNANSWERED}, ended_us DIV 1000 + hidden_ms, 0)) AS taken_until_ms"),
     )
     visible_ms = F.expr("greatest(acknowledged_us DIV 1000 + visible_ms - sent_ms, taken_until_ms) + 1")
-    waiting = lifecycles.join(queues.drop("asked_ms"), "uid").withColumn("visible_ms", visible_ms)
-    return find_not_received(waiting, queues.drop("taken_until_ms"))
+    return lifecycles.join(queues, "uid").withColumn("visible_ms", visible_ms)
 
 
 def _exclude_outages(transitions: DataFrame, calls: DataFrame) -> DataFrame:
@@ -102,20 +100,7 @@ def _exclude_outages(transitions: DataFrame, calls: DataFrame) -> DataFrame:
     return transitions.where("previous_event IS NOT NULL").join(F.broadcast(outages), is_between, "left_anti")
 
 
-def _measure_groups(
-    calls: DataFrame, lifecycles: DataFrame, found: DataFrame, places: DataFrame, stage: str, lost_kinds: Sequence[Kind]
-) -> dict[str, DataFrame]:
-    order = materialize(measure_order(places, SCOPE, f"{stage}/order"), f"{stage}/by_scope")
-    called = calls.groupBy("uid").agg(
-        F.expr("count_if(event = 'receive' AND outcome IN ('ok', 'empty') AND position = 0) AS receives"),
-        F.expr("count_if(outcome = 'empty') AS empty"),
-    )
-    groups = {}
-    for name, by in GROUPS.items():
-        scopes = order.where(F.col("is_whole") != ("tenant" in by))
-        placed = average_order(scopes, ["uid"] if by == QUEUE else by).withColumnRenamed("messages", "placed")
-        figures = group_figures(
-            lifecycles, found, by, order=placed, called=called if by == QUEUE else None, lost_kinds=lost_kinds
-        )
-        groups[name] = materialize(figures, f"{stage}/{name}")
-    return groups
+def _count_orders(places: DataFrame, span_ms: int) -> DataFrame:
+    ordered = partition_by(places, *SCOPE).sortWithinPartitions(*SCOPE, "received")
+    counts = count_order(with_span(ordered, "first_received_ms", span_ms), [*LABELS, "is_whole", "from_ms"])
+    return counts.selectExpr("*", "is_whole AS of_queues", "is_whole AS of_runs", "NOT is_whole AS of_tenants")

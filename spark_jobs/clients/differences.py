@@ -11,9 +11,9 @@ from pyspark.sql import functions as F
 
 from cqs.util.plural import counted
 from spark_jobs.audit import Audit
-from spark_jobs.checks.findings import Kind, select_examples, to_findings
+from spark_jobs.checks.findings import Kind, Rule, apply_rules, select_examples
 from spark_jobs.clients.tables import IS_UNANSWERED
-from spark_jobs.common.staging import write_parquet
+from spark_jobs.common.staging import collect_all, write_parquet
 from spark_jobs.views import Differences
 
 _MESSAGE = ["queue", "sender", "index"]
@@ -38,8 +38,8 @@ def compare_views(
     """`logged` and `seen` are the lifecycles of the two views. Writes a finding for each message to `output`."""
     unanswered = observations.groupBy("queue").agg(F.expr(f"max({IS_UNANSWERED}) AS has_unanswered"))
     found = write_parquet(_find_differences(logged, seen, unanswered), output)
-    how = F.substring_index("detail", ":", 1)
-    counts = found.groupBy(how).count().collect()
+    how = "substring_index(detail, ':', 1)"
+    counts = found.groupBy(F.expr(how)).count().collect()
     reasons = [f"{counted(count, 'message was', 'messages were')} {text}" for text, count in sorted(counts)]
     reasons += [
         f"{kind.value}: {clients.totals.of(kind)} for the clients, {journal.totals.of(kind)} in the journal"
@@ -48,7 +48,7 @@ def compare_views(
     ]
     if reordered := _list_reordered(journal, clients, logged, unanswered):
         reasons.append(f"{counted(len(reordered), 'queue')} out of order only for the clients (first: {reordered[0]})")
-    return Differences(tuple(reasons), select_examples(found, how) if counts else ())
+    return Differences(tuple(reasons), collect_all(rows=select_examples(found, how))["rows"] if counts else ())
 
 
 def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame) -> DataFrame:
@@ -64,8 +64,8 @@ def _find_differences(logged: DataFrame, seen: DataFrame, unanswered: DataFrame)
     both = clients.where("tries > 0").join(journal, _MESSAGE, "left").join(unanswered, "queue")
     cases = " ".join(f"WHEN {condition} THEN '{text}'" for text, condition in _CONDITIONS.items())
     differing = both.fillna(0, ["stored", "delivered"]).withColumn("how", F.expr(f"CASE {cases} END"))
-    detail = F.format_string("%s: deliveries %d for the clients, %d in the journal", "how", "received", "delivered")
-    return to_findings(differing.where("how IS NOT NULL"), Kind.VIEWS_DIFFER, at_ms=F.col("sent_ms"), detail=detail)
+    detail = "format_string('%s: deliveries %d for the clients, %d in the journal', how, received, delivered)"
+    return apply_rules(differing, [Rule(Kind.VIEWS_DIFFER, "how IS NOT NULL", "sent_ms", detail)])
 
 
 def _list_reordered(journal: Audit, clients: Audit, logged: DataFrame, unanswered: DataFrame) -> list[str]:

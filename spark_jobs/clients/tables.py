@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 IS_UNANSWERED = "event = 'receive' AND outcome IN ('unknown', 'dropped')"
 """Calls that may have taken messages which no client saw."""
-SCOPE = ["uid", "account", "tenant", "run", "is_whole"]
+SCOPE = [*QUEUE, "tenant", "run", "is_whole"]
 """The columns within which places are comparable: a whole queue, or one of its tenants."""
 _MESSAGE = ["uid", "sender", "index"]
 _ID = ["uid", "message_id"]
@@ -88,7 +88,7 @@ def select_steps(calls: DataFrame, sends: DataFrame) -> DataFrame:
 
 
 def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
-    """As `spark_jobs.checks.lifecycles`, with a `fate`. `is_known`: acknowledged; `tries`: null if nobody sent it;
+    """As `spark_jobs.checks.messages`. `is_known`: acknowledged; `tries`: null if nobody sent it;
     `first`: its first delivery."""
     seen = aggregate(
         steps,
@@ -115,7 +115,7 @@ def build_lifecycles(sends: DataFrame, steps: DataFrame) -> DataFrame:
 
 
 def build_transitions(steps: DataFrame) -> DataFrame:
-    """The deliveries, as `spark_jobs.journal.tables.build_transitions`. `since_us`: when the earlier of this receive
+    """The deliveries, with the state that each met. `since_us`: when the earlier of this receive
     and the one before began."""
     by_client = Window.partitionBy("address", "client").orderBy("ended_us")
     lease_us = F.last(F.expr("IF(event = 'receive', began_us + 1000 * hidden_ms, NULL)"), True).over(by_client)
@@ -165,8 +165,7 @@ def find_places(lifecycles: DataFrame) -> DataFrame:
         return place(pyarrow.Table.from_pandas(frame, preserve_index=False)).to_pandas()
 
     groups = rows.groupBy(*SCOPE)
-    places = groups.applyInPandas(place_in_pandas, schema) if IS_SPARK_3 else groups.applyInArrow(place, schema)
-    return places.withColumn("received_base", F.xxhash64(*SCOPE))
+    return groups.applyInPandas(place_in_pandas, schema) if IS_SPARK_3 else groups.applyInArrow(place, schema)
 
 
 def _add_places(table: pa.Table, kept: Sequence[str]) -> pa.Table:
@@ -197,4 +196,4 @@ def build_timeline(lifecycles: DataFrame, steps: DataFrame, transitions: DataFra
     messages = lifecycles.where("is_fifo").select(*QUEUE, "tenant", "run", "address").join(sequences, "address")
     constant = {name: F.lit(0) for name in ("generation", "at_ms", "number")}
     line = union_all(sent, deleted, delivered).join(messages, "address")
-    return line.withColumns(constant | {"is_send": F.col("event") == EventName.SENT.value})
+    return line.withColumns(constant | {"is_new": F.lit(True), "is_send": F.col("event") == EventName.SENT.value})

@@ -33,17 +33,19 @@ ARCHIVE = Path(_CACHE if os.path.isabs(_CACHE) else os.path.expanduser("~/.cache
 """The classes of Spark's JVM, if `spark_jobs.kept_classes` has kept them. An archive fits the jars of one
 installation."""
 _SILENCE_S_MAX = 2.0
-_JAVA = "spark.driver.extraJavaOptions"
+JAVA_OPTIONS = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
+REQUIRED = {"spark.sql.constraintPropagation.enabled": "false", "spark.sql.parquet.columnarReaderBatchSize": "128"}
+"""Settings of any session. With Spark's defaults the heap fills: the constraints that it infers multiply with each
+derived column, and a batch has 4,096 rows, of which each may be a line with thousands of events."""
 SMALL = {
-    _JAVA: "-XX:+UseParallelGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=256m"
+    JAVA_OPTIONS: "-XX:+UseParallelGC -XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m -XX:MetaspaceSize=256m"
     " -XX:MaxJavaStackTraceDepth=32",
     "spark.sql.shuffle.partitions": "1",
     "spark.sql.autoBroadcastJoinThreshold": "-1",
     "spark.sql.adaptive.enabled": "false",
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
-    "spark.sql.constraintPropagation.enabled": "false",
     "spark.sql.artifact.isolation.enabled": "false",
     "spark.sql.ui.explainMode": "simple",
     "spark.sql.maxPlanStringLength": "1024",
@@ -54,12 +56,21 @@ are full after two minutes of CPU, so that it throws code away and compiles it a
 each time that the classes outgrow a threshold which begins at 21 MB. Spark takes a stack trace for each column and each
 RDD, prints each plan for a UI that is off, and gives each stream a class loader of its own."""
 
+PARTITIONS = "spark.sql.shuffle.partitions"
+LARGE = {
+    "spark.sql.adaptive.enabled": "false",
+    "spark.sql.autoBroadcastJoinThreshold": "-1",
+    "spark.sql.execution.useObjectHashAggregateExec": "false",
+}
+"""Settings for many rows on one machine. The partitions are sized in advance, so nothing is planned again at a
+shuffle. Rows are collected by sorting, which Spark would otherwise do twice after it has given up hashing."""
+
 SMALL_BYTES_MAX = 4_000_000
 """Compressed journals below this size have at most a few 100,000 lines, and are read before Spark's compilers
 finish."""
 PARTITION_BYTES = 4_000_000
-"""Compressed journal bytes (a few 100,000 lines) per shuffle partition: some 50 MB in a task. Spark coalesces small
-partitions once it knows their size."""
+"""Compressed journal bytes (a few 100,000 lines) per shuffle partition: some 50 MB in a task."""
+STEPS_A_PARTITION = 300_000
 
 
 def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]:
@@ -71,7 +82,20 @@ def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]
     held = sum(_bytes_of(path, since_s) for folder in here for path in folder.glob("*.jsonl*"))
     if held < SMALL_BYTES_MAX:
         return dict(SMALL)
-    return {"spark.sql.shuffle.partitions": str(max(8, held // PARTITION_BYTES))}
+    return LARGE | {PARTITIONS: str(max(4, held // PARTITION_BYTES))}
+
+
+def fit_session(batch: SparkSession, job: SparkSession, steps: int | None) -> None:
+    """Sets up the session of a stream's batch for this many steps; None: an unknown number. It gets the job's settings,
+    in place of those that Spark has kept from the stream's first start; but a SMALL job's only for few steps."""
+    partitions = int(job.conf.get(PARTITIONS) or 1)
+    needed = 2 if steps is None else steps // STEPS_A_PARTITION + 1
+    for name in SMALL | LARGE:
+        if not name.startswith("spark.sql.") or "artifact" in name:
+            continue
+        value = LARGE.get(name) if partitions == 1 < needed else job.conf.get(name, None)
+        batch.conf.unset(name) if value is None else batch.conf.set(name, value)
+    batch.conf.set(PARTITIONS, max(partitions, needed))
 
 
 def _bytes_of(path: Path, since_s: float) -> int:
@@ -118,7 +142,7 @@ def start_session(
     """A new session, or the one that is already running; `settings` are applied on top. Workers use this interpreter;
     another one would lack its packages. Sums wrap around: one damaged number, up to 2⁶³, must not end a job. `classes`:
     the JVM's option about an archive of its classes; None: it maps the one that is kept."""
-    wanted = dict(settings or {})
+    wanted = REQUIRED | dict(settings or {})
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
     builder = SparkSession.builder.appName(f"cqs-{name}")
     if not is_submitted() and master.startswith("local"):  # Other machines must reach the driver of a cluster.
@@ -135,8 +159,8 @@ def start_session(
             .config("spark.python.worker.reuse", "true")
             .config("spark.python.sql.dataFrameDebugging.enabled", "false")
         )
-        java = wanted.get(_JAVA, "-XX:+UseParallelGC")
-        wanted[_JAVA] = f"{java} {_mapped() if classes is None else classes}"
+        java = wanted.get(JAVA_OPTIONS, "-XX:+UseParallelGC")
+        wanted[JAVA_OPTIONS] = f"{java} {_mapped() if classes is None else classes}"
     for key, value in wanted.items():
         builder = builder.config(key, value)
     builder = builder.config("spark.sql.session.timeZone", "UTC").config("spark.sql.ansi.enabled", "false")

@@ -5,6 +5,7 @@ Columns with few repeated values are written without a dictionary: Parquet would
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Sequence
 from functools import reduce
 from typing import Any
@@ -16,8 +17,7 @@ from pyspark.sql.types import StructType
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.session import IS_SPARK_3
 
-_PLAIN = ("address", "md5", "number", "crc", "receive_number", "message_id", "sequence", "index", "_at")
-_SMALL_MAX = 100_000
+_PLAIN = ("address", "md5", "first_place", "sequence", "index")
 
 
 def write_parquet(rows: DataFrame, path: str) -> DataFrame:
@@ -32,19 +32,19 @@ def write_parquet(rows: DataFrame, path: str) -> DataFrame:
 def materialize(rows: DataFrame, path: str) -> DataFrame:
     """The same rows, computed once for further use: read from `path`, or, if a shuffle has one partition, held by Spark
     until nothing refers to them."""
-    return hold_if_small(rows) if is_small(rows) else write_parquet(rows, path)
+    return rows.localCheckpoint().coalesce(1) if is_small(rows) else write_parquet(rows, path)
 
 
-def write_and_hold(rows: DataFrame, path: str) -> DataFrame:
-    """As `write_parquet`, for rows that many queries read: few rows are held, since opening a file costs more."""
-    held = hold_if_small(rows)
-    written = write_parquet(held, path)
-    return held if is_small(rows) else written
-
-
-def hold_if_small(rows: DataFrame) -> DataFrame:
-    """The same rows; if they are few, computed now, so that their plan is not part of each query that reads them."""
-    return rows.localCheckpoint().coalesce(1) if is_small(rows) else rows
+def collect_all(**tables: DataFrame) -> dict[str, list[dict[str, Any]]]:
+    """The rows of each, ready for JSON, in a single Spark job."""
+    found: dict[str, list[dict[str, Any]]] = {name: [] for name in tables}
+    parts = [
+        rows.selectExpr(f"'{name}'", "to_json(struct(*), map('ignoreNullFields', 'false'))")
+        for name, rows in tables.items()
+    ]
+    for name, row in reduce(lambda one, other: one.union(other), parts).collect():
+        found[name].append(json.loads(row))
+    return found
 
 
 def aggregate(rows: DataFrame, by: Sequence[str], *columns: str) -> DataFrame:
@@ -61,12 +61,6 @@ def coalesce_if_small(rows: DataFrame) -> DataFrame:
 def partition_by(rows: DataFrame, *names: str) -> DataFrame:
     """The same rows; those with equal values in these columns are in the same partition."""
     return rows.coalesce(1) if is_small(rows) else rows.repartition(*names)
-
-
-def sort_globally(rows: DataFrame, *names: str) -> DataFrame:
-    """The same rows, sorted by these columns across all partitions."""
-    parts = rows.coalesce(1) if is_small(rows) else rows.repartitionByRange(*names)
-    return parts.sortWithinPartitions(*names)
 
 
 def union_all(*parts: DataFrame) -> DataFrame:
@@ -87,12 +81,6 @@ def local_frame(spark: SparkSession, rows: Iterable[tuple[Any, ...]], schema: st
     told = to_arrow_schema(fields)
     table = pa.Table.from_pylist([dict(zip(told.names, row, strict=True)) for row in rows], schema=told)
     return coalesce_if_small(spark.createDataFrame(table))
-
-
-def broadcast_if_small(rows: DataFrame) -> DataFrame:
-    """The same rows; marked for a broadcast join if they are few, which spares a shuffle. Counts them, unless nothing
-    is shuffled anyway."""
-    return F.broadcast(rows) if not is_small(rows) and rows.count() <= _SMALL_MAX else rows
 
 
 def is_small(rows: DataFrame) -> bool:

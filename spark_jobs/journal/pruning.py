@@ -29,7 +29,7 @@ from spark_jobs.journal.integrity import FileSummary
 
 RETENTION_MS = 14 * 86_400_000
 """The longest that a queue can keep a message."""
-_HELD_MS = 12 * 3_600_000
+HELD_MS = 12 * 3_600_000
 _CLOCKS_MS = 3_600_000
 """How far the times of files may differ from those of the lines in them, beyond the difference allowed for clocks."""
 _NAME = re.compile(
@@ -49,7 +49,7 @@ class TimeRange:
     @staticmethod
     def of(since_ms: int, until_ms: int, retention_ms: int, skew_ms: int, *, has_store: bool) -> TimeRange:
         """That of a window; `since_ms` 0: from the beginning of the journal."""
-        life_ms = retention_ms + _HELD_MS + skew_ms
+        life_ms = retention_ms + HELD_MS + skew_ms
         return TimeRange(max(0, since_ms - life_ms), None if has_store else until_ms + life_ms, skew_ms)
 
     @property

@@ -9,26 +9,28 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from operator import itemgetter
+from typing import Any
 
-from pyspark.sql import Column, DataFrame, Row, SparkSession
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from cqs.events import COLUMNS, VERSION, EventName
+from spark_jobs.common import session
 from spark_jobs.common.arguments import check_journal_dirs, escape_glob
 from spark_jobs.common.errors import NoJournal, UnknownVersion
 from spark_jobs.common.files import is_url, local_journal
-from spark_jobs.common.staging import materialize, union_all
+from spark_jobs.common.staging import aggregate, collect_all, materialize, union_all
 from spark_jobs.journal.files import RECORDER_EVENTS, copy_open_files, find_hidden_files, mark_torn
 from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity
 from spark_jobs.journal.pruning import SkippedFiles, TimeRange, modified_ms, prune_files
-from spark_jobs.journal.tables import CORRUPT, DEFAULTS, EVENT_NAMES, FIELDS, REQUIRED, event_in, is_event, text_schema
+from spark_jobs.journal.tables import CORRUPT, DEFAULTS, EVENT_NAMES, REQUIRED, event_in, is_event, text_schema
 
 _FILES = "*.{jsonl.gz,jsonl.open,jsonl}"
 """The last pattern matches files that somebody has decompressed."""
 _NOT_OPEN = "*.{jsonl.gz,jsonl}"
-_OF_THE_JOURNAL = (*RECORDER_EVENTS, EventName.ALIVE)
 _PATHS_SHOWN = 3
 
 
@@ -87,18 +89,25 @@ def _read(parts: Sequence[DataFrame], unread: SkippedFiles, stage: str) -> tuple
     """The lines of all other files, and the files' summaries."""
     for first, last in unread.spans:
         parts = [raw.where(~_path_of_rows().between(first, last)) for raw in parts]
-    lines = materialize(union_all(*map(parse_lines, parts)), f"{stage}/lines")
-    check_versions(lines)
+    lines = stage_lines(union_all(*map(parse_lines, parts)), f"{stage}/lines")
     return lines, summarize_files(lines)
+
+
+def stage_lines(lines: DataFrame, path: str) -> DataFrame:
+    """The same lines, which no longer change with their files. Their session, which may be a caller's, gets the
+    settings that the audit requires."""
+    for name, value in session.REQUIRED.items():
+        lines.sparkSession.conf.set(name, value)
+    return materialize(lines, path)
 
 
 def select_events(lines: DataFrame, integrity: Integrity) -> DataFrame:
     """Good lines about queues and messages, each once."""
-    return _select(lines, integrity, ~is_event(*_OF_THE_JOURNAL, EventName.PUBLISHED))
+    return _select(lines, integrity, ~is_event(*RECORDER_EVENTS, EventName.PUBLISHED))
 
 
 def _select(lines: DataFrame, integrity: Integrity, is_wanted: Column) -> DataFrame:
-    events = lines.where(~F.col("is_bad") & is_wanted)
+    events = _split(lines.where(is_wanted)).where(f"NOT {event_in(EventName.ALIVE)} OR uid != 0")
     if integrity.duplicates:
         events = events.where(~F.col("path").isin(integrity.duplicates))
     if integrity.is_overlapping:
@@ -146,27 +155,21 @@ def _raw(spark: SparkSession, folders: Sequence[str], names: str) -> DataFrame:
 
 
 def parse_lines(raw: DataFrame) -> DataFrame:
-    """Lines of text files (a batch or a stream) as rows, one per event, with the fields of `cqs.events.Line` except
-    `counts`, null where the event has none; plus path, text (of bad lines, which are one row each), crc (of the line,
-    on its first event), is_bad."""
+    """Lines of text files (a batch or a stream) as rows, with the fields of `cqs.events.Line`, null where the line has
+    none; plus path, text (of bad lines), crc, is_bad."""
     raw = raw.select("value", _path_of_rows().alias("path"))
     parse = F.from_json("value", text_schema(), {"columnNameOfCorruptRecord": CORRUPT, "mode": "PERMISSIVE"})
     lines = raw.withColumn("line", parse).withColumn("is_bad", F.expr(_is_bad()))
-    rows = lines.selectExpr(
-        "line",
-        "path",
-        "if(is_bad, value, NULL) AS text",
-        "crc32(binary(value)) AS crc",
-        "is_bad",
-        f"posexplode_outer(if(NOT is_bad AND line.v = {VERSION}, line.number, NULL)) AS (place, number)",
-    )
-    return rows.selectExpr(
-        *[f"{_value_of(name)} AS {name}" for name in FIELDS if name != "counts"],
-        "path",
-        "text",
-        "if(coalesce(place, 0) = 0, crc, NULL) AS crc",
-        "is_bad",
-    )
+    more = "path", "if(is_bad, value, NULL) AS text", "crc32(binary(value)) AS crc", "is_bad"
+    return lines.selectExpr("line.*", *more).drop("counts", CORRUPT)
+
+
+def _split(lines: DataFrame) -> DataFrame:
+    """One row per event of the good lines. A column with one value applies to every event; `crc` stays on the first."""
+    values = {name: f"get({name}, least(place, size({name}) - 1))" for name in COLUMNS}
+    values |= {"number": "own", "crc": "if(place = 0, crc, NULL)"}
+    rows = lines.where(f"NOT is_bad AND v = {VERSION}").selectExpr("*", "posexplode(number) AS (place, own)")
+    return rows.selectExpr(*[f"{values.get(name, name)} AS {name}" for name in lines.columns])
 
 
 def _is_bad() -> str:
@@ -181,70 +184,56 @@ def _is_bad() -> str:
     return f"NOT ({' AND '.join(head)} AND (line.v != {VERSION} OR coalesce({' AND '.join(whole)}, false)))"
 
 
-def _value_of(name: str) -> str:
-    """The value of the event at `place`; a column with one value applies to every event."""
-    if name == "number":
-        return name
-    return f"get(line.{name}, least(place, size(line.{name}) - 1))" if name in COLUMNS else f"line.{name}"
-
-
-def check_versions(lines: DataFrame) -> None:
-    """Raises UnknownVersion; also for a bad line that is JSON and names a later version, whose layout may be any."""
-    named = F.expr("try_cast(get_json_object(text, '$.v') AS long)")
-    version = F.when(~F.col("is_bad"), F.col("v")).when(named > VERSION, named)
-    others = lines.withColumn("v", version).where(F.col("v") != VERSION)
-    foreign = others.select("path", "v").distinct().limit(100).collect()
-    if foreign:
-        versions = ", ".join(str(version) for version in sorted({row["v"] for row in foreign}))
-        paths = sorted({row["path"] for row in foreign})
-        more = f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else ""
-        raise UnknownVersion(
-            f"Journal lines of version {versions} in {', '.join(paths[:_PATHS_SHOWN])}{more}; this audit reads version "
-            f"{VERSION}: move these files to a directory of their own, for the audit of the cqs-server that wrote them."
-        )
-
-
 def summarize_files(lines: DataFrame) -> list[FileSummary]:
-    """One per file and incarnation; collected to the driver, because their number is that of files, not of events."""
-    good, closed = ~F.col("is_bad"), F.col("event") == EventName.CLOSED.value
-    per_file = lines.groupBy("path").agg(F.count_if("is_bad").alias("bad"))
-    found = (
-        lines.where(good)
-        .groupBy("path", "node", "incarnation")
-        .agg(
-            F.count("*").alias("lines"),
-            F.min("number").alias("first"),
-            F.max("number").alias("last"),
-            F.sum("number").alias("number_sum"),
-            F.coalesce(F.sum(F.when(~closed, F.col("crc"))), F.lit(0)).alias("checksum"),
-            F.max(F.when(closed, F.col("count"))).alias("closed_lines"),
-            F.max(F.when(closed, F.col("checksum"))).alias("closed_checksum"),
-            F.coalesce(F.max(closed & F.col("is_last")), F.lit(False)).alias("is_last"),
-            F.greatest(F.max("sampled"), F.lit(1)).alias("sampled"),
-            _count_of(EventName.DROPPED_EVENTS).alias("dropped"),
-            _count_of(EventName.PRUNED).alias("pruned"),
-            F.count_if(is_event(EventName.PUBLISHED)).alias("published"),
-            F.min("at_ms").alias("first_ms"),
-            F.max("at_ms").alias("last_ms"),
-            F.min_by("at_ms", "number").alias("begun_ms"),
-            _told_ms().alias("told_ms"),
-            F.coalesce(F.max("predecessor"), F.lit("")).alias("predecessor"),
-        )
+    """One per file and incarnation; collected to the driver, because their number is that of files, not of events.
+    Raises UnknownVersion."""
+    by, is_closing = ["path", "node", "incarnation"], event_in(EventName.CLOSED)
+    is_told = f"NOT {event_in(*RECORDER_EVENTS)}"
+    named = "try_cast(get_json_object(text, '$.v') AS long)"
+    versions = lines.selectExpr("path", f"CASE WHEN NOT is_bad THEN v WHEN {named} > {VERSION} THEN {named} END AS v")
+    found = collect_all(
+        foreign=versions.where(f"v != {VERSION}").distinct().limit(100),
+        paths=aggregate(lines, ["path"], "count_if(is_bad) AS bad"),
+        followers=lines.where("NOT is_bad AND predecessor != ''").select(*by, "predecessor"),
+        sums=aggregate(  # Of numbers only: for a text Spark would sort all events.
+            _split(lines),
+            by,
+            "count(*) AS lines",
+            "min(number) AS first",
+            "max(number) AS last",
+            "sum(number) AS number_sum",
+            f"coalesce(sum(if({is_closing}, NULL, crc)), 0) AS checksum",
+            f"max(if({is_closing}, count, NULL)) AS closed_lines",
+            f"max(if({is_closing}, checksum, NULL)) AS closed_checksum",
+            f"coalesce(max({is_closing} AND is_last), false) AS is_last",
+            "greatest(max(sampled), 1) AS sampled",
+            f"coalesce(sum(if({event_in(EventName.DROPPED_EVENTS)}, count, 0)), 0) AS dropped",
+            f"coalesce(sum(if({event_in(EventName.PRUNED)}, count, 0)), 0) AS pruned",
+            f"count_if({event_in(EventName.PUBLISHED)}) AS published",
+            "min(at_ms) AS first_ms",
+            "max(at_ms) AS last_ms",
+            "min_by(at_ms, number) AS begun_ms",
+            f"coalesce(max_by(at_ms, if({is_told}, number, NULL)), 0) AS told_ms",
+        ),
     )
-    return [_summary(row) for row in per_file.join(found, "path", "left").collect()]
+    if found["foreign"]:
+        raise UnknownVersion(_describe_versions(found["foreign"]))
+    bad, place_of = {row["path"]: row["bad"] for row in found["paths"]}, itemgetter(*by)
+    predecessors = {place_of(row): row["predecessor"] for row in found["followers"]}
+    summaries = [
+        FileSummary(**row, bad=bad[row["path"]], predecessor=predecessors.get(place_of(row), ""))
+        for row in found["sums"]
+    ]
+    return summaries + [
+        FileSummary(path, bad=bad[path]) for path in sorted(bad.keys() - {one.path for one in summaries})
+    ]
 
 
-def _told_ms() -> Column:
-    is_told = ~is_event(*RECORDER_EVENTS)
-    latest = F.max_by(F.when(is_told, F.col("at_ms")), F.when(is_told, F.col("number")))
-    return F.coalesce(latest, F.lit(0))
-
-
-def _count_of(event: EventName) -> Column:
-    return F.coalesce(F.sum(F.when(F.col("event") == event.value, F.col("count"))), F.lit(0))
-
-
-def _summary(row: Row) -> FileSummary:
-    if row["node"] is None:
-        return FileSummary(row["path"], bad=row["bad"])
-    return FileSummary(**row.asDict())
+def _describe_versions(foreign: Sequence[Mapping[str, Any]]) -> str:
+    versions = ", ".join(str(version) for version in sorted({row["v"] for row in foreign}))
+    paths = sorted({row["path"] for row in foreign})
+    more = f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else ""
+    return (
+        f"Journal lines of version {versions} in {', '.join(paths[:_PATHS_SHOWN])}{more}; this audit reads version "
+        f"{VERSION}: move these files to a directory of their own, for the audit of the cqs-server that wrote them."
+    )

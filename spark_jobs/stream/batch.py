@@ -13,26 +13,29 @@ has to account for each.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 
-from pyspark import StorageLevel
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.checks import missing_nodes
-from spark_jobs.checks.fifo import build_timeline
-from spark_jobs.checks.groups import count_findings
-from spark_jobs.checks.latency import count_receives
-from spark_jobs.checks.lifecycles import build_lifecycles, find_purges, with_fate
+from cqs.events import EventName
+from spark_jobs.checks import deliveries, fifo
+from spark_jobs.checks.figures import HOUR_MS, LABELS, count_findings, count_messages, count_redeliveries
+from spark_jobs.checks.findings import COLUMNS, apply_rules
+from spark_jobs.checks.loss import IS_WAITING, Evidence
+from spark_jobs.checks.messages import CALL_COUNTS, build_messages, summarize_queues
+from spark_jobs.checks.missing_nodes import IS_UNRECEIVED, IS_UNSENT
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.files import remove
-from spark_jobs.common.staging import materialize, union_all
+from spark_jobs.common.staging import collect_all, materialize, union_all, write_parquet
 from spark_jobs.journal.files import mark_torn
-from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity, condense
-from spark_jobs.journal.reader import check_versions, select_events, summarize_files
-from spark_jobs.journal.tables import QUEUE, build_transitions, message_event_schema, select_message_events, with_time
-from spark_jobs.stream import fifo, latency, order, state
-from spark_jobs.stream.checkpoint import Purges, StateDirectory, StateMetadata
+from spark_jobs.journal.integrity import FileSummary, Gap, check_integrity, condense
+from spark_jobs.journal.reader import select_events, stage_lines, summarize_files
+from spark_jobs.journal.tables import IS_HISTORY, QUEUE, TIME_MS, event_in, select_steps, sent_at_ms
+from spark_jobs.stream import loss, order, state
+from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
+from spark_jobs.stream.figures import publish
 
 STATES_KEPT = 3
 
@@ -46,130 +49,132 @@ class Delays:
     skew_ms: int = 0
 
 
-def process_batch(lines: DataFrame, number: int, output: str, delays: Delays) -> tuple[StateDirectory, Integrity]:
-    """Writes state `number`, and sets bad lines aside. Idempotent. Raises JobError: UnknownVersion, or the previous
-    state is missing or incomplete."""
+def process_batch(
+    lines: DataFrame,
+    number: int,
+    output: str,
+    delays: Delays,
+    *,
+    find_gaps: Callable[[int], Sequence[Gap]],
+    resize: Callable[[int], None],
+) -> None:
+    """Writes state `number`, sets bad lines and losses aside, and publishes the figures. Idempotent. `find_gaps` gets
+    the mark, and returns the gaps that the lines can't show; `resize` gets the number of steps to come. Raises
+    JobError: UnknownVersion, or the previous state is missing or incomplete."""
     spark, stage = lines.sparkSession, f"{output}/stage"
     before, here = (StateDirectory(spark, f"{output}/states/{one}") for one in (number - 1, number))
     if number and not before.is_whole:
         raise JobError(f"{before.folder}, from which the streaming audit continues, is missing: name a new --output.")
-    metadata = before.read_metadata()
-    check_versions(lines)
-    new = mark_torn(spark, summarize_files(lines))
-    unread = {file.path for file in new if not any(_contains(known, file) for known in metadata.files)}
-    copies = [file.path for file in new if file.path not in unread]
-    files = [*metadata.files, *(file for file in new if file.path not in copies)]
-    integrity = check_integrity(files, is_running=True)
-    events = select_events(lines, integrity).where(~F.col("path").isin(copies))
+    then = before.read_metadata()
     try:
-        message_events = materialize(select_message_events(events), f"{stage}/message_events")
-        late_lines, behind_ms = _late_and_behind(message_events, metadata.mark_ms)
-        latest_ms = max([metadata.latest_ms, *(file.last_ms for file in files)])
-        mark_ms = max(metadata.mark_ms, latest_ms - delays.delay_ms)
-        now = StateMetadata(
-            files=condense(files),
-            gone=_merged(metadata.gone, find_purges(events)),
-            latest_ms=latest_ms,
-            mark_ms=mark_ms,
-            settled_ms=max(metadata.settled_ms, mark_ms - delays.skew_ms),
-            late_lines=metadata.late_lines + late_lines,
-            skew_ms=metadata.skew_ms,
-        )
-        heard = union_all(before.read("open", message_event_schema()), message_events)
-        is_read_again = not {file.path for file in metadata.files}.isdisjoint(integrity.duplicates)
-        if integrity.is_overlapping or is_read_again:
-            heard = heard.dropDuplicates(["node", "incarnation", "number", "event"])
-        marks = order.Marks(metadata.settled_ms, now.settled_ms, delays.delay_ms)
-        stepped_ms = _Batch(before, here, marks, now, delays.skew_ms, stage).add_up(heard, events)
-        now = now.with_skew(max(behind_ms, stepped_ms), delays.skew_ms)
+        lines = stage_lines(lines, f"{stage}/lines")
+        new = mark_torn(spark, summarize_files(lines))
+        resize(sum(file.lines for file in new) + before.read_steps().count())
+        unread = {file.path for file in new if not any(_contains(known, file) for known in then.files)}
+        files = [*then.files, *(file for file in new if file.path in unread)]
+        integrity = check_integrity(files, is_running=True)
+        events = select_events(lines, integrity).where(~F.col("path").isin(list({file.path for file in new} - unread)))
+        steps = union_all(before.read_steps(), select_steps(events).selectExpr("*", "true AS is_new"))
+        if integrity.is_overlapping or not {file.path for file in then.files}.isdisjoint(integrity.duplicates):
+            steps = steps.dropDuplicates(["node", "incarnation", "number", "event", "uid", "address", "at_ms"])
+        latest_ms = max([then.latest_ms, *(file.last_ms for file in files)])
+        mark_ms = max(then.mark_ms, latest_ms - delays.delay_ms)
+        settled_ms = max(then.settled_ms, mark_ms - delays.skew_ms)
+        now = replace(then, files=condense(files), latest_ms=latest_ms, mark_ms=mark_ms, settled_ms=settled_ms)
+        unseen = find_gaps(mark_ms)
+        batch = _Batch(before, here, then, now, delays, stage)
+        counts, losses = batch.add_up(steps, [*check_integrity(files).gaps, *unseen])
+        listed = collect_all(lost=losses.orderBy(F.desc("at_ms"), "address").limit(loss.LISTED_MAX))["lost"]
+        _set_aside(losses if listed else None, f"{output}/lost/batch={number}")
+        bad = lines.where("is_bad").select("path", "text") if any(file.bad for file in new) else None
+        _set_aside(bad, f"{output}/bad_lines/batch={number}")
+        here.write_metadata(replace(batch.now, lost=[*listed, *then.lost][: loss.LISTED_MAX]))
+        publish(here, counts, output, replace(integrity, gaps=[*integrity.gaps, *unseen]))
     finally:
         remove(stage)
-    _set_aside(lines, f"{output}/bad_lines/batch={number}", sum(file.bad for file in new))
-    here.write_metadata(now)
     remove(f"{output}/states/{number - STATES_KEPT}")
-    return here, integrity
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Batch:
-    """The transition from one state to the next, once its metadata is known. `stage` is a directory for intermediate
-    files."""
+    """The transition from one state to the next. `stage` is a directory for intermediate files."""
 
     before: StateDirectory
     here: StateDirectory
-    marks: order.Marks
+    then: StateMetadata
     now: StateMetadata
-    skew_ms: int
+    delays: Delays
     stage: str
 
-    def add_up(self, heard: DataFrame, events: DataFrame) -> int:
-        """Writes the state, and returns the largest `stepped_ms`. `heard`: message events of all messages that were
-        open or are new."""
-        gone = state.purges_frame(self.here.spark, self.now.gone)
-        closing = materialize(state.mark_closed(heard, gone, self.marks.settled_ms), f"{self.stage}/closing")
-        transitions = build_transitions(heard, self.skew_ms).join(closing, "address").persist(StorageLevel.DISK_ONLY)
-        lifecycles = materialize(
-            with_fate(build_lifecycles(transitions), gone).join(closing, "address"), f"{self.stage}/lifecycles"
+    def add_up(self, steps: DataFrame, gaps: Sequence[Gap]) -> tuple[DataFrame, DataFrame]:
+        """Writes the tables of the state, and completes `now`. Returns the counts of open messages, and the losses."""
+        skew_ms, settled_ms, by = self.delays.skew_ms, self.now.settled_ms, [*LABELS, "is_closed"]
+        until_ms = settled_ms - fifo.LOGGED_LATE_MS
+        queues = materialize(summarize_queues(steps, "is_new", until_ms), f"{self.stage}/queues")
+        messages = build_messages(steps, loss.with_longest_life(queues, settled_ms), skew_ms)
+        messages = materialize(state.mark_closed(messages, settled_ms), f"{self.stage}/messages")
+        self._note_doubts(steps, queues, messages)
+        self.here.write("queues", state.retain_queue_steps(steps, until_ms))
+        self.here.write("open", steps.drop("is_new").join(messages.where("NOT is_closed"), "address", "left_semi"))
+
+        again = deliveries.select_redeliveries(messages, skew_ms, "is_closed")
+        found = loss.find_losses(messages, Evidence(self.now.began_ms, gaps, skew_ms), self.now)
+        wrong = apply_rules(again, [deliveries.resurrected(skew_ms), deliveries.hidden_too_short(skew_ms)], "is_closed")
+        is_excused = f"answered_ms IS NOT NULL AND NOT is_stored AND (doubtful_ms IS NOT NULL OR {self._is_older()})"
+        late = f"count_if(is_closed AND NOT is_known AND (is_heard OR {is_excused})) AS late"
+        own = union_all(
+            count_messages(messages, by, HOUR_MS, f"count_if({IS_WAITING} AND NOT is_passed) AS waiting", late),
+            count_redeliveries(again, by),
+            count_findings(union_all(found, wrong, self._check_fifo(messages)), by),
+            queues.selectExpr(*QUEUE, *CALL_COUNTS, "true AS is_closed"),
         )
-        shared = materialize(state.with_shares(lifecycles), f"{self.stage}/shared")
-        known = materialize(state.retain_largest(self.before.read("totals", state.TOTALS)), f"{self.stage}/known")
-        deliveries = state.with_shares(transitions.where("is_delivery"))
-        counts = materialize(state.count_totals(shared, deliveries, self.skew_ms), f"{self.stage}/counts")
-        found = state.with_shares(self._fifo(transitions, lifecycles, gone))
-        stepped_ms = int(transitions.agg(F.max("stepped_ms")).collect()[0][0] or 0)
-        transitions.unpersist()
-        ordered = self._order(shared.where("NOT is_pool"), known)
-        self._latencies(shared, known)
-        by = [*QUEUE, "is_closed"]
-        found_by = count_findings(found.withColumnRenamed("is_settled", "is_closed"), by)
-        parts = counts, ordered, found_by.drop("never_stored"), self._answered(lifecycles, heard, events)
-        new = materialize(state.add_totals(*parts, by=by), f"{self.stage}/new")
-        self.here.write("totals", state.add_totals(new.where("is_closed"), known, count_receives(events, QUEUE)))
-        self.here.write("begun", state.add_totals(new.where("NOT is_closed")))
-        still_open = closing.where("NOT is_closed").select("address")
-        self.here.write("open", heard.join(still_open, "address", "left_semi"))
-        return stepped_ms
+        known = state.retain_largest(self.before.read("totals", state.TOTALS))
+        counts = union_all(state.with_shares(state.round_latencies(own)), self._count_order(messages, known))
+        counts = materialize(counts, f"{self.stage}/counts")
+        self.here.write("totals", state.add_totals(known, counts.where("is_closed")))
+        latencies = self.before.read("latencies", state.LATENCIES).join(known, "uid", "left_semi")
+        self.here.write("latencies", state.add_latencies(latencies, counts.where("is_closed"), self.now.latest_ms))
+        return counts.where("NOT is_closed"), loss.select_listed(found)
 
-    def _fifo(self, transitions: DataFrame, lifecycles: DataFrame, gone: DataFrame) -> DataFrame:
-        before_ms = self.marks.before_ms
-        line = build_timeline(transitions, lifecycles, self.skew_ms, before_ms).where(F.col("time_ms") > before_ms)
+    def _is_older(self) -> str:
+        return f"{sent_at_ms()} < {self.now.began_ms}"
+
+    def _note_doubts(self, steps: DataFrame, queues: DataFrame, messages: DataFrame) -> None:
+        """Late lines, clocks that differ, and signs of a node whose journal is missing."""
+        is_late = f"is_new AND ({IS_HISTORY} OR {event_in(EventName.GIVEN_BACK)}) AND {TIME_MS} <= {self.then.mark_ms}"
+        is_sign = f"is_closed AND ({IS_UNSENT} AND doubtful_ms IS NULL AND NOT {self._is_older()} OR {IS_UNRECEIVED})"
+        rows = collect_all(
+            steps=steps.selectExpr(f"count_if({is_late}) AS late"),
+            queues=queues.selectExpr("max(behind_ms) AS behind_ms"),
+            messages=messages.selectExpr("max(stepped_ms) AS stepped_ms", f"count_if({is_sign}) AS signs"),
+        )
+        told = {name: value or 0 for (row,) in rows.values() for name, value in row.items()}
+        doubted_ms = self.now.settled_ms if told["late"] or told["signs"] else self.now.doubted_ms
+        now = replace(self.now, late_lines=self.now.late_lines + told["late"], doubted_ms=doubted_ms)
+        self.now = now.with_skew(max(told["behind_ms"], told["stepped_ms"]), self.delays.skew_ms)
+
+    def _check_fifo(self, messages: DataFrame) -> DataFrame:
+        """A message that is gone without a step of its own is not carried over."""
+        skew_ms, settled_ms = self.delays.skew_ms, self.now.settled_ms
         carried = self.before.read("carried", fifo.CARRIED)
-        told = fifo.check_timeline(line, carried, self.marks.settled_ms, 2 * self.skew_ms)
-        told = materialize(told, f"{self.stage}/fifo")
-        self.here.write("carried", fifo.select_carried(told, lifecycles, gone, self.marks.settled_ms))
-        return fifo.select_findings(told)
+        line = union_all(
+            fifo.build_timeline(messages, skew_ms, self.then.settled_ms), carried.selectExpr("*", "false AS is_new")
+        )
+        checked = materialize(fifo.check_timeline(line, 2 * skew_ms, settled_ms), f"{self.stage}/fifo")
+        gone = messages.where(f"is_passed OR fate IN ('purged', 'queue deleted') AND ended_ms <= {settled_ms}")
+        self.here.write(
+            "carried", checked.where("kind IS NULL").select(carried.columns).join(gone, "address", "left_anti")
+        )
+        return checked.where("kind IS NOT NULL").select(*COLUMNS, "is_closed")
 
-    def _answered(self, lifecycles: DataFrame, heard: DataFrame, events: DataFrame) -> DataFrame:
-        settled_ms = self.marks.settled_ms
-        answered = self.before.read("answered", state.ANSWERED)
-        recent = self.before.read("lately", state.RECENT)
-        unknown = state.find_unknown_originals(answered, events, heard, lifecycles, recent)
-        unknown = materialize(unknown, f"{self.stage}/unknown")
-        self.here.write("answered", unknown.where(F.col("at_ms") > settled_ms))
-        self.here.write("lately", state.retain_recent(recent, lifecycles, settled_ms))
-        return state.count_never_stored(unknown, settled_ms, self.now.began_ms)
-
-    def _order(self, lifecycles: DataFrame, known: DataFrame) -> DataFrame:
+    def _count_order(self, messages: DataFrame, known: DataFrame) -> DataFrame:
         pending = self.before.read("pending", order.PENDING).fillna(0, ["shard"])
         floors = self.before.read("floors", order.FLOORS).fillna(0, ["shard"]).join(known, "uid", "left_semi")
-        part = order.advance_order(pending, floors, lifecycles, self.marks, f"{self.stage}/order")
+        marks = order.Marks(self.then.settled_ms, self.now.settled_ms, self.delays.delay_ms)
+        part = order.advance_order(pending, floors, state.with_shares(messages), marks, f"{self.stage}/order")
         self.here.write("pending", part.pending)
         self.here.write("floors", part.floors)
         return part.totals
-
-    def _latencies(self, lifecycles: DataFrame, known: DataFrame) -> None:
-        new = materialize(latency.count_latencies(lifecycles), f"{self.stage}/latencies")
-        before = self.before.read("latencies", latency.LATENCIES).join(known, "uid", "left_semi")
-        over, begun = (new.where(F.col("is_closed") == is_over).drop("is_closed") for is_over in (True, False))
-        self.here.write("latencies", latency.add_latencies(before, over, self.now.latest_ms))
-        self.here.write("latencies_begun", begun)
-
-
-def _late_and_behind(message_events: DataFrame, mark_ms: int) -> tuple[int, int]:
-    """How many of them come too late, and how far a node's clock is behind that of its cache."""
-    counts = (F.count_if(F.col("time_ms") <= mark_ms), missing_nodes.behind_ms())
-    row = with_time(message_events).agg(*counts).collect()[0]
-    return row[0], row[1] or 0
 
 
 def _contains(known: FileSummary, file: FileSummary) -> bool:
@@ -179,19 +184,7 @@ def _contains(known: FileSummary, file: FileSummary) -> bool:
     return known.node != "" and is_same and known.first <= file.first and file.last <= known.last
 
 
-def _merged(known: Purges, new: DataFrame) -> Purges:
-    merged = dict(known)
-    for row in new.collect():
-        below, purged_ms, deleted_ms = merged.get(row["uid"], (None, None, None))
-        merged[row["uid"]] = (
-            max((one for one in (below, row["purged_below"]) if one is not None), default=None),
-            max((one for one in (purged_ms, row["purged_ms"]) if one is not None), default=None),
-            min((one for one in (deleted_ms, row["queue_deleted_ms"]) if one is not None), default=None),
-        )
-    return merged
-
-
-def _set_aside(lines: DataFrame, folder: str, count: int) -> None:
+def _set_aside(rows: DataFrame | None, folder: str) -> None:
     remove(folder)
-    if count:
-        lines.where("is_bad").select("path", "text").write.parquet(folder)
+    if rows is not None:
+        write_parquet(rows, folder)

@@ -4,35 +4,41 @@ everything else."""
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql.types import StructType
 
+from cqs.events import EventName
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError
-from spark_jobs.common.staging import coalesce_if_small, local_frame
+from spark_jobs.common.staging import coalesce_if_small, local_frame, union_all
 from spark_jobs.journal.integrity import FileSummary
+from spark_jobs.journal.tables import QUEUE, STEPS, STORED
+from spark_jobs.stream.state import RECENT_MS
 
+VERSION = 2
 _METADATA = "memory.json"
-Purges = dict[int, tuple[int | None, int | None, int | None]]
-"""The argument of `spark_jobs.stream.state.purges_frame`."""
+_IN_ALL_VERSIONS = {"files", "latest_ms", "mark_ms", "settled_ms", "late_lines", "skew_ms"}
 
 
 @dataclass(frozen=True, slots=True)
 class StateMetadata:
-    """What a state holds besides messages; small: one entry per incarnation of a node, per gap in its numbers, and per
-    queue that was purged or deleted."""
+    """What a state holds besides messages; small: one entry per incarnation of a node and per gap in its numbers."""
 
     files: list[FileSummary] = field(default_factory=list)
-    gone: Purges = field(default_factory=dict)
     latest_ms: int = 0
     mark_ms: int = 0
     settled_ms: int = 0
     late_lines: int = 0
     skew_ms: int = 0
     """A lower bound of the clock difference, if it exceeded what was allowed for."""
+    doubted_ms: int = 0
+    """The time of the latest sign that events are missing or late, other than a gap."""
+    lost: list[dict[str, Any]] = field(default_factory=list)
+    """The latest findings of lost and perhaps lost messages."""
 
     def with_skew(self, seen_ms: int, allowed_ms: int) -> StateMetadata:
         """Records a clock difference of this size."""
@@ -70,20 +76,43 @@ class StateDirectory:
 
     def write_metadata(self, metadata: StateMetadata) -> None:
         """Atomic and durable; completes the state."""
-        files.write(f"{self.folder}/{_METADATA}", json.dumps(asdict(metadata)).encode())
+        files.write(f"{self.folder}/{_METADATA}", json.dumps(asdict(metadata) | {"version": VERSION}).encode())
 
     def read_metadata(self) -> StateMetadata:
-        """Raises JobError for one that is damaged, or of another version."""
+        """Raises JobError for one that is damaged, or of an unknown version."""
+        told = {name: value for name, value in self._read_json().items() if name not in ("version", "gone")}
+        return StateMetadata(files=[FileSummary(**file) for file in told.pop("files", ())], **told)
+
+    def read_steps(self) -> DataFrame:
+        """As STEPS: those of open messages, and of queues."""
+        told = self._read_json()
+        others = self._convert_version_1(told["gone"]) if "gone" in told else [self.read("queues", STEPS)]
+        return union_all(self.read("open", STEPS), *others)
+
+    def _convert_version_1(self, gone: dict[str, list[int | None]]) -> list[DataFrame]:
+        """It kept three kinds of steps apart: purges and deletions of queues; answers to repeated sends; and the FIFO
+        messages that had just been closed, which a STORED step makes known without counting them again."""
+        purges = [(int(uid), EventName.PURGED.value, below, at_ms) for uid, (below, at_ms, _) in gone.items()]
+        deletions = [(int(uid), EventName.QUEUE_DELETED.value, 0, at_ms) for uid, (_, _, at_ms) in gone.items()]
+        ends = local_frame(self.spark, purges + deletions, "uid long, event string, generation long, at_ms long")
+        answered = self.read(
+            "answered", "account string, queue string, uid long, address string, at_ms long, is_doubtful boolean"
+        )
+        recent = self.read("lately", "address string, sent_ms long")
+        return [
+            ends.where("at_ms IS NOT NULL"),
+            answered.selectExpr(*QUEUE, "address", "at_ms", f"'{EventName.DEDUPLICATED}' AS event"),
+            answered.where("is_doubtful").selectExpr(*QUEUE, "address", "at_ms", f"'{EventName.DOUBTFUL}' AS event"),
+            recent.selectExpr("address", f"sent_ms + {RECENT_MS} AS at_ms", f"'{STORED}' AS event"),
+        ]
+
+    def _read_json(self) -> dict[str, Any]:
         if not self.is_whole:
-            return StateMetadata()
+            return {}
         try:
-            told = json.loads(files.read(f"{self.folder}/{_METADATA}"))
+            told: dict[str, Any] = json.loads(files.read(f"{self.folder}/{_METADATA}"))
         except ValueError as error:
             raise JobError(f"{self.folder}/{_METADATA} is damaged ({error}): name a new --output.") from error
-        if not told.keys() >= {one.name for one in fields(StateMetadata)}:
+        if not told.keys() >= _IN_ALL_VERSIONS or told.get("version", 1) > VERSION:
             raise JobError(f"{self.folder} was written by another version of the streaming audit: name a new --output.")
-        return StateMetadata(
-            files=[FileSummary(**file) for file in told["files"]],
-            gone={int(uid): tuple(one) for uid, one in told["gone"].items()},
-            **{name: told[name] for name in ("latest_ms", "mark_ms", "settled_ms", "late_lines", "skew_ms")},
-        )
+        return told

@@ -11,30 +11,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.util.plural import counted
+from spark_jobs.checks.figures import GROUPS, KINDS, PERCENTILES, Grouping, add_up, divide, summarize
 from spark_jobs.checks.findings import Kind, Totals
-from spark_jobs.checks.groups import GROUPS, column_name
-from spark_jobs.checks.latency import PERCENTILES
-from spark_jobs.checks.verdict import State, Verdict, decide_verdict
+from spark_jobs.checks.verdict import State, Verdict, decide_verdict, describe_loss
 from spark_jobs.common import files
-from spark_jobs.common.staging import union_all
+from spark_jobs.common.staging import collect_all, materialize, union_all
 from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.tables import QUEUE
+from spark_jobs.stream import state
 from spark_jobs.stream.checkpoint import StateDirectory, StateMetadata
-from spark_jobs.stream.latency import LATENCIES, percentiles
-from spark_jobs.stream.state import (
-    COUNTS,
-    MOST,
-    OF_QUEUES_ONLY,
-    SHARES_MAX,
-    TOTALS,
-    add_totals,
-    is_share,
-    select_shares,
-)
+from spark_jobs.stream.state import CERTAIN_AT_ONCE, CERTAIN_WHEN_CLOSED, COUNTS, IS_SHARE
 
 
 def format_gauges(series: Mapping[str, Sequence[tuple[Mapping[str, str], float]]]) -> str:
@@ -57,96 +47,100 @@ QUEUES_SHOWN = 1_000
 _GAUGES = {
     **{name: name for name in COUNTS if name not in ("waiting", "latency_sum")},
     **{name: name for name in ("duplicate_rate", "out_of_order", "displacement")},
-    **{name: f"{name}_ms" for name in ("latency_mean", MOST)},
+    **{name: f"{name}_ms" for name in ("latency_mean", "latency_max")},
     **{name: f"latency_{name}_ms" for name in PERCENTILES},
 }
 """The figures of each queue in Prometheus: figure and metric name."""
-_AT_ONCE = (Kind.CORRUPTED, Kind.RESURRECTED, Kind.POPPED_TWICE)
-_WHEN_SETTLED = (Kind.HIDDEN_TOO_SHORT, Kind.FIFO_ORDER, Kind.FIFO_TWO_CONSUMERS, Kind.NEVER_STORED)
+_ORDER = (
+    divide("placed - in_order", "placed", "out_of_order"),
+    divide("displaced", "placed - overtaken", "displacement"),
+)
+_RATES = (
+    divide("duplicates", "acknowledged", "duplicate_rate"),
+    *_ORDER,
+    "latency_sum / nullif(received, 0) AS latency_mean",
+)
+_GROUPINGS = {
+    "queues": Grouping(QUEUE, f"NOT {IS_SHARE}"),
+    "tenants": Grouping(GROUPS["tenants"], "tenant IS NOT NULL"),
+    "runs": Grouping(GROUPS["runs"], "run IS NOT NULL"),
+    "latencies": Grouping(["from_ms"], f"NOT {IS_SHARE} AND messages > 0"),
+}
 
 
-def publish(state: StateDirectory, output: str, integrity: Integrity) -> None:
-    """Writes both files, each atomically."""
-    metadata = state.read_metadata()
-    settled, begun = state.read("totals", TOTALS), state.read("begun", TOTALS)
-    latencies = union_all(state.read("latencies", LATENCIES), state.read("latencies_begun", LATENCIES))
-    totals, is_queue = union_all(settled, begun), ~is_share()
-    rows = _rows(totals.where(is_queue), latencies.where(is_queue), QUEUE)
-    over, all_of = _summed(settled.where(is_queue)), _summed(totals.where(is_queue))
-    verdict = _judged(all_of, over, metadata, integrity)
-    spans = percentiles(latencies.where(is_queue), ["from_ms"]).orderBy("from_ms").collect()
+def publish(here: StateDirectory, begun: DataFrame, output: str, integrity: Integrity) -> None:
+    """Writes both files, each atomically. `begun`: the counts of messages that are still open."""
+    metadata, closed = here.read_metadata(), here.read("totals", state.TOTALS)
+    counts = state.with_labels(union_all(closed, here.read("latencies", state.LATENCIES), begun))
+    sums = materialize(summarize(counts, _GROUPINGS, COUNTS), f"{output}/stage/figures")
+    of = {name: sums.where(f"grouping = '{name}'") for name in _GROUPINGS}
+    rows = collect_all(
+        **{name: _select_shown(of[name], name) for name in GROUPS},
+        latencies=of["latencies"].select("from_ms", "messages", *PERCENTILES).orderBy("from_ms").limit(QUEUES_SHOWN),
+        totals=of["queues"].selectExpr(*add_up(COUNTS)).selectExpr("*", *_ORDER),
+        closed=closed.where(f"NOT {IS_SHARE}").selectExpr(*add_up(COUNTS)),
+        shares=closed.selectExpr(f"count_if({IS_SHARE}) >= {state.SHARES_MAX} AS forgets_small_groups"),
+    )
+    [totals], [over], [shares] = (rows.pop(name) for name in ("totals", "closed", "shares"))
+    verdict = _judged(totals, over, metadata, integrity)
     figures = {
         "verdict": asdict(verdict),
-        "totals": all_of | _order_of(all_of) | {"late_lines": metadata.late_lines},
-        "waiting": all_of["waiting"],
-        "queues": rows,
-        "tenants": _of_shares(totals, latencies, "tenant"),
-        "runs": _of_shares(totals, latencies, "run"),
-        "forgets_small_groups": settled.where(is_share()).count() >= SHARES_MAX,
-        "latencies": [row.asDict() for row in spans],
+        "totals": totals | {"late_lines": metadata.late_lines},
+        "waiting": totals["waiting"],
+        "lost": metadata.lost,
+        **rows,
+        **shares,
         "watermark_ms": metadata.mark_ms,
         "bad_lines": integrity.bad,
         "gaps": [asdict(gap) for gap in integrity.gaps],
     }
     files.write(f"{output}/{FIGURES}", json.dumps(figures).encode())
-    files.write(f"{output}/{METRICS}", _metrics(rows, all_of["waiting"], verdict, integrity, metadata).encode())
+    files.write(
+        f"{output}/{METRICS}", _metrics(rows["queues"], totals["waiting"], verdict, integrity, metadata).encode()
+    )
 
 
-def _of_shares(totals: DataFrame, latencies: DataFrame, label: str) -> list[dict[str, Any]]:
-    own = select_shares(totals, label)
-    rows = [] if own.isEmpty() else _rows(own, select_shares(latencies, label), GROUPS[f"{label}s"])
-    return [{name: value for name, value in row.items() if name not in OF_QUEUES_ONLY} for row in rows]
+def _select_shown(groups: DataFrame, name: str) -> DataFrame:
+    """The groups with losses, and then the largest."""
+    counts = [count for count in COUNTS if name == "queues" or count not in state.OF_QUEUES_ONLY]
+    rows = groups.selectExpr(*GROUPS[name], *counts, "latency_max", *_RATES, *PERCENTILES)
+    first = F.expr("lost = 0"), F.expr("perhaps_ended = 0"), F.desc("acknowledged")
+    return rows.orderBy(*first, *GROUPS[name]).limit(QUEUES_SHOWN)
 
 
-def _rows(totals: DataFrame, latencies: DataFrame, by: list[str]) -> list[dict[str, Any]]:
-    """One per group, largest first."""
-    rates = {
-        "duplicate_rate": _of("duplicates", F.col("acknowledged")),
-        "out_of_order": _of(F.col("placed") - F.col("in_order"), F.col("placed")),
-        "displacement": _of("displaced", F.col("placed") - F.col("overtaken")),
-        "latency_mean": F.try_divide("latency_sum", "received"),
-    }
-    told = add_totals(totals, by=by).withColumns(rates).join(percentiles(latencies, by).drop("messages"), by, "left")
-    return [row.asDict() for row in told.orderBy(F.desc("acknowledged"), *by).limit(QUEUES_SHOWN).collect()]
-
-
-def _of(count: Column | str, whole: Column) -> Column:
-    part = F.col(count) if isinstance(count, str) else count
-    return F.when(whole > 0, part / whole).otherwise(F.lit(0.0))
-
-
-def _summed(totals: DataFrame) -> dict[str, int]:
-    sums = [F.coalesce(F.sum(name), F.lit(0)).alias(name) for name in COUNTS]
-    return dict(totals.agg(*sums).collect()[0].asDict())
-
-
-def _order_of(count: dict[str, int]) -> dict[str, float]:
-    placed = count["placed"]
-    told = placed - count["overtaken"]
-    return {
-        "out_of_order": (placed - count["in_order"]) / placed if placed else 0.0,
-        "displacement": count["displaced"] / told if told else 0.0,
-    }
-
-
-def _judged(count: dict[str, int], over: dict[str, int], metadata: StateMetadata, integrity: Integrity) -> Verdict:
-    names = ("acknowledged", "received", "deleted", "ended_otherwise", "duplicates", "held")
-    late = count["late"]
-    found = {kind.value: count[column_name(kind)] for kind in _AT_ONCE}
-    found |= {kind.value: over[column_name(kind)] for kind in _WHEN_SETTLED}
-    order = _order_of(count)
+def _judged(count: dict[str, Any], over: dict[str, int], metadata: StateMetadata, integrity: Integrity) -> Verdict:
+    """`over`: the counts of closed messages."""
+    names = (
+        "acknowledged",
+        "received",
+        "deleted",
+        "ended_otherwise",
+        "duplicates",
+        "held",
+        "out_of_order",
+        "displacement",
+    )
+    late, slow = count["late"], [name for name, kind in KINDS.items() if kind in CERTAIN_WHEN_CLOSED]
+    found = {kind.value: count[name] for name, kind in KINDS.items() if kind in (*CERTAIN_AT_ONCE, Kind.LOST_TO_POP)}
     totals = Totals(
         **{name: count[name] for name in names},
-        out_of_order=order["out_of_order"],
-        displacement=order["displacement"],
         holes=count["waiting"] + count["held"] + late,
-        found=found | {Kind.NOT_RECEIVED.value: count["waiting"]},
+        found=found | {KINDS[name].value: over[name] for name in slow} | {Kind.NOT_RECEIVED.value: count["waiting"]},
         signs={"unsent": late + metadata.late_lines},
         skew_ms=metadata.skew_ms,
     )
     verdict = decide_verdict(totals, integrity, is_drained=False)
-    unsettled = sum(count[column_name(kind)] - over[column_name(kind)] for kind in _WHEN_SETTLED)
+    if count["lost"]:  # Each was certain when it was found, whatever gaps there are at other times.
+        text = f"{describe_loss(count['lost'], count['corrupted'])}: see `lost` in {FIGURES}"
+        others = () if verdict.state is State.PROVEN else verdict.reasons
+        verdict = Verdict(State.VIOLATED, count["lost"] + count["corrupted"], (text, *others))
+    unsettled = sum(count[name] - over[name] for name in slow)
     doubts = (
+        (
+            count["perhaps_ended"],
+            f"message is gone without an end, which may be missing from the journal: see `lost` in {FIGURES}",
+            f"messages are gone without an end, which may be missing from the journal: see `lost` in {FIGURES}",
+        ),
         (
             unsettled,
             "delivery or answer seems to break a rule, but lines still to come may explain it",

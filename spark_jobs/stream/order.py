@@ -14,13 +14,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pyspark.sql import Column, DataFrame
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from spark_jobs.checks.order import ORDER_RECEIVED, ORDER_SENT, SHARD, measure_order, rank_messages, running_max
-from spark_jobs.common.staging import materialize, union_all
+from spark_jobs.checks.loss import IS_WAITING
+from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
+from spark_jobs.common.staging import aggregate, materialize, partition_by, union_all
 from spark_jobs.journal.tables import QUEUE
 
+_SENT = f"struct({', '.join(ORDER_SENT)})"
 _COLUMNS = [*QUEUE, "shard", *ORDER_SENT, "first_place", "first_received_ms"]
 PENDING = (
     "account string, queue string, uid long, shard long, sequence long, address string, first_place long, "
@@ -49,81 +51,48 @@ class Part:
     floors: DataFrame
 
 
-def advance_order(pending: DataFrame, floors: DataFrame, lifecycles: DataFrame, marks: Marks, stage: str) -> Part:
-    """The part that ends in this batch. `lifecycles`: those of all open messages; `stage` is a directory for
-    intermediate files."""
-    rows = materialize(_rows(pending, floors, lifecycles, marks), f"{stage}/rows")
-    is_late = F.coalesce(_sent() <= F.col("floor"), F.lit(False))
-    ahead = rows.where(~is_late)
-    places = rank_messages(ahead, SHARD, ORDER_SENT, ["is_waiting", *ORDER_RECEIVED], f"{stage}/all")
-    cut = materialize(_cuts(places, marks), f"{stage}/cuts")
-    placed = ahead.join(places.select(*SHARD, "address", "received"), [*SHARD, "address"]).join(cut, SHARD, "left")
-    is_closed = F.coalesce(F.col("received") <= F.col("cut"), F.lit(False))
-    split = materialize(placed.where("NOT is_waiting").withColumn("is_closed", is_closed), f"{stage}/split")
-    split_places = rank_messages(split, [*SHARD, "is_closed"], ORDER_SENT, ORDER_RECEIVED, f"{stage}/parts")
-    counted = measure_order(split_places, [*SHARD, "is_closed"], f"{stage}/parts").select(
-        "uid",
-        "is_closed",
-        F.col("messages").alias("placed"),
-        F.col("longest").alias("in_order"),
-        F.round(F.col("displacement") * F.col("messages")).cast("long").alias("displaced"),
-    )
-    queues = rows.select(*QUEUE).distinct()
-    overtaken = (
-        rows.where(is_late & ~F.col("is_waiting"))
-        .groupBy(*SHARD, (F.col("first_received_ms") <= marks.settled_ms).alias("is_closed"))
-        .agg(F.count("*").alias("placed"), F.count("*").alias("overtaken"))
-    )
-    totals = union_all(counted, overtaken).join(queues, "uid")
-    left = split.where(~F.col("is_closed") & (F.col("first_received_ms") <= marks.settled_ms)).select(*_COLUMNS)
-    reached = split.where("is_closed").select(*SHARD, _sent().alias("floor"))
-    return Part(totals, left, union_all(floors, reached).groupBy(*SHARD).agg(F.max("floor").alias("floor")))
+def advance_order(pending: DataFrame, floors: DataFrame, messages: DataFrame, marks: Marks, stage: str) -> Part:
+    """The part that ends in this batch. `messages`: all that were open; `stage` is a directory for intermediate
+    files."""
+    split = materialize(_split(_select_rows(pending, floors, messages, marks), marks), stage)
+    ahead, by = split.where("NOT is_late"), [*QUEUE, "is_closed"]
+    counted = count_order(rank_messages(ahead, [*SHARD, "is_closed"], ORDER_SENT, ORDER_RECEIVED), by)
+    overtaken = aggregate(split.where("is_late"), by, "count(*) AS placed", "count(*) AS overtaken")
+    left = ahead.where(f"NOT is_closed AND first_received_ms <= {marks.settled_ms}").select(_COLUMNS)
+    reached = union_all(floors, ahead.where("is_closed").selectExpr(*SHARD, f"{_SENT} AS floor"))
+    return Part(union_all(counted, overtaken), left, aggregate(reached, SHARD, "max(floor) AS floor"))
 
 
-def _rows(pending: DataFrame, floors: DataFrame, lifecycles: DataFrame, marks: Marks) -> DataFrame:
-    """What was received and is not counted, and of each shard the first waiting message; with the `floor`."""
-    came = lifecycles.where(F.expr("is_known AND deliveries > 0") & (F.col("first_received_ms") > marks.before_ms))
-    received = union_all(pending, came.select(*_COLUMNS)).withColumn("is_waiting", F.lit(False))
-    waits = lifecycles.where("is_known AND deliveries = 0 AND fate = ''").join(F.broadcast(floors), SHARD, "left")
-    first = (
-        waits.where(F.col("floor").isNull() | (_sent() > F.col("floor")))
-        .groupBy(*QUEUE, "shard")
-        .agg(F.min(_sent()).alias("first"))
-        .select(
-            *QUEUE,
-            "shard",
-            "first.sequence",
-            "first.address",
-            F.lit(0).cast("long").alias("first_place"),
-            F.lit(None).cast("long").alias("first_received_ms"),
-            F.lit(True).alias("is_waiting"),
-        )
+def _select_rows(pending: DataFrame, floors: DataFrame, messages: DataFrame, marks: Marks) -> DataFrame:
+    """What was received and is not counted, and of each shard the first waiting message, which has no time of a
+    receive. `is_late`: a later one is counted already."""
+    is_new = f"{IS_PLACED} AND first_received_ms > {marks.before_ms}"
+    own = messages.where(f"{is_new} OR {IS_WAITING} AND NOT is_pool AND NOT is_passed").select(_COLUMNS)
+    known = union_all(pending, own).join(F.broadcast(floors), SHARD, "left")
+    rows = known.selectExpr(*_COLUMNS, f"coalesce({_SENT} <= floor, false) AS is_late")
+    waits = aggregate(
+        rows.where("first_received_ms IS NULL AND NOT is_late"), [*QUEUE, "shard"], f"min({_SENT}) AS first"
     )
-    rows = union_all(received.dropDuplicates([*SHARD, "address"]), first)
-    return rows.join(F.broadcast(floors), SHARD, "left")
+    first = waits.selectExpr(*QUEUE, "shard", "first.*", "false AS is_late")
+    both = union_all(rows.where("first_received_ms IS NOT NULL"), first)
+    return partition_by(both, *SHARD).dropDuplicates([*SHARD, "address"])
 
 
-def _cuts(places: DataFrame, marks: Marks) -> DataFrame:
-    """By shard: `cut`, the last received place that is counted now; -1 for none."""
-    is_settled = ~F.col("is_waiting") & (F.col("first_received_ms") <= marks.settled_ms)
-    edges = places.groupBy(*SHARD).agg(
-        F.coalesce(F.min(F.when(~is_settled, F.col("received"))), F.count("*")).alias("edge")
-    )
-    ends = running_max(places, SHARD, "received", F.col("sent"), is_own_included=True).join(edges, SHARD)
-    inside = ends.where(F.col("received") < F.col("edge"))
-    is_apart = F.col("running") == F.col("received")
-    exact = inside.groupBy(*SHARD).agg(F.coalesce(F.max(F.when(is_apart, F.col("received"))), F.lit(-1)).alias("exact"))
-    is_old = F.col("first_received_ms") <= marks.settled_ms - marks.delay_ms
-    is_too_old = F.col("first_received_ms") <= marks.settled_ms - 2 * marks.delay_ms
-    left = inside.join(exact, SHARD).groupBy(*SHARD, "exact")
-    forced = left.agg(
-        F.max(F.when(is_old, F.col("received"))).alias("old"),
-        F.max((F.col("received") > F.col("exact")) & is_too_old).alias("is_stuck"),
-    )
-    return forced.select(
-        *SHARD, F.when(F.col("is_stuck"), F.greatest("exact", "old")).otherwise(F.col("exact")).alias("cut")
+def _split(rows: DataFrame, marks: Marks) -> DataFrame:
+    """The received rows, with `is_closed` for those that are counted now."""
+    ranked = rank_messages(rows, [*SHARD, "is_late"], ORDER_SENT, ["first_received_ms IS NULL", *ORDER_RECEIVED])
+    shard = f"PARTITION BY {', '.join(SHARD)}, is_late"
+    is_settled = f"coalesce(first_received_ms <= {marks.settled_ms}, false)"
+    so_far = ranked.selectExpr(
+        "*",
+        f"min({is_settled}) OVER ({shard} ORDER BY received) AS is_inside",
+        f"max(sent) OVER ({shard} ORDER BY received) = received AS is_apart",
     )
 
+    def last(condition: str) -> str:
+        return f"max(if(is_inside AND {condition}, received, -1)) OVER ({shard})"
 
-def _sent() -> Column:
-    return F.struct(*ORDER_SENT)
+    old, too_old = (last(f"first_received_ms <= {marks.settled_ms - delays * marks.delay_ms}") for delays in (1, 2))
+    cut = f"if({too_old} > {last('is_apart')}, {old}, {last('is_apart')})"
+    closed = so_far.selectExpr(*_COLUMNS, "is_late", f"if(is_late, {is_settled}, received <= {cut}) AS is_closed")
+    return closed.where("first_received_ms IS NOT NULL")

@@ -43,10 +43,8 @@ class Golden:
         self.rng = random.Random(seed)
         self.clock = ManualClock()
         self.addresses = Addresses(self.clock, self.rng)
-        self.journals = [
-            JournalHere(JournalOptions(folder, f"node-{name}", sample_every=sample_every), self.clock, self.rng)
-            for name in "ab"
-        ]
+        self._options = [JournalOptions(folder, f"node-{name}", sample_every=sample_every) for name in "ab"]
+        self.open()
         self.planted: Counter[str] = Counter()
         self.redelivered: Counter[str] = Counter()
         self.acknowledged = 0
@@ -79,6 +77,9 @@ class Golden:
     def flush(self) -> None:
         for journal in self.journals:
             journal.flush()
+
+    def open(self) -> None:
+        self.journals = [JournalHere(options, self.clock, self.rng) for options in self._options]
 
     def close(self) -> None:
         for journal in self.journals:

@@ -21,7 +21,7 @@ from spark_jobs import proof, streaming
 from spark_jobs.__main__ import _arguments
 from spark_jobs.common.arguments import build_glob, check_journal_dirs
 from spark_jobs.common.errors import JobError, NoJournal, NoStore
-from spark_jobs.common.session import PARTITION_BYTES, SMALL, SMALL_BYTES_MAX, settings_for
+from spark_jobs.common.session import LARGE, PARTITION_BYTES, PARTITIONS, SMALL, SMALL_BYTES_MAX, settings_for
 from spark_jobs.report.comparison import FIGURES
 from spark_jobs.stores.sqlite import read_sqlite
 from spark_jobs.stream.figures import format_gauges
@@ -324,11 +324,11 @@ def test_little_is_audited_without_waiting_for_compilers(tmp_path: Path, monkeyp
 def test_a_shuffle_has_as_many_parts_as_there_is_work(tmp_path: Path) -> None:
     with (tmp_path / "a.jsonl.gz").open("wb") as large:
         large.truncate(SMALL_BYTES_MAX)
-        assert settings_for([str(tmp_path)]) == {"spark.sql.shuffle.partitions": "8"}
+        assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "4"}
         large.truncate(100 * PARTITION_BYTES)
-    assert settings_for([str(tmp_path)]) == {"spark.sql.shuffle.partitions": "100"}
+    assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "100"}
     (tmp_path / "a.jsonl.gz").rename(tmp_path / "unpacked.jsonl")
-    assert settings_for([str(tmp_path)]) == {"spark.sql.shuffle.partitions": "100"}
+    assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "100"}
 
 
 def test_what_a_stream_has_read_is_no_work(tmp_path: Path) -> None:
@@ -338,7 +338,7 @@ def test_what_a_stream_has_read_is_no_work(tmp_path: Path) -> None:
         os.utime(tmp_path / f"{name}.jsonl.gz", (written_s, written_s))
 
     assert settings_for([str(tmp_path)], since_s=150.0) == SMALL
-    assert settings_for([str(tmp_path)]) == {"spark.sql.shuffle.partitions": "100"}
+    assert settings_for([str(tmp_path)]) == LARGE | {PARTITIONS: "100"}
 
 
 def test_large_counts_are_published_to_the_last_digit() -> None:

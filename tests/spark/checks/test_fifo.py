@@ -152,3 +152,22 @@ def test_line_in_two_pieces_gives_what_the_whole_gives(seed: int, cut_ms: int, e
     found += [wrong for moment in line if moment.time_ms > cut_ms for wrong in second.step(moment)]
 
     assert found == expected
+
+
+def test_cost_of_a_message_does_not_grow_with_the_allowed_skew() -> None:
+    comparisons = []
+
+    class Address(str):
+        __slots__ = ()
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            comparisons.append(other)
+            return str.__eq__(self, other)
+
+    group = GroupChecker(early_ms=10_000)
+    for number in range(1, 1_001):
+        for event in (EventName.SENT, EventName.RECEIVED, EventName.DELETED):
+            assert group.step(GroupEvent(event, number, Address(number), number, "call", number + 10)) == []
+
+    assert len(comparisons) < 10 * 1_000

@@ -13,10 +13,13 @@ def test_many_duplicates_do_not_push_out_the_one_loss(spark):
     found = spark.range(0, 1_000, 1, 2).selectExpr("if(id = 0, 'lost', 'duplicate') kind", "-id at_ms", "'a' address")
 
     earliest = [{"kind": "duplicate", "at_ms": place - 999, "address": "a"} for place in range(EXAMPLES_MAX)]
-    assert select_examples(found) == [*earliest, {"kind": "lost", "at_ms": 0, "address": "a"}]
+    assert [row.asDict() for row in select_examples(found).collect()] == [
+        *earliest,
+        {"kind": "lost", "at_ms": 0, "address": "a"},
+    ]
 
 
 def test_time_that_is_no_date_is_told_as_it_is(spark):
-    times = spark.sql(f"VALUES (1790030400250), ({1 << 62}), (-{1 << 62})").select(time_text("col1"))
+    times = spark.sql(f"VALUES (1790030400250), ({1 << 62}), (-{1 << 62})").selectExpr(time_text("col1"))
 
     assert [text for (text,) in times.collect()] == ["2026-09-21 22:40:00.250 UTC", f"{1 << 62} ms", f"-{1 << 62} ms"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -13,12 +12,12 @@ from pyspark.sql import SparkSession
 from cqs.ids import text_of
 from spark_jobs.audit import Audit
 from spark_jobs.checks.verdict import State
+from spark_jobs.common.session import LARGE
 from tests.spark.everything import FAULTS, play_everything
 from tests.spark.golden import Golden
 from tests.spark.oracle import order
 from tests.spark.production import production_settings
 
-pytestmark = pytest.mark.usefixtures("in_parts")
 SEED = 20260801
 
 
@@ -33,13 +32,20 @@ class Played:
         play_everything(self.golden)
         self.golden.close()
         rules = Rules(is_drained=True, has_all_nodes=True)
+        spark.sparkContext.setJobGroup(folder.name, "")
         self.audit: Audit = audit(spark, [str(folder / "journal")], str(self.output), rules)
+        self.jobs = len(spark.sparkContext.statusTracker().getJobIdsForGroup(folder.name))
 
 
-@pytest.fixture(scope="module", params=["small", pytest.param("production", marks=pytest.mark.extended)])
+@pytest.fixture(scope="module", params=["large", pytest.param("cluster", marks=pytest.mark.extended)])
 def played(spark: SparkSession, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest) -> Played:
-    with production_settings(spark) if request.param == "production" else nullcontext():
+    with production_settings(spark, LARGE if request.param == "large" else {}):
         return Played(spark, tmp_path_factory.mktemp("golden"))
+
+
+@pytest.mark.parametrize("played", ["large"], indirect=True)
+def test_audit_runs_few_jobs(played: Played) -> None:
+    assert 0 < played.jobs <= 25
 
 
 def test_each_kind_is_found_as_often_as_it_was_planted(played: Played) -> None:

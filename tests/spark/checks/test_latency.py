@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from spark_jobs.audit import Audit, Rules, audit
-from spark_jobs.checks.latency import HOUR_MS, choose_span
+from spark_jobs.audit import Audit, Rules, audit, choose_span
+from spark_jobs.checks.figures import HOUR_MS
 from tests.spark.golden import Golden
 
 CUTS = ("p50", "p90", "p95", "p99", "p999", "max", "mean")

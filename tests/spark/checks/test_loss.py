@@ -13,17 +13,15 @@ from pyspark.sql import SparkSession
 from cqs.ids import ms_of, text_of
 from cqs.message import Message
 from cqs.queue import Queue
-from spark_jobs.audit import Audit, Rules, audit, twice_in
-from spark_jobs.checks.findings import COLUMNS, Kind, Totals
-from spark_jobs.checks.groups import COUNTS, select_lost
-from spark_jobs.checks.loss import drop_explained, find_last_receives, find_not_received
+from spark_jobs.audit import Audit, Rules, audit
+from spark_jobs.checks.figures import FATES
+from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.reconcile import Reconciled
 from spark_jobs.checks.verdict import State, Verdict, decide_verdict
 from spark_jobs.journal.pruning import RETENTION_MS
-from spark_jobs.journal.reader import read_journal
+from tests.spark.following import find_losses, follow
 from tests.spark.golden import Golden, store_rows
 
-FINDINGS = ", ".join(f"{name} {'long' if name in ('uid', 'at_ms', 'amount') else 'string'}" for name in COLUMNS)
 HOUR_MS = 3_600_000
 SKEW_MS = 5_000
 
@@ -118,7 +116,7 @@ def judge_queue(found: Audit, queue: str) -> tuple[dict[str, int], Verdict]:
     rows = [row for row in found.tables["findings"] if row["queue"] == queue]
     kinds = dict(Counter(row["kind"] for row in rows))
     lost = [row["address"] for row in rows if row["kind"] in (Kind.LOST, Kind.NOT_RECEIVED)]
-    totals = Totals(**{name: row[name] for name in COUNTS}, found=kinds, lost_twice=len(lost) - len(set(lost)))
+    totals = Totals(**{name: row[name] for name in FATES}, found=kinds, lost_twice=len(lost) - len(set(lost)))
     store = found.store and Reconciled(lost=kinds.get(Kind.LOST, 0))
     return kinds, decide_verdict(totals, found.integrity, is_drained=True, store=store)
 
@@ -177,6 +175,7 @@ def test_message_that_was_received_and_is_gone_is_lost_though_its_send_is_not_re
 
 def test_loss_of_all_queues_counts_each_message_once(audits: dict[bool, Audit]) -> None:
     assert (audits[True].verdict.lost, audits[False].verdict.lost) == (5, 3)
+    assert (audits[True].totals.lost_twice, audits[False].totals.lost_twice) == (3, 0)
 
 
 def test_what_nobody_sent_has_three_excuses(spark: SparkSession, tmp_path: Path) -> None:
@@ -184,61 +183,33 @@ def test_what_nobody_sent_has_three_excuses(spark: SparkSession, tmp_path: Path)
     journal."""
     golden = Golden(tmp_path / "journal", seed=32)
     queue = golden.queue("orders")
-    answered, doubtful, stranger, deleted, lost = (golden.message(queue) for _ in range(5))
-    golden.node.deduplicated(queue, [answered.address])
-    golden.node.doubtful(queue, [doubtful.address])
-    golden.tick()
-    golden.node.doubtful(queue, [deleted.address])
+    old = golden.message(queue)
+    answered, doubtful, stranger = (golden.message(queue) for _ in range(3))
+    deleted, lost = golden.send(queue, 2)
+    golden.receive(queue, deleted, lost)
+    golden.node.deduplicated(queue, [answered.address, lost.address])
+    golden.node.doubtful(queue, [doubtful.address, deleted.address])
     golden.close()
-    journal = read_journal(spark, [str(tmp_path / "journal")], str(tmp_path / "stage"))
-    old = stranger.address - (1 << 100)
-    rows = [
-        *[(Kind.ORPHAN, address) for address in (answered.address, doubtful.address, stranger.address, old)],
-        *[(Kind.LOST, message.address) for message in (deleted, lost, answered)],
-    ]
-    wrong = spark.createDataFrame(
-        [(kind.value, "a", "q", 1, "", "", text_of(address), ms_of(address), 1, "") for kind, address in rows],
-        FINDINGS,
-    )
+    stored = store_rows(spark, [(queue, one) for one in (old, answered, doubtful, stranger)])
 
-    found = {(row["kind"], row["address"]) for row in drop_explained(wrong, journal.events, journal.began_ms).collect()}
+    found = find_losses(follow(spark, tmp_path, stored=stored), ms_of(answered.address), has_store=True)
 
-    assert found == {
-        ("orphan", text_of(stranger.address)),
-        ("older than the journal", text_of(old)),
-        ("lost", text_of(lost.address)),
-        ("lost", text_of(answered.address)),
-    }
+    kinds = (old, "older than the journal"), (stranger, "orphan"), (lost, "lost")
+    assert found == [(text_of(message.address), kind) for message, kind in kinds]
 
 
-def test_message_that_is_not_due_when_its_queue_is_last_asked_is_not_lost(spark: SparkSession) -> None:
-    lives = spark.createDataFrame(
-        [
-            *[("due", 1, 900, 0, "", True), ("delayed", 1, 1_001, 0, "", True), ("never asked", 2, 9_000, 0, "", True)],
-            *[("received", 1, 0, 1, "", True), ("expired", 1, 0, 0, "expired", True), ("later", 1, 0, 0, "", True)],
-        ],
-        "address string, uid long, visible_ms long, deliveries long, fate string, is_known boolean",
-    ).selectExpr("*", "'a' AS account", "'q' AS queue", "'' AS tenant", "'' AS run")
-    lives = lives.selectExpr("*", "if(address = 'later', 1001L, 1L) AS sent_ms")
-    told = [(1, "received", 700, 699), (1, "received_nothing", 1_900, 1_000), (1, "sent", 5_000, 0)]
-    events = spark.createDataFrame(
-        [*told, (1, "closed", 9_000, 0)], "uid long, event string, at_ms long, received_ms long"
-    )
+def test_message_that_is_not_due_when_its_queue_is_last_asked_is_not_lost(spark: SparkSession, tmp_path: Path) -> None:
+    golden = Golden(tmp_path / "journal", seed=33)
+    queue = golden.queue("orders")
+    due, received, expired = golden.send(queue, 3)
+    delayed = msgspec.structs.replace(golden.message(queue), visible_ms=golden.clock.now_ms() + 60_000)
+    golden.node.sent(queue, [delayed])
+    [never_asked] = golden.send(golden.queue("other"), 1)
+    golden.node.expired(queue, [expired.address])
+    golden.receive(queue, received)
+    golden.node.received_nothing(queue)
+    [later] = golden.send(queue, 1)
+    golden.close()
 
-    found = {row["address"]: row["kind"] for row in find_not_received(lives, find_last_receives(events)).collect()}
-
-    assert found == {
-        **{"due": "not received", "delayed": "not due yet", "never asked": "not received"},
-        **{"later": "not due yet"},
-    }
-
-
-def test_message_that_is_lost_in_two_ways_is_one(spark: SparkSession) -> None:
-    kinds = [("a", Kind.LOST), ("a", Kind.NOT_RECEIVED), ("b", Kind.LOST), ("c", Kind.NOT_RECEIVED)]
-    kinds += [("d", Kind.CORRUPTED), ("d", Kind.LOST), ("d", Kind.ORPHAN)]
-    rows = [(kind.value, "", "", 1, "", "", address, 1, 1, "") for address, kind in kinds]
-    found = spark.createDataFrame(rows, FINDINGS)
-
-    assert twice_in(found, [Kind.LOST, Kind.NOT_RECEIVED]) == 2
-    assert twice_in(found, [Kind.LOST]) == 1
-    assert select_lost(found, [Kind.LOST]).count() == 4
+    kinds = (due, "not received"), (delayed, "not due yet"), (never_asked, "not received"), (later, "not due yet")
+    assert find_losses(follow(spark, tmp_path)) == [(text_of(message.address), kind) for message, kind in kinds]

@@ -11,7 +11,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyspark.sql import SparkSession
 
-from spark_jobs.checks.order import PatienceSort, measure_order, rank_messages
+from spark_jobs.checks.order import PatienceSort
+from spark_jobs.order import order_by, order_of, places_of
 from tests.spark.oracle import order
 
 PAPER = {"2,1,3,4,5": (0.2, 0.4), "2,3,4,5,1": (0.2, 1.6)}
@@ -36,15 +37,7 @@ def permutations(rng: random.Random) -> Iterator[list[int]]:
 
 
 @pytest.mark.usefixtures("in_parts")
-@pytest.mark.parametrize(
-    ("bucket_rows", "is_small"),
-    [(7, False), *(pytest.param(100_000, is_small, marks=pytest.mark.extended) for is_small in (False, True))],
-)
-def test_order_is_that_of_the_paper_and_of_the_oracle(
-    spark: SparkSession, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bucket_rows: int, is_small: bool
-) -> None:
-    monkeypatch.setattr("spark_jobs.checks.order.BUCKET_ROWS", bucket_rows)
-    monkeypatch.setattr("spark_jobs.checks.order.is_small", lambda rows: is_small)
+def test_order_is_that_of_the_paper_and_of_the_oracle(spark: SparkSession, tmp_path: Path) -> None:
     rng = random.Random(7)
     orders = {name: [int(word) for word in name.split(",")] for name in PAPER}
     orders |= {f"order {number}": values for number, values in enumerate(permutations(rng))}
@@ -54,8 +47,8 @@ def test_order_is_that_of_the_paper_and_of_the_oracle(
     rng.shuffle(rows)
     messages = spark.createDataFrame(rows, "queue string, sent_at long, taken long")
 
-    places = rank_messages(messages, ["queue"], ["sent_at"], ["taken"], str(tmp_path))
-    found = measure_order(places, ["queue"], str(tmp_path)).collect()
+    places = places_of(messages, ["queue"], ["sent_at"], ["taken"], str(tmp_path))
+    found = order_of(places, ["queue"], str(tmp_path)).collect()
 
     measured = {row["queue"]: (row["out_of_order"], row["displacement"]) for row in found}
     assert measured.keys() == orders.keys()
@@ -70,9 +63,21 @@ def test_order_is_that_of_the_paper_and_of_the_oracle(
 def test_no_messages_have_no_order(spark: SparkSession, tmp_path: Path) -> None:
     messages = spark.createDataFrame([], "queue string, sent_at long, taken long")
 
-    places = rank_messages(messages, ["queue"], ["sent_at"], ["taken"], str(tmp_path))
+    places = places_of(messages, ["queue"], ["sent_at"], ["taken"], str(tmp_path))
 
-    assert measure_order(places, ["queue"], str(tmp_path)).collect() == []
+    assert order_of(places, ["queue"], str(tmp_path)).collect() == []
+
+
+@pytest.mark.extended
+def test_order_of_a_group_is_the_mean_over_its_queues(spark: SparkSession) -> None:
+    rows = [
+        (uid, "a", 0, str(sent), place, 0)
+        for uid, sends in enumerate(("21345", "123"))
+        for place, sent in enumerate(sends)
+    ]
+    messages = spark.createDataFrame(rows, ["uid", "tenant", "sequence", "address", "first_place", "first_received_ms"])
+
+    assert order_by(messages.select("uid"), messages, ["tenant"], "").collect() == [("a", 8, 1 / 8, 2 / 8)]
 
 
 @given(st.permutations(range(40)))

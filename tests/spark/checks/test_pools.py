@@ -14,7 +14,6 @@ from cqs.client import Client
 from cqs.journal.files import find_files
 from cqs.pool import tenant_of
 from spark_jobs.audit import Rules, audit
-from spark_jobs.checks.fairness import BUCKET_MS
 from spark_jobs.checks.verdict import State
 from spark_jobs.journal.reader import read_journal
 from spark_jobs.replay.recorded import extract_sends
@@ -85,7 +84,7 @@ class Played:
         for step in range(120):
             if step < 30:
                 waiting += [self._send(pool, rng.choice(zones), rng.choice([0, 0, 9_000])) for _ in range(4)]
-            golden.tick(rng.randrange(BUCKET_MS // 10))
+            golden.tick(rng.randrange(6_000))
             ready = [one for one in waiting if one.visible_ms <= golden.clock.now_ms()]
             if taken := rng.sample(ready, min(len(ready), rng.randint(1, 3))):
                 self._consume(pool, *taken)

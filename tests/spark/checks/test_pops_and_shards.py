@@ -16,7 +16,7 @@ from cqs.service import receive
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from spark_jobs.audit import Rules, audit
-from spark_jobs.checks import pops
+from spark_jobs.checks import loss
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
 from tests.engine import make_bench
@@ -52,13 +52,13 @@ class Run:
                 await bench.receive(queue, 1)
                 self.clock.advance_ms(1)
         self.queue = queue = await bench.create("single", SINGLE)
-        self.expect(Kind.LOST_TO_POP, await self.send(queue), pops.UNANSWERED)
+        self.expect(Kind.LOST_TO_POP, await self.send(queue), loss.UNANSWERED)
         await receive.release(bench.engine, queue, await bench.receive(queue))
-        self.expect(Kind.LOST_TO_POP, await self.send(queue), pops.UNANSWERED)
+        self.expect(Kind.LOST_TO_POP, await self.send(queue), loss.UNANSWERED)
         bench.cache.fail("remove", CacheUnavailable("no response"), is_done=True)
         assert await bench.receive(queue) == []
         await bench.engine.coherence.repair.step()
-        self.expect(Kind.LOST_TO_POP, await self.send(queue), pops.IN_DOUBT)
+        self.expect(Kind.LOST_TO_POP, await self.send(queue), loss.IN_DOUBT)
         bench.store.fail("delete", OutcomeUnknown("no response"), is_done=True)
         with pytest.raises(OutcomeUnknown):
             await bench.receive(queue)
@@ -125,7 +125,7 @@ def test_store_tells_what_a_killed_node_has_popped_and_explains_no_other_loss(sp
     async def play():
         await run.play()
         await run.lose(await run.bench.create("ordinary"), Kind.LOST)
-        await run.lose(await run.bench.create("never-popped", SINGLE), Kind.LOST_TO_POP, pops.UNRECORDED)
+        await run.lose(await run.bench.create("never-popped", SINGLE), Kind.LOST_TO_POP, loss.UNRECORDED)
         run.stored.append((run.queue, await run.send(run.queue)))
 
     asyncio.run(play())

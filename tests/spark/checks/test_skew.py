@@ -10,13 +10,14 @@ from cqs.ids import text_of
 from cqs.journal.options import JournalOptions
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from spark_jobs.checks.deliveries import find_hidden_too_short, find_resurrected
-from spark_jobs.checks.fifo import find_fifo_violations
-from spark_jobs.checks.lifecycles import build_lifecycles
-from spark_jobs.checks.missing_nodes import measure_skew
-from spark_jobs.journal.reader import read_journal
-from spark_jobs.journal.tables import build_transitions, select_message_events
+from spark_jobs.checks.deliveries import hidden_too_short, resurrected, select_redeliveries
+from spark_jobs.checks.fifo import build_timeline, check_timeline
+from tests.spark.following import follow
 from tests.spark.golden import Golden, receipt_of
+
+
+def count(rule, messages, skew_ms=0):
+    return select_redeliveries(messages, skew_ms).where(rule(skew_ms).condition).count()
 
 
 def test_message_shown_by_a_node_whose_clock_is_ahead_was_hidden_long_enough(
@@ -34,11 +35,8 @@ def test_message_shown_by_a_node_whose_clock_is_ahead_was_hidden_long_enough(
     other.finish()
     golden.close()
 
-    events = read_journal(spark, [str(tmp_path / "journal")], str(tmp_path / "stage")).events
-    moments = select_message_events(events)
-
-    assert find_hidden_too_short(build_transitions(moments), 0).count() == 1
-    assert find_hidden_too_short(build_transitions(moments, 50), 50).count() == 0
+    assert count(hidden_too_short, follow(spark, tmp_path)) == 1
+    assert count(hidden_too_short, follow(spark, tmp_path, 50), 50) == 0
 
 
 def test_deletes_of_a_node_whose_clock_is_behind_are_no_faults(spark: SparkSession, tmp_path: Path) -> None:
@@ -56,13 +54,10 @@ def test_deletes_of_a_node_whose_clock_is_behind_are_no_faults(spark: SparkSessi
     other.finish()
     golden.close()
 
-    events = read_journal(spark, [str(tmp_path / "journal")], str(tmp_path / "stage")).events
-    steps = build_transitions(select_message_events(events), 50).cache()
-    lives = build_lifecycles(steps).cache()
+    messages = follow(spark, tmp_path, 50)
 
-    assert find_resurrected(steps, skew_ms=0).count() == 3
-    assert find_resurrected(steps, skew_ms=50).count() == 0
-    assert find_fifo_violations(steps, lives, skew_ms=50).count() == 0
+    assert (count(resurrected, messages), count(resurrected, messages, 50)) == (3, 0)
+    assert check_timeline(build_timeline(messages, 50), 100).count() == 0
 
 
 def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> None:
@@ -78,11 +73,8 @@ def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> No
     golden.node.deleted(orders, [first.address])
     golden.close()
 
-    events = read_journal(spark, [str(tmp_path / "journal")], str(tmp_path / "stage")).events
-    moments = select_message_events(events)
-    steps = build_transitions(moments).cache()
+    messages = follow(spark, tmp_path)
 
-    assert find_resurrected(steps).count() == 2
-    assert measure_skew(events, steps) == 500
-    of_again = moments.where(f"address = '{text_of(again.address)}'")
-    assert measure_skew(of_again, build_transitions(of_again)) == 0
+    assert count(resurrected, messages) == 2
+    stepped = {row.address: row.stepped_ms for row in messages.collect()}
+    assert stepped == {text_of(first.address): 500, text_of(again.address): None}

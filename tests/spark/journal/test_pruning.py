@@ -12,10 +12,9 @@ from typing import Any
 import pytest
 from pyspark.sql import SparkSession
 
-from cqs.ids import text_of
 from cqs.journal.files import find_files
-from spark_jobs.audit import Audit
-from spark_jobs.checks.window import Window, count_too_old
+from spark_jobs.audit import Audit, Rules, audit
+from spark_jobs.checks.window import Window
 from spark_jobs.journal.integrity import FileSummary, GapKind
 from spark_jobs.journal.pruning import RETENTION_MS, TimeRange, prune_files
 from spark_jobs.journal.reader import read_journal
@@ -230,20 +229,21 @@ def test_times_of_files_that_contradict_their_lines_are_not_believed(
     assert "everything is read, since the times of some files differ" in capsys.readouterr().err
 
 
-def test_message_that_is_too_old_for_what_was_read_is_a_doubt(spark: SparkSession, tmp_path: Path) -> None:
-    golden = Golden(tmp_path, seed=3)
-    old = golden.message(golden.queue("q"))
+@pytest.mark.extended
+def test_message_that_is_too_old_for_what_was_read_is_a_doubt(spark: SparkSession, tmp_path: Path, monkeypatch) -> None:
+    golden = Golden(tmp_path / "journal", seed=3)
+    queue = golden.queue("q")
+    received, received_before, deleted, stored = (golden.message(queue) for _ in range(4))
     golden.tick(2 * DAY_MS)
-    now_ms = golden.clock.now_ms()
-    young = golden.message(golden.queue("q"))
+    golden.receive(queue, received_before)
+    now_ms = golden.clock.now_ms() + 1
+    golden.consume(queue, received, *golden.send(queue, 1))
+    golden.delete(queue, deleted)
+    golden.close()
     window = Window(now_ms, now_ms + HOUR_MS, now_ms + HOUR_MS, reach=TimeRange(from_ms=now_ms - DAY_MS))
-    rows = [
-        (event, text_of(one.address), at_ms)
-        for one in (old, young)
-        for event, at_ms in (("received", now_ms), ("deleted", now_ms), ("received", now_ms - 1))
-    ]
-    events = spark.createDataFrame(rows, "event string, address string, at_ms long")
+    monkeypatch.setattr("spark_jobs.audit.read_journal", lambda *given: replace(read_journal(*given), unread=1))
 
-    assert count_too_old(window, events, None) == 1
-    assert count_too_old(window, events.where("event = 'deleted'"), None) == 0
-    assert count_too_old(window, events.limit(0), events.select("address")) == 1
+    rows = store_rows(spark, [(queue, stored)])
+    found = audit(spark, [str(tmp_path / "journal")], str(tmp_path / "out"), Rules(window=window), rows)
+
+    assert found.totals.too_old == 2

@@ -18,7 +18,7 @@ COUNT = 40
 STEP_MS = 1_000
 SCHEMA = (
     "account string, queue string, uid long, shard long, sequence long, address string, is_known boolean, "
-    "deliveries long, fate string, first_place long, first_received_ms long"
+    "deliveries long, fate string, first_place long, first_received_ms long, is_pool boolean, is_passed boolean"
 )
 
 
@@ -40,7 +40,7 @@ def lives_at(spark: SparkSession, until_ms: int) -> DataFrame:
         for place, sent in enumerate(received):
             at_ms = (place + 1) * STEP_MS
             told = (1, "deleted", 10 + place, at_ms) if at_ms <= until_ms else (0, "", None, None)
-            rows.append(("a", name, uid, 0, 0, f"{sent:04}", True, *told))
+            rows.append(("a", name, uid, 0, 0, f"{sent:04}", True, *told, False, False))
     return spark.createDataFrame(rows, SCHEMA)
 
 

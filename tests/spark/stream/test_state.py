@@ -17,5 +17,5 @@ def test_small_shares_are_forgotten_but_never_a_queue(spark: SparkSession, monke
     kept = state.retain_largest(state.with_shares(totals)).drop("tenant", "run")
 
     assert {row.queue for row in kept.collect()} == {"small", "large", "tenant:run:b", "run:r"}
-    assert [row.tenant for row in state.select_shares(kept, "tenant").collect()] == ["run:b"]
-    assert [row.run for row in state.select_shares(kept, "run").collect()] == ["r"]
+    labels = {row.queue: (row.tenant, row.run) for row in state.with_labels(kept).collect()}
+    assert (labels["tenant:run:b"], labels["run:r"], labels["large"]) == (("run:b", None), (None, "r"), (None, None))

@@ -285,7 +285,7 @@ def test_events_that_come_later_than_the_delay_are_counted(spark: SparkSession, 
 
 
 @pytest.mark.extended
-def test_repeat_is_of_a_message_that_left_the_state_or_of_one_that_there_never_was(
+def test_repeat_is_of_a_message_that_has_ended_or_of_one_that_there_never_was(
     spark: SparkSession, tmp_path: Path
 ) -> None:
     folder, output = tmp_path / "journal", tmp_path / "out"
@@ -298,7 +298,6 @@ def test_repeat_is_of_a_message_that_left_the_state_or_of_one_that_there_never_w
     golden.send(stranger, 1)
     golden.close()
     figures = run(spark, folder, output=output, delay_ms=30_000)
-    assert spark.read.parquet(str(output / "states" / "0" / "open")).where("queue = 'orders.fifo'").count() == 0
 
     later = Golden(folder, seed=19)
     later.clock.set_ms(golden.clock.now_ms() - 5_000)

@@ -1,0 +1,107 @@
+"""Figures by queue, tenant, run and time. Messages, redeliveries, findings and orders are each reduced to counts that
+can be added up, and one aggregation derives every table from these:
+
+    messages, redeliveries, findings, orders ─► counts ─► grouping sets ─► figures, each row with its `grouping`
+
+Latency is the time in ms from when a send was durable (or its delay was over) to the first delivery. It is exact on one
+node, and between nodes as exact as their clocks. It is counted by value, so that percentiles can be added up too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from pyspark.sql import DataFrame
+
+from spark_jobs.checks.deliveries import REASONS
+from spark_jobs.checks.findings import Kind
+from spark_jobs.common.staging import aggregate
+from spark_jobs.journal.tables import QUEUE
+
+GROUPS = {"queues": QUEUE, "tenants": ["account", "tenant"], "runs": ["run"]}
+LABELS = [*QUEUE, "tenant", "run"]
+HOUR_MS = 3_600_000
+PERCENTILES = {"p50": 0.5, "p90": 0.9, "p95": 0.95, "p99": 0.99, "p999": 0.999}
+IS_RECEIVED = "is_known AND deliveries > 0"
+"""Whether a message has a latency."""
+WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"
+"""The latency of messages that have one."""
+FATES = {
+    "acknowledged": "count_if(is_known)",
+    "received": f"count_if({IS_RECEIVED})",
+    "deleted": "count_if(is_known AND fate = 'deleted')",
+    "ended_otherwise": "count_if(is_known AND fate NOT IN ('', 'deleted'))",
+    "duplicates": "sum(greatest(deliveries - 1, 0))",
+    "held": "count_if(deliveries > 0 AND fate = '' AND NOT is_passed)",
+    "holes": "count_if(is_heard AND (NOT is_known OR fate = ''))",
+}
+"""What became of the messages."""
+KINDS = {kind.value.replace(" ", "_"): kind for kind in Kind if kind is not Kind.DUPLICATE}
+"""The findings, by the name of their count."""
+
+
+class Grouping(NamedTuple):
+    """The keys of a table, and the condition on the counts that belong in it."""
+
+    by: Sequence[str]
+    condition: str = "true"
+
+
+def with_span(rows: DataFrame, time_ms: str, span_ms: int) -> DataFrame:
+    """Adds `from_ms`: when the span of that time begins."""
+    return rows.selectExpr("*", f"floor({time_ms} / {span_ms}) * {span_ms} AS from_ms")
+
+
+def count_messages(messages: DataFrame, by: Sequence[str], span_ms: int, *more: str) -> DataFrame:
+    """FATES and `more`, also by the span of the first delivery and by `latency_ms`; `messages` counts the latencies."""
+    waited = messages.selectExpr("*", f"if({IS_RECEIVED}, {WAITED_MS}, NULL) AS latency_ms")
+    return aggregate(
+        with_span(waited, f"if({IS_RECEIVED}, first_received_ms, NULL)", span_ms),
+        [*by, "from_ms", "latency_ms"],
+        *[f"{count} AS {name}" for name, count in FATES.items()],
+        *("count(latency_ms) AS messages", "sum(latency_ms) AS latency_sum", "max(latency_ms) AS latency_max"),
+        *more,
+    )
+
+
+def count_redeliveries(deliveries: DataFrame, by: Sequence[str]) -> DataFrame:
+    """One count for each of REASONS."""
+    return aggregate(deliveries, by, *[f"count_if(reason = '{why}') AS {name}" for name, why in REASONS.items()])
+
+
+def count_findings(found: DataFrame, by: Sequence[str]) -> DataFrame:
+    """One count for each of KINDS."""
+    return aggregate(found, by, *[f"sum(if(kind = '{kind}', amount, 0)) AS {name}" for name, kind in KINDS.items()])
+
+
+def add_up(names: Iterable[str]) -> list[str]:
+    """The aggregates that add these counts."""
+    return [f"coalesce(sum({name}), 0) AS {name}" for name in names]
+
+
+def divide(count: str, whole: str, name: str) -> str:
+    """A rate, which is 0 if there is nothing to divide by."""
+    return f"coalesce(({count}) / nullif({whole}, 0), 0) AS {name}"
+
+
+def summarize(counts: DataFrame, groupings: Mapping[str, Grouping], names: Sequence[str]) -> DataFrame:
+    """For each group of each `grouping`: the sums of the counts with these names, `messages`, `latency_max`, and for
+    each of PERCENTILES the smallest latency that this share did not exceed. Keys of other groupings are null."""
+    keys = list(dict.fromkeys(key for grouping in groupings.values() for key in grouping.by))
+    wanted = ", ".join(f"if({grouping.condition}, '{name}', NULL)" for name, grouping in groupings.items())
+    users = {key: ", ".join(repr(name) for name, one in groupings.items() if key in one.by) for key in keys}
+    copies = counts.selectExpr("*", f"explode(array({wanted})) AS grouping").where("grouping IS NOT NULL")
+    keyed = copies.selectExpr(
+        *[f"if(grouping IN ({users[key]}), {key}, NULL) AS {key}" for key in keys],
+        *("grouping", "latency_ms", "latency_max", "messages", *names),
+    )
+    by, sums = ["grouping", *keys], [*add_up([*names, "messages"]), "max(latency_max) AS latency_max"]
+    rising = f"OVER (PARTITION BY {', '.join(by)} ORDER BY latency_ms ROWS BETWEEN UNBOUNDED PRECEDING AND"
+    ranked = aggregate(keyed, [*by, "latency_ms"], *sums).selectExpr(
+        "*", f"sum(messages) {rising} CURRENT ROW) AS below", f"sum(messages) {rising} UNBOUNDED FOLLOWING) AS total"
+    )
+    cuts = [
+        f"min(if(below >= ceil(total * {share}D), latency_ms, NULL)) AS {name}" for name, share in PERCENTILES.items()
+    ]
+    return aggregate(ranked, by, *sums, *cuts)
