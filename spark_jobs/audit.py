@@ -21,7 +21,7 @@ from spark_jobs.checks.fairness import count_turns
 from spark_jobs.checks.fifo import build_timeline, check_timeline
 from spark_jobs.checks.figures import GROUPS, HOUR_MS, LABELS, with_span
 from spark_jobs.checks.findings import COLUMNS, Kind, Rule, Totals, apply_rules, kind_in
-from spark_jobs.checks.loss import ALWAYS_STORED_MS, Evidence, list_loss_rules, with_absence
+from spark_jobs.checks.loss import ALWAYS_STORED_MS, NOT_RECORDED, Evidence, list_loss_rules, with_absence
 from spark_jobs.checks.messages import CALL_COUNTS, LIVES, build_messages, summarize_queues
 from spark_jobs.checks.missing_nodes import count_signs
 from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
@@ -212,7 +212,7 @@ def _count_doubts(
     """`too_old` are messages in the store, or received in the window, of which the earlier events may not have been
     read."""
     is_unread = f"{sent_at_ms()} < {window.reach.from_ms}" if window and journal.unread else "false"
-    is_older = f"(at_ms < {window.since_ms} OR detail != '')" if window else "false"
+    is_older = f"(at_ms < {window.since_ms} OR detail = '{NOT_RECORDED}')" if window else "false"
     too_old = f"count_if({is_unread} AND (is_stored OR is_received_now)) AS too_old"
     return {
         "of_messages": messages.selectExpr("count_if(is_stored) AS stored", "max(stepped_ms) AS stepped_ms", too_old),

@@ -45,6 +45,7 @@ ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
 UNANSWERED = "its pop reached nobody"
 IN_DOUBT = "the delete of its pop had an unknown outcome"
 UNRECORDED = "a node was killed before it recorded the pop, which it may have answered"
+NOT_RECORDED = "received, but its send is not recorded"
 IS_WAITING = "is_known AND deliveries = 0 AND fate = ''"
 IS_THERE = "(is_known OR deliveries > 0 OR fate != '')"
 """Whether the journal shows that the message existed."""
@@ -118,10 +119,11 @@ def list_loss_rules(evidence: Evidence) -> list[Rule]:
         Rule(Kind.NEVER_STORED, f"{is_nowhere} AND NOT ({may_wait})", "answered_ms"),
         Rule(Kind.NOT_RECEIVED, f"{is_nowhere} AND {may_wait}", "answered_ms"),
     ]
+    moved_id = "if(message_id NOT IN ('', address), 'moved here; its message id is ' || message_id, '')"
     excuse = "is_end_doubted" if evidence.is_drained else "false"
     return [
         CORRUPTED,
-        Rule(Kind.LOST, is_lost, since_ms, "if(is_known, '', 'received, but its send is not recorded')"),
+        Rule(Kind.LOST, is_lost, since_ms, f"if(is_known, {moved_id}, '{NOT_RECORDED}')"),
         *not_received("is_unreceived AND pop_loss IS NULL", evidence.skew_ms, excuse),
         Rule(Kind.PERHAPS_ENDED, f"may_have_ended != '' AND {is_away}", since_ms, "may_have_ended"),
         Rule(Kind.LOST_TO_POP, "pop_loss IS NOT NULL", f"coalesce(sent_ms, {sent_at_ms()})", "pop_loss"),

@@ -83,7 +83,7 @@ def process_batch(
         now = replace(then, files=condense(files), latest_ms=latest_ms, mark_ms=mark_ms, settled_ms=settled_ms)
         unseen = find_gaps(mark_ms)
         batch = _Batch(before, here, then, now, delays, stage)
-        counts, losses = batch.add_up(steps, [*check_integrity(files).gaps, *unseen])
+        counts, losses = batch.add_up(steps, [*loss.list_gaps(files, delays.delay_ms), *unseen])
         listed = collect_all(lost=losses.orderBy(F.desc("at_ms"), "address").limit(loss.LISTED_MAX))["lost"]
         _set_aside(losses if listed else None, f"{output}/lost/batch={number}")
         bad = lines.where("is_bad").select("path", "text") if any(file.bad for file in new) else None

@@ -7,12 +7,16 @@ message without an end is no longer waiting:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
+
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from spark_jobs.checks.deliveries import POPPED_TWICE
 from spark_jobs.checks.findings import Kind, apply_rules, kind_in
 from spark_jobs.checks.loss import Evidence, list_loss_rules, with_absence
+from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, check_integrity
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
 from spark_jobs.stream.checkpoint import StateMetadata
 
@@ -26,9 +30,18 @@ def with_longest_life(queues: DataFrame, settled_ms: int) -> DataFrame:
     return queues.withColumn("oldest_ms", F.expr(f"coalesce(oldest_ms, {settled_ms - RETENTION_MS - HELD_MS})"))
 
 
+def list_gaps(files: Sequence[FileSummary], delay_ms: int) -> list[Gap]:
+    """With the unknown end of each running node. A file that another server finished is that of a dead one, even if
+    none followed it under the same name: it did nothing later than a delay after its last line."""
+    return [
+        replace(gap, until_ms=gap.until_ms or (gap.from_ms or 0) + delay_ms) if gap.kind is GapKind.NO_END else gap
+        for gap in check_integrity(files).gaps
+    ]
+
+
 def find_losses(messages: DataFrame, evidence: Evidence, now: StateMetadata) -> DataFrame:
-    """The findings about whole messages, with `is_closed` and `message_id`. The gaps of the evidence include the
-    unknown end of each running node, which matters once that node has been silent for the whole delay."""
+    """The findings about whole messages, with `is_closed` and `message_id`. The unknown end of a running node
+    matters once that node has been silent for the whole delay."""
     gaps = [gap for gap in evidence.gaps if (gap.from_ms or 0) <= now.settled_ms]
     sampled = [file.last_ms for file in now.files if file.sampled > 1]
     doubted_ms = max(now.doubted_ms, *sampled, *(gap.until_ms or _NEVER_MS for gap in gaps), 0)

@@ -5,7 +5,9 @@ import pytest
 
 from cqs.ids import ms_of, text_of
 from spark_jobs.audit import Rules, audit
+from spark_jobs.journal.integrity import FileSummary
 from spark_jobs.journal.pruning import RETENTION_MS
+from spark_jobs.stream.loss import list_gaps
 from tests.spark.golden import Golden
 from tests.spark.streams import run
 
@@ -82,6 +84,7 @@ def test_losses_are_named_after_the_delay_and_nothing_else_is(spark, tmp_path):
     assert {row["queue"]: row["lost"] for row in found["queues"] if row["lost"]} == {
         **{"drained": 2, "dead": 1, "payments.fifo": 1, "deep": 1}
     }
+    assert f"moved here; its message id is {moved.message_id}" in {row["detail"] for row in found["lost"]}
     assert (found["verdict"]["state"], found["verdict"]["lost"], found["totals"]["held"]) == ("violated", 5, 0)
     assert servers.list_open() == ids(*backlog, delayed, paused, hidden, fresh)
     assert found["waiting"] == len(backlog) + 4
@@ -117,6 +120,12 @@ def test_gap_leaves_a_loss_unproven_but_not_those_sent_after_it(spark, tmp_path)
     assert (listed(doubted), listed(doubted, "perhaps ended")) == (set(), ids(before))
     assert (doubted["verdict"]["state"], doubted["totals"]["perhaps_ended"]) == ("unproven", 1)
     assert (listed(sure), sure["verdict"]["state"], servers.list_open()) == (ids(after), "violated", set())
+
+
+def test_gap_of_a_killed_node_ends_though_no_node_of_its_name_follows():
+    killed = FileSummary("a", "host-1", "1", lines=1, first=1, last=1, number_sum=1, told_ms=5)
+
+    assert [(gap.from_ms, gap.until_ms) for gap in list_gaps([killed], DELAY_MS)] == [(5, 5 + DELAY_MS)]
 
 
 @pytest.mark.extended
