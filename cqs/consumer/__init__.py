@@ -13,6 +13,7 @@
 from cqs.consumer.app import App
 from cqs.consumer.job import DuplicateJob, Job, PermanentError, PreparedJob, Snooze, get_current_job
 from cqs.consumer.pools import NotAPool
+from cqs.consumer.registry import shared_task
 from cqs.consumer.task import Task
 
 __all__ = [
@@ -25,4 +26,5 @@ __all__ = [
     "Snooze",
     "Task",
     "get_current_job",
+    "shared_task",
 ]

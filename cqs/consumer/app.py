@@ -8,8 +8,7 @@ import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from datetime import UTC, tzinfo
-from typing import Any, Literal, TypeVar, overload
+from typing import Any, TypeVar
 
 from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
 from cqs.consumer.handler import Handler
@@ -18,8 +17,7 @@ from cqs.consumer.job import Job, PreparedJob
 from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import Location, locate
 from cqs.consumer.producer import TIMEOUT_S, Action, Producer
-from cqs.consumer.schedule import Schedule
-from cqs.consumer.task import P, R, Task
+from cqs.consumer.registry import SHARED, Registry, import_all
 from cqs.errors import CqsError
 
 _Hook = TypeVar("_Hook", bound=Callable[[], object])
@@ -27,7 +25,7 @@ _AroundEnqueue = TypeVar("_AroundEnqueue", bound=Callable[[PreparedJob], Iterato
 _AroundRun = TypeVar("_AroundRun", bound=Callable[[Job], Iterator[None] | AsyncIterator[None]])
 
 
-class App:
+class App(Registry):
     """`pool` is a name or a URL. Nothing is connected before the first use, so the endpoint and keys may come into the
     environment later, as in tests. An enqueue or a cancel fails after `enqueue_timeout` seconds. With an `outbox`, jobs
     can be enqueued in the application's transactions. Raises ConfigError for a pool that can't be one."""
@@ -53,85 +51,23 @@ class App:
         if outbox is not None:
             outbox.install(self)
 
-    @overload
-    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    def discover(self, *modules: str) -> None:
+        """Imports these modules, and all those below them, and takes the tasks that they declare with
+        `shared_task`. Raises what an import raises, or ValueError for a task that another app has taken."""
+        if not modules or not all(isinstance(module, str) for module in modules):
+            raise ValueError(f"discover got {modules!r}; expected names of modules or packages, such as 'shop.tasks'")
+        for module in modules:
+            SHARED.hand_over(module, self._add)
+            import_all(module)
 
-    @overload
-    def task(
-        self,
-        /,
-        *,
-        name: str | None = ...,
-        pool: str | None = ...,
-        retries: int | None = ...,
-        inline_retries: int = ...,
-        backoff: float = ...,
-        max_backoff: float = ...,
-        timeout: float | None = ...,
-        concurrency: int | None = ...,
-        expires: float | None = ...,
-        key_scope: Literal["zone", "task"] = ...,
-        key_until: Literal["finished", "started"] = ...,
-        cron: str | None = ...,
-        timezone: str | tzinfo = ...,
-    ) -> Callable[[Callable[P, R]], Task[P, R]]: ...
-
-    def task(
-        self,
-        function: Callable[..., Any] | None = None,
-        /,
-        *,
-        name: str | None = None,
-        pool: str | None = None,
-        retries: int | None = 5,
-        inline_retries: int = 0,
-        backoff: float = 2,
-        max_backoff: float = 3_600,
-        timeout: float | None = None,
-        concurrency: int | None = None,
-        expires: float | None = None,
-        key_scope: Literal["zone", "task"] = "zone",
-        key_until: Literal["finished", "started"] = "finished",
-        cron: str | None = None,
-        timezone: str | tzinfo = UTC,
-    ) -> Any:
-        """Makes a task of a function. An async one runs on the worker's event loop, any other in a thread.
-
-        An attempt calls the function, and after an exception again at once, up to `inline_retries` times; all within
-        `timeout` seconds. A failed attempt is repeated up to `retries` times, after about `backoff` seconds, doubled
-        each time up to `max_backoff`. One worker process runs at most `concurrency` jobs of this task at once.
-        `retries=None` sets no limit. No attempt starts later than `expires` seconds after the job was due.
-
-        A key is shared by all tasks of a zone, unless `key_scope` is "task". An enqueue is a duplicate of a job with
-        its key that has not finished or, if `key_until` says so, has not started.
-
-        With a `cron` expression, workers make one job of each of its ticks in `timezone`.
-        """
-
-        def register(function: Callable[P, R]) -> Task[P, R]:
-            handler = Handler(
-                function,
-                name or function.__name__,
-                pool or self._pool,
-                retries,
-                inline_retries,
-                backoff,
-                max_backoff,
-                timeout,
-                concurrency,
-                expires,
-                key_scope,
-                key_until,
-                None if cron is None else Schedule(name or function.__name__, cron, timezone),
-                self.hooks,
-            )
-            if self._handlers.setdefault(handler.name, handler) is not handler:
-                raise ValueError(f"there are two tasks called {handler.name}; give one another with name=")
-            if cron is not None:
-                self.add_service(self._scheduler)
-            return Task(self._producer, handler, handler.pool)
-
-        return register if function is None else register(function)
+    def _add(self, handler: Handler) -> None:
+        if handler.producer not in (None, self._producer):
+            raise ValueError(f"task {handler.name} belongs to another App, which has discovered it first")
+        if self._handlers.setdefault(handler.name, handler) is not handler:
+            raise ValueError(f"there are two tasks called {handler.name}; give one another with name=")
+        handler.pool, handler.hooks, handler.producer = handler.pool or self._pool, self.hooks, self._producer
+        if handler.schedule is not None:
+            self.add_service(self._scheduler)
 
     def on_start(self, hook: _Hook) -> _Hook:
         """Registers a function, plain or async, that each worker process calls before its first job."""

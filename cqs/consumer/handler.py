@@ -13,11 +13,11 @@ import inspect
 import random
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
 from numbers import Number
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import msgspec
 
@@ -27,6 +27,9 @@ from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import Job
 from cqs.consumer.schedule import Schedule, is_obsolete
 from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
+
+if TYPE_CHECKING:
+    from cqs.consumer.producer import Producer
 
 _Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
 
@@ -66,7 +69,9 @@ class Handler:
     key_scope: str
     key_until: str
     schedule: Schedule | None
-    hooks: Hooks
+    hooks: Hooks = field(default_factory=Hooks, init=False)
+    producer: Producer | None = field(default=None, init=False)
+    """Set by the app that takes the task, with `hooks`, and with `pool` if that is empty."""
 
     def __post_init__(self) -> None:
         """Raises ValueError for a policy, and TypeError for a function, that can't be used."""

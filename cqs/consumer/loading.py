@@ -31,7 +31,8 @@ def load_app(target: str, endpoint: str | None) -> App:
             raise
         raise ConfigError(f"there is no module {name} in the current directory or among the installed ones") from error
     except (TypeError, ValueError) as error:
-        if any(frame.f_code.co_qualname.startswith("App.task.") for frame, _ in traceback.walk_tb(error.__traceback__)):
+        callers = (frame.f_code.co_qualname for frame, _ in traceback.walk_tb(error.__traceback__))
+        if any(caller.startswith(("Registry.task.", "App._add")) for caller in callers):
             raise ConfigError(str(error)) from error
         raise
     if endpoint:

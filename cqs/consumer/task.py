@@ -20,6 +20,7 @@ from cqs.consumer.hooks import Outbox
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.pools import locate
 from cqs.consumer.producer import Producer
+from cqs.errors import ConfigError
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -27,11 +28,10 @@ R = TypeVar("R")
 
 @dataclass(unsafe_hash=True)  # never changed, but not frozen, so that tests can patch it
 class Task(Generic[P, R]):
-    """Made by `App.task`. Calling it runs the function here and now."""
+    """Made by `App.task` or `shared_task`. Calling it runs the function here and now."""
 
-    _producer: Producer
     _handler: Handler
-    _pool: str
+    _pool: str | None = None
     _zone: str | None = None
     _priority: int | None = None
     _when: float | datetime | None = None
@@ -42,6 +42,16 @@ class Task(Generic[P, R]):
     @property
     def name(self) -> str:
         return self._handler.name
+
+    @property
+    def _producer(self) -> Producer:
+        if self._handler.producer is None:
+            raise ConfigError(self._describe_missing_app())
+        return self._handler.producer
+
+    def _describe_missing_app(self) -> str:
+        module = self._handler.function.__module__
+        return f"task {self.name} belongs to no App; import one that calls app.discover({module!r}) first"
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         return cast("Callable[P, R]", self._handler.function)(*args, **kwargs)
@@ -80,7 +90,8 @@ class Task(Generic[P, R]):
         if if_duplicate not in (None, "ignore", "raise"):
             raise ValueError(f"if_duplicate is {if_duplicate!r}; expected 'ignore' or 'raise'")
         if transaction is not None and transaction is not False and self._handler.hooks.outbox is None:
-            raise ValueError("transaction needs an outbox: give one to App(outbox=...)")
+            hint = "give one to App(outbox=...)" if self._handler.producer else self._describe_missing_app()
+            raise ValueError(f"transaction needs an outbox: {hint}")
         given = {
             "_zone": zone,
             "_priority": priority,
@@ -119,7 +130,7 @@ class Task(Generic[P, R]):
     def _prepare(self, args: Sequence[object], kwargs: Mapping[str, object], middleware: ExitStack) -> PreparedJob:
         handler = self._handler
         job = PreparedJob(
-            pool=self._pool,
+            pool=handler.pool if self._pool is None else self._pool,
             task=handler.name,
             args=handler.encode(args, kwargs),
             zone=self._zone,

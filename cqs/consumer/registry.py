@@ -1,0 +1,137 @@
+"""Declares tasks: for an app, or apart from any, until one discovers them."""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from datetime import UTC, tzinfo
+from typing import Any, Literal, overload
+
+from cqs.consumer.handler import Handler
+from cqs.consumer.schedule import Schedule
+from cqs.consumer.task import P, R, Task
+
+
+class Registry(ABC):
+    @abstractmethod
+    def _add(self, handler: Handler) -> None:
+        """Raises ValueError if the task can't be added."""
+
+    @overload
+    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+
+    @overload
+    def task(
+        self,
+        /,
+        *,
+        name: str | None = ...,
+        pool: str | None = ...,
+        retries: int | None = ...,
+        inline_retries: int = ...,
+        backoff: float = ...,
+        max_backoff: float = ...,
+        timeout: float | None = ...,
+        concurrency: int | None = ...,
+        expires: float | None = ...,
+        key_scope: Literal["zone", "task"] = ...,
+        key_until: Literal["finished", "started"] = ...,
+        cron: str | None = ...,
+        timezone: str | tzinfo = ...,
+    ) -> Callable[[Callable[P, R]], Task[P, R]]: ...
+
+    def task(
+        self,
+        function: Callable[..., Any] | None = None,
+        /,
+        *,
+        name: str | None = None,
+        pool: str | None = None,
+        retries: int | None = 5,
+        inline_retries: int = 0,
+        backoff: float = 2,
+        max_backoff: float = 3_600,
+        timeout: float | None = None,
+        concurrency: int | None = None,
+        expires: float | None = None,
+        key_scope: Literal["zone", "task"] = "zone",
+        key_until: Literal["finished", "started"] = "finished",
+        cron: str | None = None,
+        timezone: str | tzinfo = UTC,
+    ) -> Any:
+        """Makes a task of a function. An async one runs on the worker's event loop, any other in a thread.
+
+        An attempt calls the function, and after an exception again at once, up to `inline_retries` times; all within
+        `timeout` seconds. A failed attempt is repeated up to `retries` times, after about `backoff` seconds, doubled
+        each time up to `max_backoff`. One worker process runs at most `concurrency` jobs of this task at once.
+        `retries=None` sets no limit. No attempt starts later than `expires` seconds after the job was due.
+
+        A key is shared by all tasks of a zone, unless `key_scope` is "task". An enqueue is a duplicate of a job with
+        its key that has not finished or, if `key_until` says so, has not started.
+
+        With a `cron` expression, workers make one job of each of its ticks in `timezone`.
+        """
+
+        def register(function: Callable[P, R]) -> Task[P, R]:
+            handler = Handler(
+                function,
+                name or function.__name__,
+                pool or "",
+                retries,
+                inline_retries,
+                backoff,
+                max_backoff,
+                timeout,
+                concurrency,
+                expires,
+                key_scope,
+                key_until,
+                None if cron is None else Schedule(name or function.__name__, cron, timezone),
+            )
+            self._add(handler)
+            return Task(handler)
+
+        return register if function is None else register(function)
+
+
+class SharedRegistry(Registry):
+    """The tasks that are declared apart from an app. A module may be imported before its app discovers it, or be half
+    imported then, so tasks and apps are matched whichever comes first."""
+
+    def __init__(self) -> None:
+        self._handlers: list[Handler] = []
+        self._takers: list[tuple[str, Callable[[Handler], None]]] = []
+        self._lock = threading.Lock()
+
+    def hand_over(self, module: str, take: Callable[[Handler], None]) -> None:
+        """Calls `take` with each task, now or later, whose function is defined in this module or below it."""
+        with self._lock:
+            for handler in self._handlers:
+                if _is_within(handler, module):
+                    take(handler)
+            self._takers.append((module, take))
+
+    def _add(self, handler: Handler) -> None:
+        with self._lock:
+            for module, take in self._takers:
+                if _is_within(handler, module):
+                    take(handler)
+            self._handlers.append(handler)
+
+
+SHARED = SharedRegistry()
+shared_task = SHARED.task
+
+
+def import_all(name: str) -> None:
+    """Imports a module and all those below it, except programs."""
+    for inner in pkgutil.iter_modules(getattr(importlib.import_module(name), "__path__", ())):
+        if inner.name != "__main__":
+            import_all(f"{name}.{inner.name}")
+
+
+def _is_within(handler: Handler, module: str) -> bool:
+    return f"{handler.function.__module__}.".startswith(f"{module}.")
