@@ -11,7 +11,7 @@
 """
 
 from cqs.consumer.app import App
-from cqs.consumer.job import DuplicateJob, Job, PermanentError, PreparedJob, Snooze, get_current_job
+from cqs.consumer.job import DuplicateJob, Failure, Job, PermanentError, PreparedJob, Snooze, get_current_job
 from cqs.consumer.pools import NotAPool
 from cqs.consumer.registry import shared_task
 from cqs.consumer.task import Task
@@ -19,6 +19,7 @@ from cqs.consumer.task import Task
 __all__ = [
     "App",
     "DuplicateJob",
+    "Failure",
     "Job",
     "NotAPool",
     "PermanentError",

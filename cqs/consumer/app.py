@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
 from cqs.consumer.handler import Handler
 from cqs.consumer.hooks import Hooks, Outbox, Service
-from cqs.consumer.job import Job, PreparedJob
+from cqs.consumer.job import Failure, Job, PreparedJob
 from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import Location, locate
 from cqs.consumer.producer import TIMEOUT_S, Action, Producer
@@ -21,6 +21,7 @@ from cqs.consumer.registry import SHARED, Registry, import_all
 from cqs.errors import CqsError
 
 _Hook = TypeVar("_Hook", bound=Callable[[], object])
+_FailureHook = TypeVar("_FailureHook", bound=Callable[[Job, Failure], object])
 _AroundEnqueue = TypeVar("_AroundEnqueue", bound=Callable[[PreparedJob], Iterator[None]])
 _AroundRun = TypeVar("_AroundRun", bound=Callable[[Job], Iterator[None] | AsyncIterator[None]])
 
@@ -77,6 +78,16 @@ class App(Registry):
     def on_stop(self, hook: _Hook) -> _Hook:
         """Registers a function, plain or async, that each worker process calls after its last job."""
         self.hooks.on_stop.append(hook)
+        return hook
+
+    def on_failure(self, hook: _FailureHook) -> _FailureHook:
+        """Registers a function, plain or async, that gets each `Job` that fails for good, and its `Failure`. It is
+        called at least once, before the job becomes a dead letter, and has ten seconds."""
+        try:
+            inspect.signature(hook).bind(None, None)
+        except TypeError as error:
+            raise TypeError(f"the hook {hook!r} must take a job and a failure") from error
+        self.hooks.on_failure.append(hook)
         return hook
 
     def around_enqueue(self, middleware: _AroundEnqueue) -> _AroundEnqueue:

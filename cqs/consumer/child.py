@@ -97,11 +97,15 @@ async def _serve(app: App, link: socket.socket) -> None:
     await runner.stop()
 
 
-async def _run(app: App, runner: LocalRunner, job: Job, args: bytes, trace: dict[str, str]) -> Outcome:
+async def _run(
+    app: App, runner: LocalRunner, job: Job, args: bytes, trace: dict[str, str], failed: Outcome | None
+) -> Outcome:
     """The parent has checked task and arguments, but the application's files may have changed since its start."""
     body = Body(job.task, msgspec.Raw(args))
     if (handler := app.handlers.get(job.task)) is None:
-        return UNKNOWN
+        return failed or UNKNOWN
+    if failed:
+        return await runner.run(Attempt(job, handler, body, {}, trace, failed=failed))
     try:
         arguments = handler.decode(body.args)
     except UnknownArgument:

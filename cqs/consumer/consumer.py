@@ -156,10 +156,9 @@ class Consumer:
             if not until_idle:
                 _log.info("worker_stopping", grace_s=self._stopping.result())
             await scanner.finish()
-            try:
+            with contextlib.suppress(TimeoutError):  # a handler blocks the workers' loop
                 await asyncio.wait_for(_wait_for(self._workers_finished), self._stopping.result() + 2 * CANCEL_S_MAX)
-            except TimeoutError:  # a handler blocks the workers' loop
-                manager.give_back_running()
+            manager.give_back_all()
             on_progress()
             try:
                 await asyncio.wait_for(settled.wait(), ACKNOWLEDGE_S_MAX)

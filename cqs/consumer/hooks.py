@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from cqs.consumer.forks import ForkBoundary
-from cqs.consumer.job import Job, PreparedJob
+from cqs.consumer.job import Failure, Job, PreparedJob
 from cqs.consumer.log import log_failure
 
 if TYPE_CHECKING:
@@ -47,6 +48,9 @@ class Hooks:
 
     on_start: list[Callable[[], object]] = field(default_factory=list)
     on_stop: list[Callable[[], object]] = field(default_factory=list)
+    on_failure: list[Callable[[Job, Failure], object]] = field(default_factory=list)
+    on_retry: list[Callable[[Job, Failure], object]] = field(default_factory=list)
+    """As `on_failure`, for the outcome "retried". A stopping worker may skip them."""
     around_enqueue: list[Callable[[PreparedJob], AbstractContextManager[object]]] = field(default_factory=list)
     around_run: list[Callable[[Job], AbstractContextManager[object] | AbstractAsyncContextManager[object]]] = field(
         default_factory=list
@@ -68,6 +72,21 @@ class Hooks:
                 await self._call(hook)
             except Exception as error:
                 log_failure("stop_hook_failed", error)
+
+    def get_failure_hooks(self, outcome: str) -> Sequence[Callable[[Job, Failure], object]]:
+        return self.on_failure if outcome in ("dead", "expired") else self.on_retry if outcome == "retried" else ()
+
+    async def report(self, job: Job, failure: Failure) -> None:
+        """Calls the hooks side by side, so that one that hangs keeps no other from running. Logs their failures."""
+
+        async def call(hook: Callable[[Job, Failure], object]) -> None:
+            try:
+                await self._call(partial(hook, job, failure))
+            except BaseException as error:
+                if not job.is_cancelled:
+                    log_failure("failure_hook_failed", error, task=job.task, job=job.id)
+
+        await asyncio.gather(*map(call, self.get_failure_hooks(failure.outcome)))
 
     async def _call(self, hook: Callable[[], object]) -> None:
         """A plain hook runs in a thread, as a plain handler does: Django refuses queries on an event loop."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Any
 
 import msgspec
 
@@ -74,6 +75,20 @@ class Job:
     @property
     def tenant(self) -> str:
         return self.zone.partition("/")[0]
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """Why a job has failed, as a hook of `App.on_failure` gets it."""
+
+    outcome: str
+    """As in the log: "dead" or "expired"."""
+    reason: str
+    """That of the dead letter, such as "ValueError: no such user"."""
+    traceback: str
+    """Empty unless the handler raised an exception."""
+    arguments: dict[str, Any]
+    """The job's, by name. Empty if they do not fit the task."""
 
 
 CURRENT: ContextVar[Job] = ContextVar("job")

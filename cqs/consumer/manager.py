@@ -3,6 +3,9 @@
     accept ──► waiting ── take ──► running ── end ──► completed, requeued or dead-lettered
                   └── not started within WAIT_S ────► given back, which is no attempt
 
+A job that has failed keeps its lease and waits once more, for a worker to run the failure hooks. So if the process dies
+before they have run, the job is delivered again.
+
 Every lease, of a waiting job too, is extended when a third of it has passed. The manager has a thread of its own, so a
 handler that blocks delays no extension. The workers call `take`, `end` and `free` from theirs.
 
@@ -22,7 +25,7 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import msgspec
@@ -32,7 +35,17 @@ from cqs.consumer.arguments import UnknownArgument
 from cqs.consumer.handler import Handler, decode_body
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
-from cqs.consumer.outcomes import CRASHES_MAX, GIVEN_BACK, SUSPECT_CRASHES, Outcome, count_crashes, expire, postpone
+from cqs.consumer.outcomes import (
+    CRASHES_MAX,
+    GIVEN_BACK,
+    HOOK_CRASHES_MAX,
+    SUSPECT_CRASHES,
+    Outcome,
+    count_crashes,
+    dead_letter,
+    expire,
+    postpone,
+)
 from cqs.consumer.overflow import Overflow
 from cqs.consumer.runner import Attempt
 from cqs.consumer.source import Change, Source
@@ -83,7 +96,7 @@ class Manager:
         self._suspects: list[Lease] = []
         self._alone: Lease | None = None
         self._lock = threading.Lock()  # for all below
-        self._waiting: dict[Lease, float] = {}
+        self._waiting: dict[Lease, float] = {}  # since when; infinite for failure hooks, which wait as long as it takes
         self._running = 0
         self._running_by_task: Counter[Handler] = Counter()
         self._overflows: dict[Handler, Overflow] = {}
@@ -112,6 +125,11 @@ class Manager:
     def has_leases(self) -> bool:
         return bool(self._leases)
 
+    @property
+    def has_waiting_hooks(self) -> bool:
+        with self._lock:
+            return any(lease.failed for lease in self._waiting)
+
     def accept(self, source: Source, messages: Sequence[dict[str, Any]]) -> None:
         now_s = time.monotonic()
         self._is_skipping = False
@@ -125,11 +143,13 @@ class Manager:
                 self._settle(lease, GIVEN_BACK)
             else:
                 with self._lock:
-                    if not self._try_skip(lease, now_s):
+                    if lease.failed:
+                        self._waiting[lease] = math.inf
+                    elif not self._try_skip(lease, now_s):
                         self._waiting[lease] = now_s
         if self._is_stopped:
             self.give_back_waiting()
-        elif messages:
+        if messages:
             self.on_waiting()
 
     def isolate_suspects(self) -> None:
@@ -157,7 +177,7 @@ class Manager:
             hint="earlier deliveries ended without an outcome, so this job may be crashing its workers",
         )
         with self._lock:
-            self._waiting[lease] = time.monotonic()
+            self._waiting[lease] = math.inf if lease.failed else time.monotonic()
         self.on_waiting()
 
     async def keep_leases(self, sources: Sequence[Source], is_giving_back: bool) -> None:
@@ -177,8 +197,11 @@ class Manager:
                     lease.source.change(lease.handle, extension)
 
     def lose(self, handle: str) -> None:
-        if (lease := self._leases.pop(handle, None)) is None:
-            return
+        with self._lock:
+            if (lease := self._leases.pop(handle, None)) is None:
+                return
+            was_taken = self._waiting.pop(lease, None) is None
+        lease.job.is_cancelled = True  # here, since a handler may be blocking the workers' loop
         _log.warning(
             "lease_lost",
             task=lease.handler.name,
@@ -186,8 +209,6 @@ class Manager:
             hint="the job is not reserved for this worker any more, and another worker may run it",
         )
         self._metrics.get_jobs(lease.handler.name, "lost").inc()
-        with self._lock:
-            was_taken = self._waiting.pop(lease, None) is None
         if lease in self._suspects:
             self._suspects.remove(lease)
         elif was_taken:
@@ -208,7 +229,10 @@ class Manager:
         while self._suspects:
             self._settle(self._suspects.pop(), GIVEN_BACK)
 
-    def give_back_running(self) -> None:
+    def give_back_all(self) -> None:
+        self._settle_ended()
+        with self._lock:
+            self._waiting.clear()
         for lease in list(self._leases.values()):
             lease.job.is_cancelled = True
             self._settle(lease, GIVEN_BACK)
@@ -216,9 +240,9 @@ class Manager:
     def take(self) -> Lease | None:
         """The longest waiting job that the limits allow. It occupies a worker until `free`."""
         with self._lock:
-            if self._running < self._concurrency and not self._is_stopped:
+            if self._running < self._concurrency:
                 for lease in self._waiting:
-                    if not self._is_limited(lease.handler):
+                    if lease.failed or not (self._is_stopped or self._is_limited(lease.handler)):
                         del self._waiting[lease]
                         self._running += 1
                         self._running_by_task[lease.handler] += 1
@@ -227,6 +251,13 @@ class Manager:
 
     def end(self, lease: Lease, outcome: Outcome) -> None:
         """Does nothing if the lease was lost or has ended."""
+        if outcome.reason and not lease.failed and lease.handler.hooks.get_failure_hooks(outcome.name):
+            successor = replace(lease, job=replace(lease.job, is_cancelled=False), failed=outcome)
+            with self._lock:
+                if self._leases.get(lease.handle) is lease:
+                    self._leases[lease.handle], self._waiting[successor] = successor, math.inf
+            self.on_waiting()
+            return
         self._ended.append((lease, outcome))
         self._wake()
 
@@ -263,8 +294,10 @@ class Manager:
     def _settle(self, lease: Lease, outcome: Outcome) -> None:
         if self._leases.get(lease.handle) is lease:
             del self._leases[lease.handle]
+            if lease.failed and lease.failed.name == "retried":  # giving it back would not count the attempt
+                outcome = lease.failed
             self.has_given_back |= outcome.name == GIVEN_BACK.name
-            lease.source.end(lease.handle, lease.handler.name, *outcome)
+            lease.source.end(lease.handle, lease.handler.name, outcome.name, outcome.change)
 
     def _try_skip(self, lease: Lease, now_s: float) -> bool:
         """Gives the job back if enough others wait for its task's limit: twice as many, if none is its tenant's."""
@@ -293,18 +326,30 @@ class Manager:
                 self._settle(lease, postpone("given_back", delay_s))
 
     def _admit(self, source: Source, message: dict[str, Any], now_s: float) -> Lease | None:
-        """None for a message that can't be run; its lease is ended here."""
+        """None for a message that needs no worker; its lease is ended here."""
         handle, attributes = message["ReceiptHandle"], message["Attributes"]
         zone, attempt = attributes.get("MessageGroupId", ""), int(attributes["ApproximateReceiveCount"])
 
-        def refuse(task: str, reason: str) -> None:
+        def end(task: str, outcome: Outcome) -> None:
+            source.end(handle, task, outcome.name, outcome.change)
+
+        def fail(handler: Handler, outcome: Outcome) -> Lease | None:
+            if handler.hooks.on_failure:
+                if count_crashes(handler, job) <= CRASHES_MAX + HOOK_CRASHES_MAX:
+                    return Lease(job, handler, body, {}, {}, source, handle, now_s + self._lease_s / 3, failed=outcome)
+                log_failure("failure_hook_failed", task=job.task, job=job.id, reason="skipped: it may crash workers")
+            end(handler.name, outcome)
+            return None
+
+        def refuse(task: str, reason: str) -> Outcome:
             log_failure("job_refused", task=task, job=message["MessageId"], reason=reason)
-            source.end(handle, task, "dead", Change("dead-letter", reason=reason, attempt=attempt - 1))
+            return dead_letter("dead", reason, attempt - 1)
 
         try:
             body = decode_body(message["Body"])
         except (msgspec.DecodeError, RecursionError) as error:
-            refuse("", f"the message is no job: {error}; enqueue it through a task, or subscribe with raw delivery")
+            advice = "enqueue it through a task, or subscribe with raw delivery"
+            end("", refuse("", f"the message is no job: {error}; {advice}"))
             return None
         job = body.build_job(message["MessageId"], zone, attempt)
         if (handler := self._handlers.get(body.task)) is None:
@@ -314,24 +359,22 @@ class Manager:
                 job=job.id,
                 hint="this worker's App has no such task; the job goes back to the pool for a worker that has it",
             )
-            source.end(handle, "", *UNKNOWN)
+            end("", UNKNOWN)
             return None
         if handler.is_expired(body, time.time() * 1_000):
-            source.end(handle, handler.name, *expire(job))
-            return None
+            return fail(handler, expire(job))
         if attempt > CRASHES_MAX and count_crashes(handler, job) > CRASHES_MAX:
             times = counted(job.attempt - 1, "time")
-            refuse(handler.name, f"delivered {times} without an outcome; it may crash its workers")
-            return None
+            reason = f"delivered {times} without an outcome; it may crash its workers"
+            return fail(handler, refuse(handler.name, reason))
         try:
             arguments = handler.decode(body.args)
         except UnknownArgument as error:
             _log.warning("argument_unknown", task=handler.name, job=job.id, reason=str(error))
-            source.end(handle, handler.name, *UNKNOWN)
+            end(handler.name, UNKNOWN)
             return None
         except Exception as error:
-            refuse(handler.name, f"the arguments do not fit {handler.name}: {error}")
-            return None
+            return fail(handler, refuse(handler.name, f"the arguments do not fit {handler.name}: {error}"))
         trace = {name: value.get("StringValue", "") for name, value in message.get("MessageAttributes", {}).items()}
         return Lease(job, handler, body, arguments, trace, source, handle, now_s + self._lease_s / 3)
 

@@ -18,6 +18,8 @@ from cqs.consumer.log import log_failure
 from cqs.consumer.source import REASON_LENGTH_MAX, Change
 
 SUSPECT_CRASHES, CRASHES_MAX = 5, 10
+HOOK_CRASHES_MAX = 3
+"""After so many more, the failure hooks are taken for the cause, and skipped."""
 COUNTED_ATTEMPTS_MAX = 20
 """With unlimited retries, later failures are not counted, so that they never reach the pool's maxReceiveCount."""
 
@@ -25,6 +27,8 @@ COUNTED_ATTEMPTS_MAX = 20
 class Outcome(NamedTuple):
     name: str
     change: Change
+    reason: str = ""
+    traceback: str = ""
 
 
 class ProcessDied(Exception):
@@ -44,10 +48,13 @@ def postpone(name: str, delay_s: float) -> Outcome:
     return Outcome(name, Change("requeue", delay_s, is_attempt=False))
 
 
+def dead_letter(name: str, reason: str, attempt: int, trace: str = "") -> Outcome:
+    return Outcome(name, Change("dead-letter", reason=reason, traceback=trace, attempt=attempt), reason, trace)
+
+
 def expire(job: Job) -> Outcome:
     log_failure("job_expired", task=job.task, job=job.id, zone=job.zone)
-    reason = "expired before it could start"
-    return Outcome("expired", Change("dead-letter", reason=reason, attempt=job.attempt - 1))
+    return dead_letter("expired", "expired before it could start", job.attempt - 1)
 
 
 def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
@@ -64,9 +71,10 @@ def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
         is_counted, is_last = job.attempt < COUNTED_ATTEMPTS_MAX, False
     reason = _describe(error)[:REASON_LENGTH_MAX]
     if is_last or isinstance(error, PermanentError):
-        outcome = Outcome("dead", Change("dead-letter", reason=reason, traceback=_format(error), attempt=job.attempt))
+        outcome = dead_letter("dead", reason, job.attempt, _format(error))
     else:
-        outcome = Outcome("retried", Change("requeue", handler.choose_backoff_s(job.attempt), is_counted))
+        change = Change("requeue", handler.choose_backoff_s(job.attempt), is_counted)
+        outcome = Outcome("retried", change, reason, _format(error) if handler.hooks.on_retry else "")
     fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
     log_failure("job_failed", error, **fields, outcome=outcome.name, reason=reason)
     return outcome

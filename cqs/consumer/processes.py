@@ -135,7 +135,7 @@ class Processes:
         if not self._idle or attempt.job.is_cancelled:
             return GIVEN_BACK
         process = self._busy[attempt] = self._idle.pop()
-        process.send((attempt.job, bytes(attempt.body.args), attempt.trace))
+        process.send((attempt.job, bytes(attempt.body.args), attempt.trace, attempt.failed))
         has_started = await process.receive() == STARTED
         answer = await process.receive() if has_started else None
         del self._busy[attempt]
@@ -147,6 +147,9 @@ class Processes:
                 self._idle.append(process)
                 return outcome
             _log.info("process_replaced", pid=process.pid, jobs=process.jobs, resident_bytes=size)
+        elif has_started and not attempt.job.is_cancelled and attempt.failed:
+            log_failure("failure_hook_failed", task=attempt.job.task, job=attempt.job.id, reason=process.death)
+            outcome = attempt.failed
         elif has_started and not attempt.job.is_cancelled:
             outcome = judge(attempt.handler, attempt.job, ProcessDied(process.death))
         process.left.set()

@@ -6,13 +6,14 @@ import asyncio
 import functools
 import signal
 from collections.abc import Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from cqs.consumer import traces
 from cqs.consumer.handler import Body, Handler
 from cqs.consumer.hooks import Hooks
-from cqs.consumer.job import CURRENT, Job, PermanentError, Snooze
+from cqs.consumer.job import CURRENT, Failure, Job, PermanentError, Snooze
 from cqs.consumer.outcomes import GIVEN_BACK, Outcome, judge
 from cqs.consumer.threads import Threads
 
@@ -24,6 +25,8 @@ class Attempt:
     body: Body
     arguments: dict[str, Any]
     trace: dict[str, str]
+    failed: Outcome | None = field(default=None, kw_only=True)
+    """The job has ended like this, and the failure hooks are to run instead of its handler."""
 
 
 class Runner(Protocol):
@@ -55,6 +58,9 @@ class LocalRunner:
         """Even `sys.exit()` or a stray CancelledError only fail the job."""
         handler, job, failure = attempt.handler, attempt.job, None
         CURRENT.set(job)
+        if attempt.failed:
+            await self._report(attempt, attempt.failed)
+            return attempt.failed
         for _ in range(1 + handler.inline_retries):
             if job.is_cancelled or isinstance(failure, (PermanentError, Snooze)):
                 break
@@ -75,6 +81,17 @@ class LocalRunner:
     async def stop(self) -> None:
         self._threads.close()
         await self._hooks.stop()
+
+    async def _report(self, attempt: Attempt, failed: Outcome) -> None:
+        arguments = {}
+        with suppress(Exception):
+            arguments = attempt.handler.decode(attempt.body.args)  # anew: the handler may have changed its own
+        failure = Failure(failed.name, failed.reason, failed.traceback, arguments)
+        self._cancellable[attempt] = asyncio.current_task()
+        with suppress(asyncio.CancelledError):
+            if not attempt.job.is_cancelled:
+                await self._hooks.report(attempt.job, failure)
+        self._cancellable.pop(attempt, None)
 
     async def _call(self, attempt: Attempt) -> None:
         if attempt.handler.is_async:

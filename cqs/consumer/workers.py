@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 import structlog
 
+from cqs.consumer.log import log_failure
 from cqs.consumer.manager import Lease, Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.outcomes import GIVEN_BACK, expire, judge
@@ -22,6 +23,8 @@ from cqs.consumer.threads import ABANDONED_MAX
 
 CANCEL_S_MAX = 1.0
 """How long interrupted handlers may tidy up."""
+HOOK_S_MAX = 10.0
+"""How long the failure hooks of a job may take."""
 STUCK_S = 60.0
 """How long abandoned handlers may use up their task's `concurrency`."""
 _log = structlog.get_logger("cqs.consumer")
@@ -45,7 +48,7 @@ class Workers:
     def start_waiting(self) -> None:
         while (lease := self._manager.take()) is not None:
             self._running[lease] = self._loop.create_task(self._work(lease), context=self._context.copy())
-        if not self._running:
+        if not self._running and not self._manager.has_waiting_hooks:
             self._has_ended.set()
 
     def interrupt(self, lease: Lease) -> None:
@@ -68,7 +71,7 @@ class Workers:
         await self._wait(CANCEL_S_MAX)
 
     async def _wait(self, wait_s: float) -> None:
-        if self._running:
+        if self._running or self._manager.has_waiting_hooks:
             self._has_ended.clear()
             limit = self._loop.call_later(wait_s, self._has_ended.set)
             await self._has_ended.wait()
@@ -76,9 +79,10 @@ class Workers:
 
     async def _work(self, lease: Lease) -> None:
         handler, started_s = lease.handler, time.monotonic()
-        limit = None if handler.timeout is None else self._loop.call_later(handler.timeout, self._time_out, lease)
+        timeout = HOOK_S_MAX if lease.failed else handler.timeout
+        limit = None if timeout is None else self._loop.call_later(timeout, self._time_out, lease)
         try:
-            is_expired = handler.is_expired(lease.body, time.time() * 1_000)
+            is_expired = not lease.failed and handler.is_expired(lease.body, time.time() * 1_000)
             outcome = expire(lease.job) if is_expired else await self._runner.run(lease)
             if not lease.job.is_cancelled:
                 self._manager.end(lease, outcome)
@@ -88,13 +92,20 @@ class Workers:
             if was_abandoned := self._running.pop(lease, None) is None:
                 del self._abandoned[lease]
             took_s = time.monotonic() - started_s
-            self._metrics.get_seconds(handler.name).observe(took_s)
+            if not lease.failed:
+                self._metrics.get_seconds(handler.name).observe(took_s)
             self._manager.free(lease, took_s, was_abandoned)
         self.start_waiting()
 
     def _time_out(self, lease: Lease) -> None:
-        if not lease.job.is_cancelled:
-            self.interrupt(lease)
+        if lease.job.is_cancelled:
+            return
+        self.interrupt(lease)
+        if lease.failed:
+            reason = f"not done within {HOOK_S_MAX} s"
+            log_failure("failure_hook_failed", task=lease.job.task, job=lease.job.id, reason=reason)
+            self._manager.end(lease, lease.failed)
+        else:
             error = TimeoutError(f"not done within {lease.handler.timeout} s")
             self._manager.end(lease, judge(lease.handler, lease.job, error))
 
