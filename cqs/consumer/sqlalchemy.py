@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import os
 import threading
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -16,9 +17,9 @@ from sqlalchemy.pool import SingletonThreadPool, StaticPool
 
 from cqs.consumer.app import App
 from cqs.consumer.job import PreparedJob, get_current_job
-from cqs.consumer.outbox.relay import KEEP_COMPLETED, Relay
-from cqs.consumer.outbox.sender import Sender
-from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, Rows, Tables
+from cqs.consumer.outbox.databases import Databases, list_schemas
+from cqs.consumer.outbox.relay import KEEP_COMPLETED, Database
+from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, Rows, Tables, build_search_path
 from cqs.errors import ConfigError
 
 if TYPE_CHECKING:  # it needs greenlet, which a blocking application may lack
@@ -58,29 +59,46 @@ def define_tables(metadata: sa.MetaData) -> tuple[sa.Table, sa.Table]:
 
 class SQLAlchemyOutbox:
     """For `App(outbox=...)`. Takes the jobs whose `transaction` is a session or connection on the database of `engine`,
-    and adds its tables to `metadata`. Raises ConfigError for a database that can't be used."""
+    or of one in a list of engines, and adds its tables to `metadata`. In each database, jobs may be in each of the
+    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises ConfigError.
+    Raises ConfigError for a database that can't be used."""
 
     def __init__(
-        self, engine: sa.Engine | AsyncEngine, metadata: sa.MetaData, *, keep_completed: timedelta = KEEP_COMPLETED
+        self,
+        engine: sa.Engine | AsyncEngine | Sequence[sa.Engine | AsyncEngine],
+        metadata: sa.MetaData,
+        *,
+        keep_completed: timedelta = KEEP_COMPLETED,
+        schemas: Sequence[str | None] = (None,),
     ) -> None:
-        if isinstance(engine.pool, StaticPool | SingletonThreadPool):
+        engines, schemas = engine if isinstance(engine, Sequence) else [engine], list_schemas(schemas)
+        if any(isinstance(one.pool, StaticPool | SingletonThreadPool) for one in engines):
             raise ConfigError("an outbox needs a connection of its own: use no StaticPool, and keep SQLite in a file")
-        self._names = [engine.dialect.identifier_preparer.format_table(table) for table in define_tables(metadata)]
-        self._relay = Relay(_Database(engine, self._names), keep_completed)
-        self._sender = Sender(self._relay)
-        self._watched: weakref.WeakSet[sa.Connection] = weakref.WeakSet()
+        if any(schemas) and (metadata.schema or any(one.dialect.name != "postgresql" for one in engines)):
+            raise ConfigError("schemas need PostgreSQL, and a MetaData without a schema of its own")
+        tables = define_tables(metadata)
+        self._names = [one.dialect.identifier_preparer.format_table(table) for one in engines[:1] for table in tables]
+        self._sources = {one.dialect for one in engines}
+        self._databases = Databases(
+            [_Database(one, schema, self._names) for one in map(_connect_apart, engines) for schema in schemas],
+            keep_completed,
+        )
+        self._watched: weakref.WeakKeyDictionary[sa.Connection, set[Database]] = weakref.WeakKeyDictionary()
 
     def install(self, app: App) -> None:
-        self._relay.install(app)
+        self._databases.install(app)
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
         if transaction is None:
             return None
         connection = _get_connection(transaction)
-        if connection not in self._watched:
-            self._watched.add(connection)
-            sa.event.listen(connection, "commit", lambda _: self._sender.wake())
-        return self._open(connection).add(job)
+        source = connection.dialect if connection.dialect in self._sources else None
+        wait = functools.partial(_wait, connection) if connection.dialect.is_async else None
+        job_id, database = self._databases.add(job, self._open(connection), source, wait)
+        if database not in (watched := self._watched.setdefault(connection, set())):
+            watched.add(database)
+            sa.event.listen(connection, "commit", lambda _: self._databases.wake(database))
+        return job_id
 
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None:
         return None if transaction is None else await _run_sync(transaction, functools.partial(self.add, job))
@@ -104,18 +122,81 @@ class SQLAlchemyOutbox:
         return Tables(functools.partial(_execute, connection), connection.dialect.name, *self._names)
 
 
-class _Database(threading.local):
-    """Async connections belong to an event loop, so each thread gets a loop, and a copy of the engine's pool."""
-
+class _Database:
     remedy = "create it with Alembic or metadata.create_all()"
 
-    def __init__(self, engine: sa.Engine | AsyncEngine, names: list[str]) -> None:
-        self._engine = engine
+    def __init__(self, connector: _Connector | _AsyncConnector, schema: str | None, names: list[str]) -> None:
+        engine = connector.engine
+        self.name = engine.url.set(query={}).render_as_string() + (f" (schema {schema})" if schema else "")
+        self.source: object = (
+            engine.dialect
+        )  # unlike its pool, an engine keeps this, and shares it only with its copies
+        self.schema = schema
+        self._connector = connector
         self._tables = Tables(self._execute, engine.dialect.name, *names)
-        self._own: tuple[asyncio.Runner, AsyncEngine] | None = None
 
     def open(self) -> Tables:
         return self._tables
+
+    def close(self) -> None:
+        self._connector.close()
+
+    def _execute(self, statement: str, parameters: Mapping[str, object]) -> Rows:
+        def commit(connection: sa.Connection) -> Rows:
+            if connection.dialect.name == "postgresql":
+                connection.execution_options(isolation_level="READ COMMITTED")
+            with connection.begin():
+                if self.schema is not None:
+                    _execute(connection, *build_search_path(self.schema))
+                return _execute(connection, statement, parameters)
+
+        return self._connector.run(commit)
+
+
+def _connect_apart(engine: sa.Engine | AsyncEngine) -> _Connector | _AsyncConnector:
+    """Relays use a copy of the engine's pool, since a connection of the application may have kept a `search_path`."""
+    return _Connector(engine) if isinstance(engine, sa.Engine) else _AsyncConnector(engine)
+
+
+class _Connector:
+    def __init__(self, engine: sa.Engine) -> None:
+        self.engine = engine
+        self._pool: sa.Pool | None = None
+        self._pid = 0
+        sa.event.listen(engine, "engine_disposed", lambda _: self.close())
+
+    def run(self, function: Callable[[sa.Connection], Rows]) -> Rows:
+        if (pool := self._pool) is None or self._pid != os.getpid():
+            pool = self._pool = self.engine.pool.recreate()
+            self._pid = os.getpid()
+        with sa.Connection(self.engine, pool.connect()) as connection:
+            return function(connection)
+
+    def close(self) -> None:
+        if self._pool is not None and self._pid == os.getpid():
+            self._pool.dispose()
+
+
+class _AsyncConnector(threading.local):
+    """Async connections belong to an event loop, so each thread gets a loop and a pool."""
+
+    def __init__(self, engine: AsyncEngine) -> None:
+        self.engine = engine
+        self._own: tuple[asyncio.Runner, AsyncEngine] | None = None
+
+    def run(self, function: Callable[[sa.Connection], Rows]) -> Rows:
+        if self._own is None:
+            from sqlalchemy.ext.asyncio import create_async_engine
+
+            copy = create_async_engine(self.engine.url, pool=self.engine.pool.recreate())
+            self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop), copy
+        runner, engine = self._own
+
+        async def run() -> Rows:
+            async with engine.connect() as connection:
+                return await connection.run_sync(function)
+
+        return runner.run(run())
 
     def close(self) -> None:
         if self._own is not None:
@@ -123,26 +204,12 @@ class _Database(threading.local):
             with runner:
                 runner.run(engine.dispose())
 
-    def _execute(self, statement: str, parameters: Mapping[str, object]) -> Rows:
-        if isinstance(self._engine, sa.Engine):
-            return _commit(self._engine, statement, parameters)
-        if self._own is None:
-            from sqlalchemy.ext.asyncio import create_async_engine
 
-            copy = create_async_engine(self._engine.url, pool=self._engine.pool.recreate())
-            self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop), copy
-        runner, engine = self._own
-        return runner.run(_commit_async(engine, statement, parameters))
-
-
-def _commit(engine: sa.Engine, statement: str, parameters: Mapping[str, object]) -> Rows:
-    with engine.begin() as connection:
-        return _execute(connection, statement, parameters)
-
-
-async def _commit_async(engine: AsyncEngine, statement: str, parameters: Mapping[str, object]) -> Rows:
-    async with engine.begin() as connection:
-        return await connection.run_sync(_execute, statement, parameters)
+def _wait(connection: sa.Connection, function: Callable[[], _T]) -> _T:
+    """Calls a function that blocks, from within `run_sync`, while the event loop goes on."""
+    adapter: Any = connection.connection.dbapi_connection
+    result: _T = adapter.run_async(lambda _: asyncio.to_thread(function))
+    return result
 
 
 def _execute(connection: sa.Connection, statement: str, parameters: Mapping[str, object]) -> Rows:

@@ -3,84 +3,159 @@
 from __future__ import annotations
 
 import functools
+import logging
 import re
-from collections.abc import Mapping
+import weakref
+from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
 from asgiref.sync import sync_to_async
-from django.db import DEFAULT_DB_ALIAS, Error, connections
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.transaction import TransactionManagementError
 
 from cqs.consumer.app import App
 from cqs.consumer.django.worker import manage_connections
 from cqs.consumer.job import PreparedJob, get_current_job
-from cqs.consumer.outbox.relay import KEEP_COMPLETED, Relay
-from cqs.consumer.outbox.sender import Sender
-from cqs.consumer.outbox.tables import Rows, Tables
+from cqs.consumer.outbox.databases import Databases, list_schemas
+from cqs.consumer.outbox.relay import KEEP_COMPLETED
+from cqs.consumer.outbox.tables import Rows, Tables, build_search_path
+from cqs.errors import ConfigError
+
+_log = logging.getLogger("cqs.consumer")
 
 
 class DjangoOutbox:
     """For `App(outbox=...)`. Takes the jobs that are enqueued in a transaction of the database `using`, and with
-    `transaction=True` also those outside one."""
+    `transaction=True` also those outside one. With a list of databases, it takes those of each, `transaction` may name
+    one, and an enqueue in a transaction of any other raises ConfigError. In each database, jobs may be in each of the
+    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too."""
 
-    def __init__(self, using: str = DEFAULT_DB_ALIAS, *, keep_completed: timedelta = KEEP_COMPLETED) -> None:
-        self._using = using
-        self._relay = Relay(_Database(using), keep_completed)
-        self._sender = Sender(self._relay)
+    def __init__(
+        self,
+        using: str | Sequence[str] = DEFAULT_DB_ALIAS,
+        *,
+        keep_completed: timedelta = KEEP_COMPLETED,
+        schemas: Sequence[str | None] = (None,),
+    ) -> None:
+        self._aliases = [using] if isinstance(using, str) else list(using)
+        self._refuses_others = not isinstance(using, str)
+        self._has_warned = False
+        self._databases = Databases(
+            [_Database(alias, schema) for alias in self._aliases for schema in list_schemas(schemas)], keep_completed
+        )
 
     def install(self, app: App) -> None:
-        self._relay.install(app)
+        self._databases.install(app)
         manage_connections(app, may_keep=False)
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
-        if transaction is not None and transaction is not True:
-            raise TypeError(f"transaction is {transaction!r}; with Django, expected True or False")
-        connection = connections[self._using]
-        if transaction is None and not _is_in_transaction(connection):
-            return None
-        job_id = _open(connection).add(job)
+        if transaction is None or transaction is True:
+            alias = self._find_transaction("with_options(transaction=ALIAS)")
+        elif isinstance(transaction, str) and transaction in self._aliases:
+            alias = transaction
+        else:
+            raise TypeError(
+                f"transaction is {transaction!r}; with Django, expected True or False, or one of {self._aliases}"
+            )
+        if alias is None:
+            self._check_other_databases()
+            if transaction is None:
+                return None
+        connection = connections[alias or self._aliases[0]]
+        job_id, database = self._databases.add(job, _open(connection), connection.alias)
         # Django announces no manual commit. In a database in memory, a second connection makes the first one fail.
         is_manual = _is_in_transaction(connection) and not connection.in_atomic_block
         if not is_manual and not (connection.vendor == "sqlite" and connection.is_in_memory_db()):
-            connection.on_commit(self._sender.wake)
+            connection.on_commit(lambda: self._databases.wake(database))
         return job_id
 
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None:
         return await sync_to_async(self.add)(job, transaction)
 
-    def complete(self) -> bool:
-        """Records the current job in the current transaction. False: an earlier run has committed, so do nothing.
-        Raises LookupError outside a job, and TransactionManagementError outside a transaction."""
-        connection = connections[self._using]
+    def complete(self, using: str | None = None) -> bool:
+        """Records the current job in the current transaction, or in that of the database `using`. False: an earlier run
+        has committed, so do nothing. Raises LookupError outside a job, and TransactionManagementError outside a
+        transaction."""
+        if using is not None and using not in self._aliases:
+            raise ValueError(f"using is {using!r}; expected one of {self._aliases}")
+        connection = connections[using or self._find_transaction("complete(using=ALIAS)") or self._aliases[0]]
         if not _is_in_transaction(connection):
-            raise TransactionManagementError(f"call complete() inside transaction.atomic(using={self._using!r})")
+            raise TransactionManagementError(f"call complete() inside transaction.atomic(using={connection.alias!r})")
         return _open(connection).complete(get_current_job().id)
+
+    def _find_transaction(self, remedy: str) -> str | None:
+        """The outbox's database that is in a transaction. Django does not record which of several began last."""
+        found = [alias for alias in self._aliases if _is_in_transaction(connections[alias])]
+        if len(found) > 1:
+            found = [alias for alias in found if not _is_in_test_case(connections[alias])] or found[:1]
+        if len(found) > 1:
+            raise TransactionManagementError(f"the databases {found} are all in a transaction; choose with {remedy}")
+        return found[0] if found else None
+
+    def _check_other_databases(self) -> None:
+        for other in connections.all(initialized_only=True):
+            if other.in_atomic_block or (other.connection is not None and not other.get_autocommit()):
+                problem = (
+                    f"a job can't commit with the transaction of the database {other.alias!r}; "
+                    "add that to DjangoOutbox(using=[...]), or enqueue with transaction=False"
+                )
+                if self._refuses_others:
+                    raise ConfigError(problem)
+                if not self._has_warned:
+                    self._has_warned = True
+                    _log.warning(problem)
 
 
 class _Database:
     remedy = 'add "cqs.consumer.django" to INSTALLED_APPS, and run `manage.py migrate`'
 
-    def __init__(self, using: str) -> None:
-        self._using = using
+    def __init__(self, alias: str, schema: str | None) -> None:
+        self.name = f"the database {alias!r}" + (f" (schema {schema})" if schema else "")
+        self.source: object = alias
+        self.schema = schema
+        self._alias = alias
+        self._is_read_committed: weakref.WeakKeyDictionary[Any, bool] = weakref.WeakKeyDictionary()
+        """By the driver's connection: whether a statement outside a transaction is."""
 
     def open(self) -> Tables:
-        return Tables(self._execute, connections[self._using].vendor)
+        vendor = connections[self._alias].vendor
+        if self.schema is not None and vendor != "postgresql":
+            raise ConfigError(f"schemas need PostgreSQL, but the database {self._alias!r} is {vendor}")
+        return Tables(self._execute, vendor)
 
     def close(self) -> None:
-        connections[self._using].close()
+        connections[self._alias].close()
 
     def _execute(self, statement: str, parameters: Mapping[str, object]) -> Rows:
-        connection = connections[self._using]
+        connection = connections[self._alias]
         try:
             if not connection.get_autocommit():
                 connection.set_autocommit(True)
-            return _execute(connection, statement, parameters)
-        except Error:
+            with connection.cursor() as cursor:  # one for all statements: tenant libraries set a search_path for each
+                if connection.vendor != "postgresql" or not self._needs_transaction(connection.connection, cursor):
+                    return _fetch(cursor, statement, parameters)
+                cursor.execute("BEGIN ISOLATION LEVEL READ COMMITTED")
+                if self.schema is not None:
+                    _fetch(cursor, *build_search_path(self.schema))
+                rows = _fetch(cursor, statement, parameters)
+                cursor.execute("COMMIT")
+                return rows
+        except BaseException:
             connection.close()
             raise
         finally:
             connection.queries_log.clear()
+
+    def _needs_transaction(self, driver: object, cursor: Any) -> bool:
+        if driver not in self._is_read_committed:
+            self._is_read_committed[driver] = _fetch(cursor, "SHOW transaction_isolation", {})[0][0] == "read committed"
+        return self.schema is not None or not self._is_read_committed[driver]
+
+
+def _is_in_test_case(connection: Any) -> bool:
+    """Whether its only transaction is the one that `TestCase` opens on every database."""
+    return connection.in_atomic_block and getattr(connection.atomic_blocks[-1], "_from_testcase", False)
 
 
 def _is_in_transaction(connection: Any) -> bool:
@@ -96,5 +171,9 @@ def _open(connection: Any) -> Tables:
 
 def _execute(connection: Any, statement: str, parameters: Mapping[str, object]) -> Rows:
     with connection.cursor() as cursor:
-        cursor.execute(re.sub(r":(\w+)", r"%(\1)s", statement), parameters or None)
-        return cursor.fetchall() if cursor.description else ()
+        return _fetch(cursor, statement, parameters)
+
+
+def _fetch(cursor: Any, statement: str, parameters: Mapping[str, object]) -> Rows:
+    cursor.execute(re.sub(r":(\w+)", r"%(\1)s", statement), parameters or None)
+    return cursor.fetchall() if cursor.description else ()

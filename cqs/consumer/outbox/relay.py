@@ -12,15 +12,17 @@ So no copy is sent long after a record is written, and the record need only outl
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import math
 import os
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from concurrent import futures
 from datetime import timedelta
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import msgspec
 from prometheus_client import CollectorRegistry, Gauge
@@ -29,19 +31,28 @@ from cqs.client import CallFailed
 from cqs.consumer import messages
 from cqs.consumer.app import App
 from cqs.consumer.job import PreparedJob
-from cqs.consumer.outbox.tables import Row, Tables, read_clock_ms
+from cqs.consumer.outbox.tables import Row, Rows, Tables, Unreachable, get_pool, read_clock_ms
 
 KEEP_COMPLETED = timedelta(days=45)
 """A repeat can spend 14 days in its pool, 14 as a dead letter, and 14 in the pool again."""
 POLL_S, PRUNE_S = 1, 60
 SEND_TIMEOUT_S, CLAIM_MS = 5, 15_000
 RETRY_S_MAX, RETRY_REFUSED_S_MAX = 8, 300
+ANSWER_S = 5
+"""A statement that takes longer is logged, and no longer delays the start of a worker with several databases."""
+_T = TypeVar("_T")
 _log = logging.getLogger("cqs.consumer")
 
 
 class Database(Protocol):
-    """The application's database, through a connection of the calling thread that commits each statement."""
+    """One of the application's databases or schemas, through a connection that the application has not used. Each
+    statement commits, at READ COMMITTED: at SERIALIZABLE, a relay's reads would abort transactions that enqueue."""
 
+    name: str
+    """For people."""
+    source: object
+    """What the application connects through: an alias or an engine's dialect."""
+    schema: str | None
     remedy: str
     """How to create the tables."""
 
@@ -51,23 +62,46 @@ class Database(Protocol):
     def close(self) -> None: ...
 
 
-class Relay:
-    """A `Service`, which also prunes the records of completed jobs."""
+def ask_in_thread(database: Database, question: Callable[[Tables], _T]) -> futures.Future[_T]:
+    """For a caller that can't wait as long as a database can hang, or whose own connection must not be used."""
+    answer: futures.Future[_T] = futures.Future()
 
-    def __init__(self, database: Database, keep_completed: timedelta) -> None:
+    def ask() -> None:
+        try:
+            try:
+                result = question(database.open())
+            finally:
+                database.close()
+            answer.set_result(result)
+        except Exception as error:
+            answer.set_exception(error)
+
+    threading.Thread(target=ask, name="cqs-outbox", daemon=True).start()
+    return answer
+
+
+class Relay:
+    """A `Service`, which also prunes the records of completed jobs. `relays` are all those of its outbox."""
+
+    def __init__(self, database: Database, keep_completed: timedelta, relays: Sequence[Relay]) -> None:
         if not isinstance(keep_completed, timedelta) or keep_completed <= timedelta(0):
             raise ValueError(f"keep_completed is {keep_completed!r}; expected a positive timedelta")
         self._database = database
+        self._relays = relays
         self._keep_ms = keep_completed // timedelta(milliseconds=1)
         self._app: App | None = None
         self._paused_until_s: dict[str, float] = {}
         self._prune_at_s = 0.0
         self._oldest_ms: int | None = None
+        self._unfinished_since_ms: int | None = None
+        """The start of the first round that has not ended well. What has committed since may be waiting unseen."""
+        self._stopped = threading.Event()
         self._reset()
         os.register_at_fork(after_in_child=self._reset)
 
     def _reset(self) -> None:
         self._sending = threading.Lock()  # so that `run_until_idle` waits for rows that this process has claimed
+        self._asked_at_s: dict[int, float] = {}  # by thread, for the statements that are under way
 
     def install(self, app: App) -> None:
         if self._app not in (None, app):
@@ -76,37 +110,81 @@ class Relay:
         app.add_service(self)
 
     def start(self, registry: CollectorRegistry) -> None:
+        """Of several databases, one that hangs or can't be reached does not keep the worker from starting."""
+        if self is self._relays[0]:
+            age = Gauge(
+                "cqs_worker_outbox_age_seconds", "How long the oldest job has waited unsent.", registry=registry
+            )
+            age.set_function(lambda: max(relay._measure_age_s() for relay in self._relays))
+        self._stopped = threading.Event()
+        threading.Thread(target=self._log_hangs, args=(self._stopped,), name="cqs-outbox-watch", daemon=True).start()
+        self._unfinished_since_ms = read_clock_ms()
+        remedy = f"for {self._database.name}, {self._database.remedy}"
+        checked = ask_in_thread(self._database, lambda tables: self._watch(tables).check(remedy))
         try:
-            self._database.open().check(self._database.remedy)
-        finally:
-            self._database.close()
-        age = Gauge("cqs_worker_outbox_age_seconds", "How long the oldest job has waited unsent.", registry=registry)
-        age.set_function(lambda: max(0, read_clock_ms() - (self._oldest_ms or math.inf)) / 1_000)
+            checked.result(ANSWER_S if len(self._relays) > 1 else None)
+        except Exception as error:
+            if len(self._relays) == 1 or not isinstance(error, TimeoutError | Unreachable):
+                self._stopped.set()
+                raise
+            _log.warning("the worker starts without an answer from the outbox in %s: %r", self._database.name, error)
 
     def run_once(self) -> float:
-        tables = self._database.open()
+        self._unfinished_since_ms = self._unfinished_since_ms or read_clock_ms()
+        tables = self._watch(self._database.open())
         self._oldest_ms = tables.find_oldest_ms()
         is_busy = self._oldest_ms is not None and self.send_due()
         if time.monotonic() >= self._prune_at_s:
             self._prune_at_s = time.monotonic() + PRUNE_S  # also if it fails, which must not slow the sends
             if tables.prune(read_clock_ms() - self._keep_ms):
                 self._prune_at_s, is_busy = 0, True
+        self._unfinished_since_ms = None
         return 0 if is_busy else POLL_S
 
     def stop(self) -> None:
+        self._stopped.set()
+        self.close()
+
+    def close(self) -> None:
+        """Closes the calling thread's connection."""
         self._database.close()
 
     def send_due(self) -> bool:
-        """Gives each pool one turn. Returns whether there were rows to claim. Thread-safe."""
-        tables, has_claimed = self._database.open(), False
-        with self._sending:
-            for pool in tables.list_due_pools(read_clock_ms()):
-                if self._paused_until_s.get(pool, 0) <= time.monotonic():
-                    now_ms = read_clock_ms()
-                    if rows := tables.claim(pool, now_ms, now_ms + CLAIM_MS):
-                        self._relay(tables, pool, rows)
-                        has_claimed = True
+        """Gives each tenant of each pool one turn. Returns whether there were rows to claim. Thread-safe."""
+        tables, has_claimed = self._watch(self._database.open()), False
+        first: str | None = ""
+        while first is not None:
+            with self._sending:
+                due, first = tables.list_due(first, read_clock_ms())
+                for pool in dict.fromkeys(map(get_pool, due)):
+                    if self._paused_until_s.get(pool, 0) <= time.monotonic():
+                        now_ms = read_clock_ms()
+                        if rows := tables.claim(
+                            [one for one in due if get_pool(one) == pool], now_ms, now_ms + CLAIM_MS
+                        ):
+                            self._relay(tables, pool, rows)
+                            has_claimed = True
         return has_claimed
+
+    def _measure_age_s(self) -> float:
+        since_ms = min(self._oldest_ms or math.inf, self._unfinished_since_ms or math.inf)
+        return max(0, read_clock_ms() - since_ms) / 1_000
+
+    def _watch(self, tables: Tables) -> Tables:
+        def execute(statement: str, parameters: Mapping[str, object]) -> Rows:
+            self._asked_at_s[threading.get_ident()] = time.monotonic()
+            try:
+                return tables.execute(statement, parameters)
+            finally:
+                del self._asked_at_s[threading.get_ident()]
+
+        return dataclasses.replace(tables, execute=execute)
+
+    def _log_hangs(self, stopped: threading.Event) -> None:
+        while not stopped.wait(ANSWER_S):
+            waited_s = time.monotonic() - min(self._asked_at_s.copy().values(), default=math.inf)
+            if waited_s >= ANSWER_S:
+                _log.warning("the outbox in %s has not answered for %d s", self._database.name, waited_s)
 
     def _relay(self, tables: Tables, pool: str, rows: Sequence[Row]) -> None:
         done = tables.find_completed([row.id for row in rows if row.attempts > 1])
@@ -130,7 +208,7 @@ class Relay:
                 failed[row] = result
         tables.delete(sorted(done))
         for until_ms, ids in early.items():
-            tables.postpone(ids, until_ms)
+            tables.postpone(ids, pool, until_ms)
         _back_off(tables, pool, failed)
 
     def _send(self, pool: str, jobs: Sequence[PreparedJob]) -> Sequence[str | Exception]:

@@ -68,7 +68,7 @@ class Sender:
                         self._is_woken, waits_s = False, list(WAITS_S)
                 self._send()
         finally:
-            self._relay.stop()
+            self._relay.close()
 
     def _send(self) -> None:
         try:

@@ -1,4 +1,8 @@
-"""All statements on the two tables, in SQL that PostgreSQL and SQLite share. Times are Unix milliseconds."""
+"""All statements on the two tables, in SQL that PostgreSQL and SQLite share. Times are Unix milliseconds.
+
+The column `pool` holds a row's partition: its pool and, if the job has a zone, a space and the tenant. The index on it
+so lets tenants take turns. The pool that a job is sent to is in its JSON, for the relays of every release.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +21,12 @@ from cqs.errors import ConfigError
 OUTBOX, COMPLETED = "cqs_outbox", "cqs_completed"
 CLAIM_ROWS, CLAIM_BYTES = 100, 4 << 20
 PRUNE_ROWS = 250
+_LOCATION = {
+    # Servers that were set up alike share names and OIDs, but not the microsecond of their start.
+    "postgresql": "concat_ws(' ', date_part('epoch', pg_postmaster_start_time()), current_database(), "
+    "CAST(to_regclass(:table) AS oid))",
+    "sqlite": "(SELECT file FROM pragma_database_list WHERE name = 'main')",
+}
 
 Rows = Sequence[Sequence[Any]]
 Execute = Callable[[str, Mapping[str, object]], Rows]
@@ -31,6 +41,19 @@ class Row(NamedTuple):
 
 def read_clock_ms() -> int:
     return time.time_ns() // 1_000_000
+
+
+def get_pool(partition: str) -> str:
+    return partition.partition(" ")[0]
+
+
+def build_search_path(schema: str) -> tuple[str, Mapping[str, object]]:
+    """A statement, with its parameters, after which the transaction sees the tables of this schema alone."""
+    return "SELECT set_config('search_path', quote_ident(:schema), true)", {"schema": schema}
+
+
+class Unreachable(ConfigError):
+    """The database answers no statement."""
 
 
 @dataclass
@@ -56,51 +79,80 @@ class Tables:
                 self._run(statement)
             except Exception as error:
                 reason, _, _ = str(error).partition("\n")
-                raise ConfigError(f"{problem} ({reason})") from error
+                raise (Unreachable if statement == "SELECT 1" else ConfigError)(f"{problem} ({reason})") from error
 
-    def add(self, job: PreparedJob) -> str:
-        """Returns the job's new id."""
+    def add(self, job: PreparedJob) -> tuple[str, str]:
+        """Returns the job's new id, and what `locate` would."""
         job = msgspec.structs.replace(job, id=_make_id())
-        self._run(
+        found = self._run(
             f"INSERT INTO {self.outbox} (id, pool, job, since_ms, next_ms, attempts, error) "
-            "VALUES (:id, :pool, :job, :now, :now, 0, '')",
+            f"VALUES (:id, :pool, :job, :now, :now, 0, '') RETURNING {_LOCATION[self.dialect]}",
             id=job.id,
-            pool=job.pool,
+            pool=job.pool if job.zone is None else f"{job.pool} {job.zone.partition('/')[0]}",
             job=msgspec.json.encode(job).decode(),
             now=read_clock_ms(),
+            table=self.outbox,
         )
-        return job.id
+        return job.id, found[0][0]
 
-    def list_due_pools(self, now_ms: int) -> list[str]:
-        """Skips through the index from pool to pool, so a backlog costs nothing. Takes no write lock."""
+    def locate(self) -> str:
+        """Equal for two connections that see the same outbox. It changes when PostgreSQL restarts."""
+        location: str = self._run(f"SELECT {_LOCATION[self.dialect]}", table=self.outbox)[0][0]
+        return location
+
+    def describe(self) -> tuple[str, str | None, bool]:
+        """Where the outbox is, in words; its schema; and whether a new connection would see the same one."""
+        if self.dialect == "sqlite":
+            return self.locate(), None, True
+        ((database, schema, is_default),) = self._run(
+            """SELECT current_database(), nspname, current_user = session_user
+                AND (SELECT source <> 'session' FROM pg_settings WHERE name = 'search_path')
+            FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
+            WHERE pg_class.oid = to_regclass(:table)""",
+            table=self.outbox,
+        )
+        return f"the schema {schema} of the database {database}", schema, is_default
+
+    def list_due(self, first: str, now_ms: int) -> tuple[list[str], str | None]:
+        """Looks at a page of partitions. Returns those with due rows, and the `first` of the next page, if there is
+        one. Skips through the index from one to the next, so a backlog costs nothing. Takes no write lock."""
         found = self._run(
-            f"""WITH RECURSIVE pools (name) AS (
-                SELECT min(pool) FROM {self.outbox}
+            f"""WITH RECURSIVE partitions (name, number) AS (
+                SELECT min(pool), 0 FROM {self.outbox} WHERE pool >= :first
                 UNION ALL
-                SELECT (SELECT min(pool) FROM {self.outbox} WHERE pool > name) FROM pools WHERE name IS NOT NULL)
-            SELECT {self._select_raw("name")} FROM pools
-            WHERE (SELECT min(next_ms) FROM {self.outbox} WHERE pool = name) <= :now""",
+                SELECT (SELECT min(pool) FROM {self.outbox} WHERE pool > name), number + 1 FROM partitions
+                WHERE name IS NOT NULL AND number < {CLAIM_ROWS})
+            SELECT {self._select_raw("name")}, (SELECT min(next_ms) FROM {self.outbox} WHERE pool = name) <= :now
+            FROM partitions WHERE name IS NOT NULL ORDER BY number""",
+            first=first,
             now=now_ms,
         )
-        return [name.decode(errors="replace") if isinstance(name, bytes) else name for (name,) in found]
+        names = [name.decode(errors="replace") if isinstance(name, bytes) else name for name, _ in found]
+        due = [name for name, (_, is_due) in zip(names, found[:CLAIM_ROWS], strict=False) if is_due]
+        return due, names[-1] if len(names) > CLAIM_ROWS and names[-1] != first else None
 
-    def claim(self, pool: str, now_ms: int, until_ms: int) -> list[Row]:
-        """Hides some due rows from other relays, and returns them, the oldest first. On SQLite, a row whose id is not
-        printable ASCII is left alone, since that id may not decode."""
-        length, lock, sound = "octet_length", "FOR UPDATE SKIP LOCKED", ""
+    def claim(self, partitions: Sequence[str], now_ms: int, until_ms: int) -> list[Row]:
+        """Hides some due rows from other relays, an equal share for each partition, and returns them, the oldest first.
+        On SQLite, a row whose id is not printable ASCII is left alone, since that id may not decode."""
+        named = {f"name{number}": one for number, one in enumerate(partitions)}
+        rows = f"FROM {self.outbox} WHERE pool = name AND next_ms <= :now"
+        share = f"ORDER BY next_ms LIMIT {max(1, CLAIM_ROWS // len(partitions))}"
+        due = f"partitions, LATERAL (SELECT id, octet_length(job) AS size {rows} {share} FOR UPDATE SKIP LOCKED) AS one"
+        size = "size"
         if self.dialect == "sqlite":
-            length, lock, sound = "length", "", "AND id NOT GLOB '*[^ -~]*'"
+            due = f"partitions CROSS JOIN {self.outbox} ON id IN (SELECT id {rows} AND id NOT GLOB '*[^ -~]*' {share})"
+            size = "length(job)"
         found = self._run(
-            f"""WITH due AS MATERIALIZED (
-                SELECT id, {length}(job) AS size FROM {self.outbox} WHERE pool = :pool AND next_ms <= :now {sound}
-                ORDER BY next_ms LIMIT {CLAIM_ROWS} {lock}),
-            summed AS (SELECT id, sum(size) OVER (ORDER BY id) - size AS ahead FROM due)
+            f"""WITH partitions (name) AS (VALUES (:{"), (:".join(named)})),
+            due AS MATERIALIZED (
+                SELECT id, {size} AS size, row_number() OVER (PARTITION BY name ORDER BY id) AS turn FROM {due}),
+            summed AS (SELECT id, sum(size) OVER (ORDER BY turn, random()) - size AS ahead FROM due)
             UPDATE {self.outbox} SET next_ms = :until, attempts = attempts + 1
             WHERE id IN (SELECT id FROM summed WHERE ahead < {CLAIM_BYTES})
             RETURNING id, {self._select_raw("job")}, attempts""",
-            pool=pool,
             now=now_ms,
             until=until_ms,
+            **named,
         )
         return sorted(map(Row._make, found))
 
@@ -110,9 +162,10 @@ class Tables:
     def record_failure(self, ids: Sequence[str], error: str, next_ms: int) -> None:
         self._run_on(ids, f"UPDATE {self.outbox} SET next_ms = :next, error = :error", next=next_ms, error=error)
 
-    def postpone(self, ids: Sequence[str], until_ms: int) -> None:
-        """Until then the rows are not late."""
-        self._run_on(ids, f"UPDATE {self.outbox} SET next_ms = :until, since_ms = :until, error = ''", until=until_ms)
+    def postpone(self, ids: Sequence[str], pool: str, until_ms: int) -> None:
+        """Until then the rows are not late. They share a partition, so that no relay visits each of their tenants."""
+        change = "pool = :pool, next_ms = :until, since_ms = :until, error = ''"
+        self._run_on(ids, f"UPDATE {self.outbox} SET {change}", pool=pool, until=until_ms)
 
     def find_oldest_ms(self) -> int | None:
         oldest_ms: int | None = self._run(f"SELECT min(since_ms) FROM {self.outbox}")[0][0]

@@ -35,7 +35,7 @@ class Shop:
 
     def leave(self, *texts, **options):
         """Commits jobs, as a process that then dies."""
-        self.outbox._sender.wake = lambda: None
+        self.outbox._databases.wake = lambda _: None
         with self.engine.begin() as connection:
             return [self.note.with_options(transaction=connection, **options).enqueue_sync(text) for text in texts]
 
@@ -44,6 +44,7 @@ class Shop:
         self.relay.start(registry := CollectorRegistry())
         while not self.relay.run_once():
             pass
+        self.relay.stop()
         return registry.get_sample_value("cqs_worker_outbox_age_seconds")
 
 
@@ -53,7 +54,7 @@ def shop(engine, cqs_server, monkeypatch):
     shop = Shop(engine)
     shop.metadata.create_all(engine)
     yield shop
-    shop.outbox._sender.finish(60)
+    shop.outbox._databases.finish(60)
 
 
 @pytest.mark.parametrize("connect", [Session, sa.Engine.connect])
@@ -70,7 +71,7 @@ async def test_what_commits_is_sent_without_a_worker(shop, engine, sql, connect)
             await note.enqueue("\0 é :x %s")
         transaction.commit()
 
-    shop.outbox._sender.finish(60)
+    shop.outbox._databases.finish(60)
     assert sql("SELECT id FROM cqs_outbox") == []
     await shop.app.run_until_idle(concurrency=1)
     assert sorted(shop.seen) == ["\0 é :x %s", "first"]
@@ -94,7 +95,7 @@ async def test_async_sessions_enqueue_and_complete(shop, engine, sql):
             pay.with_options(transaction=session).enqueue_sync()
         await session.commit()
     outcomes = await shop.app.run_until_idle()
-    await asyncio.to_thread(shop.outbox._sender.finish, 60)
+    await asyncio.to_thread(shop.outbox._databases.finish, 60)
     await shop.engine.dispose()
 
     assert (outcomes, shop.seen, sql("SELECT id FROM cqs_completed")) == ({"completed": 1}, [True, False], [job_id])
@@ -113,7 +114,7 @@ async def test_commits_go_on_while_the_server_is_frozen_or_absent(shop, engine, 
             assert sql("SELECT error FROM cqs_outbox") == ["", ""]  # the send is still under way
     await until(lambda: any(sql("SELECT error FROM cqs_outbox")))
     commit("absent")
-    shop.outbox._sender.finish(60)
+    shop.outbox._databases.finish(60)
     assert len(sql("UPDATE cqs_outbox SET next_ms = 0 RETURNING id")) == 3
 
     worker = Shop(engine)
@@ -210,7 +211,7 @@ def test_with_the_documented_hooks_a_rollback_undoes_an_opening_savepoint(shop, 
 def test_large_jobs_are_claimed_a_few_at_a_time(shop):
     shop.leave(*["x" * 1_048_000] * 6)
 
-    assert len(shop.relay._database.open().claim("jobs", read_clock_ms(), 0)) == 5
+    assert len(shop.relay._database.open().claim(["jobs"], read_clock_ms(), 0)) == 5
 
 
 def test_a_row_that_is_sent_twice_is_one_job(shop, sql, client):

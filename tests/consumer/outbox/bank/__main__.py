@@ -49,11 +49,11 @@ def enqueue():
     async_to_sync(echo.using(priority=-100).aenqueue)("echo")
     echo.using(run_after=datetime.now(UTC) + timedelta(hours=1)).enqueue("later")
     TestCase().assertRaises(transaction.TransactionManagementError, outbox.complete)
-    TestCase().assertRaises(TypeError, note.with_options(transaction="default").enqueue_sync, "")
+    TestCase().assertRaises(TypeError, note.with_options(transaction="unnamed").enqueue_sync, "")
 
 
 def await_sends():
-    outbox._sender.finish(60)
+    outbox._databases.finish(60)
 
 
 def transfer():
