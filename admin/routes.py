@@ -58,6 +58,7 @@ from .views import (
     tenants,
     topics,
     users,
+    workers,
 )
 
 Show = Callable[[RequestContext], Awaitable[web.StreamResponse]]
@@ -136,6 +137,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_QUEUE + "/tenant/pause", manage_tenants.set_paused, "SetTenant"),
     Page(_QUEUE + "/tenant/purge", tenants.confirm_purge, "PurgeZone"),
     Action(_QUEUE + "/tenant/purge", manage_tenants.purge, "PurgeZone"),
+    Page(_QUEUE + "/workers", workers.show),
     Page(_QUEUE + "/messages", messages.show),
     Page(_QUEUE + "/messages.csv", message_tables.download_csv),
     Action(_QUEUE + "/messages/chosen", selected_messages.act, "ChangeMessages", permission="DeleteMessage"),

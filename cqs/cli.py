@@ -41,6 +41,7 @@ _COMMANDS = {
     "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
     "purge": ("queues.purge", "Delete all messages of a queue."),
     "shards": ("queues.shards", "Show the shards of a queue, their load, and scaling decisions."),
+    "workers": ("pools.workers", "Show the workers of a pool, and the jobs that they run."),
     "tenants": ("pools.tenants", "List the tenants or zones of a pool, or set a tenant's limits."),
     "move-tenant": ("transfer.move_tenant", "Move a tenant to another pool or server."),
     "topic": ("topics.topic", "Create topics, subscribe queues to them, and publish."),

@@ -24,6 +24,7 @@ from cqs.consumer.hooks import Hooks
 from cqs.consumer.manager import Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
+from cqs.consumer.reporter import Reporter
 from cqs.consumer.runner import LocalRunner, Runner
 from cqs.consumer.scanner import Scanner
 from cqs.consumer.services import ServiceThread
@@ -64,6 +65,9 @@ class Consumer:
         """Called when the start hooks have run and the services have started, before any job is fetched."""
         self.on_stuck: Callable[[], None] = lambda: None
         """Called when handlers that can't be stopped hold workers, or a task, that only a new process would free."""
+        self.is_reporting = False
+        """Set before `run`, for `cqs workers` to show this consumer."""
+        self._concurrency = concurrency
         self._lease_s = lease_s
         self._manager = Manager(handlers, concurrency, lease_s, self.metrics)
         self._stopping: concurrent.futures.Future[float] = concurrent.futures.Future()
@@ -100,6 +104,7 @@ class Consumer:
         self._manager.on_lost = lambda lease: loop.call_soon_threadsafe(workers.interrupt, lease)
         managed: concurrent.futures.Future[None] = concurrent.futures.Future()
         threading.Thread(target=self._run_thread, args=(managed, until_idle), name="cqs-manager", daemon=True).start()
+        reporters = self._start_reporters(workers) if self.is_reporting else []
         try:
             await _wait_for(self._stopping)
             await workers.finish(self._stopping.result())
@@ -110,7 +115,15 @@ class Consumer:
         finally:
             self._workers_finished.set_result(None)
             await _wait_for(managed)
+            await _stop_services(reporters)
         managed.result()
+
+    def _start_reporters(self, workers: Workers) -> list[ServiceThread]:
+        by_server: dict[str | None, list[Location]] = {}
+        for location in self.locations:
+            by_server.setdefault(location.endpoint, []).append(location)
+        reporters = [Reporter(locations, self._concurrency, workers.list_running) for locations in by_server.values()]
+        return [ServiceThread(reporter, self.metrics.registry, until_idle=False) for reporter in reporters]
 
     def _run_thread(self, managed: concurrent.futures.Future[None], until_idle: bool) -> None:
         try:

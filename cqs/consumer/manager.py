@@ -71,6 +71,7 @@ class Lease(Attempt):
     source: Source
     handle: str
     extend_at_s: float
+    started_s: float = 0.0
 
 
 class Manager:

@@ -68,7 +68,7 @@ class Source:
 
     def __init__(self, location: Location, lease_s: int, metrics: Metrics, is_retrying: bool) -> None:
         self.client = AsyncClient(location.endpoint, attempts=1, auto_create=False)
-        self._location = location
+        self.location = location
         self._lease_s = lease_s
         self._metrics = metrics
         self._is_retrying = is_retrying
@@ -88,7 +88,7 @@ class Source:
 
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
         """Raises NotAPool or CallFailed."""
-        self._url = self._url or await open_pool(self.client, self._location, needs_leases=True)
+        self._url = self._url or await open_pool(self.client, self.location, needs_leases=True)
         try:
             answer = await self.client.call(
                 "ReceiveMessage",
@@ -102,7 +102,7 @@ class Source:
             )
         except CallFailed as error:
             if error.is_not_found:
-                self._url = await open_pool(self.client, self._location, needs_leases=True)
+                self._url = await open_pool(self.client, self.location, needs_leases=True)
             raise
         self._pause_s = 0.0
         messages: list[dict[str, Any]] = answer.get("Messages", [])
@@ -151,9 +151,9 @@ class Source:
         `is_retrying`."""
         if not self._is_retrying:
             raise error
-        self._metrics.failed_calls.labels(self._location.name).inc()
+        self._metrics.failed_calls.labels(self.location.name).inc()
         self._pause_s = min(max(2 * self._pause_s, PAUSE_S_MIN), PAUSE_S_MAX, self._lease_s / 3)
-        _log.warning("pool_call_failed", pool=self._location.name, reason=str(error))
+        _log.warning("pool_call_failed", pool=self.location.name, reason=str(error))
         await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
 
     async def _read(self, batch: list[tuple[str, Change]], answer: dict[str, Any]) -> None:
@@ -162,7 +162,7 @@ class Source:
             if change.counted_as:
                 self._metrics.get_jobs(*change.counted_as).inc()
             if entry.get("Dropped"):
-                log_failure("job_dropped", pool=self._location.name, reason=change.reason)
+                log_failure("job_dropped", pool=self.location.name, reason=change.reason)
         again = []
         for entry in answer.get("Failed", ()):
             handle, change = batch[int(entry["Id"])]
@@ -171,12 +171,12 @@ class Source:
             elif change.kind == "extend":
                 self.on_lost(handle)
             elif change.counted_as and entry["Code"].endswith("NonExistentQueue"):
-                log_failure("dead_letter_queue_missing", pool=self._location.name, reason=change.reason)
+                log_failure("dead_letter_queue_missing", pool=self.location.name, reason=change.reason)
                 self.end(handle, change.counted_as[0], "kept", Change("requeue", KEPT_DELAY_S, is_attempt=False))
             else:
                 if change.counted_as:
                     self._metrics.get_jobs(change.counted_as[0], "lost").inc()
-                _log.warning("lease_change_refused", pool=self._location.name, change=change.kind, code=entry["Code"])
+                _log.warning("lease_change_refused", pool=self.location.name, change=change.kind, code=entry["Code"])
         if again:
             await self._retry(again, CallFailed("the server could not change some leases"))
 

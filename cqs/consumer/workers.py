@@ -47,9 +47,14 @@ class Workers:
 
     def start_waiting(self) -> None:
         while (lease := self._manager.take()) is not None:
+            lease.started_s = time.monotonic()
             self._running[lease] = self._loop.create_task(self._work(lease), context=self._context.copy())
         if not self._running and not self._manager.has_waiting_hooks:
             self._has_ended.set()
+
+    def list_running(self) -> list[Lease]:
+        """With the abandoned ones. May be called from any thread."""
+        return list(self._running.copy() | self._abandoned.copy())
 
     def interrupt(self, lease: Lease) -> None:
         lease.job.is_cancelled = True
@@ -78,7 +83,7 @@ class Workers:
             limit.cancel()
 
     async def _work(self, lease: Lease) -> None:
-        handler, started_s = lease.handler, time.monotonic()
+        handler = lease.handler
         timeout = HOOK_S_MAX if lease.failed else handler.timeout
         limit = None if timeout is None else self._loop.call_later(timeout, self._time_out, lease)
         try:
@@ -91,7 +96,7 @@ class Workers:
                 limit.cancel()
             if was_abandoned := self._running.pop(lease, None) is None:
                 del self._abandoned[lease]
-            took_s = time.monotonic() - started_s
+            took_s = time.monotonic() - lease.started_s
             if not lease.failed:
                 self._metrics.get_seconds(handler.name).observe(took_s)
             self._manager.free(lease, took_s, was_abandoned)

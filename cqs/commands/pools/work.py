@@ -55,6 +55,7 @@ _log = structlog.get_logger("cqs.consumer")
 )
 @click.option("--until-idle", is_flag=True, help="Exit when no job is running or ready.")
 @click.option("--no-zero-hop", is_flag=True, help="Call only the endpoint, not the nodes of its cluster.")
+@click.option("--no-report", is_flag=True, help="Send no reports for `cqs workers`.")
 @click.option("--metrics-port", type=click.IntRange(0, 65_535), help="Serve Prometheus metrics on this port.")
 @click.option("--metrics-host", default="127.0.0.1", help="And on this address.")
 def command(
@@ -69,6 +70,7 @@ def command(
     grace: int,
     until_idle: bool,
     no_zero_hop: bool,
+    no_report: bool,
     metrics_port: int | None,
     metrics_host: str,
 ) -> None:
@@ -89,6 +91,7 @@ def command(
         consumer = app.build_consumer(pools=pools, endpoint=endpoint, concurrency=concurrency, lease=lease)
     except TypeError as error:
         raise ConfigError(str(error)) from error
+    consumer.is_reporting = not no_report
     if processes:
         limits = max_jobs or math.inf, (max_memory or math.inf) * 2**20
         consumer.runner = Processes(Options(directory, target, endpoint, processes, *limits))

@@ -1,0 +1,43 @@
+"""`cqs workers`: shows the living workers, and the jobs that they run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+import click
+import msgspec
+
+from cqs.client import Client
+from cqs.commands.server_command import Session, server_command, table
+from cqs.transfer.pool_calls import PAGE
+from cqs.worker_report import QUEUE, read_reports
+
+
+@server_command
+@click.argument("pool", required=False)
+def command(session: Session, pool: str | None) -> None:
+    """Show the workers of POOL, or of all pools, and the jobs that they run.
+
+    Workers report every 5 seconds. One that has died is shown for up to 20 seconds.
+    """
+    name = None if pool is None else session.client.queue_url(pool).rpartition("/")[2]
+    reports = read_reports(_list_bodies(session.client), name)
+    workers = [[one.name, ",".join(one.pools), one.running, one.concurrency] for one in reports]
+    jobs = [
+        [one.name, job.pool, job.task, job.id, job.tenant, job.attempt, str(timedelta(seconds=job.age_ms // 1_000))]
+        for one in reports
+        for job in one.jobs
+    ]
+    text = table(["worker", "pools", "running", "concurrency"], workers)
+    if jobs:
+        text += "\n\n" + table(["worker", "pool", "task", "job", "tenant", "attempt", "age"], jobs)
+    session.report(msgspec.to_builtins(reports), text)
+
+
+def _list_bodies(client: Client) -> Iterator[str]:
+    url, token = client.find_queue(QUEUE), None
+    while url and token != "":
+        page = client.call("PeekMessages", QueueUrl=url, State="delayed", MaxResults=PAGE, NextToken=token)
+        yield from (message["Body"] for message in page["Messages"])
+        token = page.get("NextToken", "")
