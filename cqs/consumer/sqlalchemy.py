@@ -78,9 +78,9 @@ class SQLAlchemyOutbox:
             raise ConfigError("schemas need PostgreSQL, and a MetaData without a schema of its own")
         tables = define_tables(metadata)
         self._names = [one.dialect.identifier_preparer.format_table(table) for one in engines[:1] for table in tables]
-        self._sources = {one.dialect for one in engines}
+        self._sources = set(map(_identify, engines))
         self._databases = Databases(
-            [_Database(one, schema, self._names) for one in map(_connect_apart, engines) for schema in schemas],
+            [_Database(one, schema, self._names) for one in engines for schema in schemas],
             keep_completed,
         )
         self._watched: weakref.WeakKeyDictionary[sa.Connection, set[Database]] = weakref.WeakKeyDictionary()
@@ -92,9 +92,11 @@ class SQLAlchemyOutbox:
         if transaction is None:
             return None
         connection = _get_connection(transaction)
-        source = connection.dialect if connection.dialect in self._sources else None
+        source = _identify(connection.engine)
         wait = functools.partial(_wait, connection) if connection.dialect.is_async else None
-        job_id, database = self._databases.add(job, self._open(connection), source, wait)
+        job_id, database = self._databases.add(
+            job, self._open(connection), source if source in self._sources else None, wait
+        )
         if database not in (watched := self._watched.setdefault(connection, set())):
             watched.add(database)
             sa.event.listen(connection, "commit", lambda _: self._databases.wake(database))
@@ -125,14 +127,12 @@ class SQLAlchemyOutbox:
 class _Database:
     remedy = "create it with Alembic or metadata.create_all()"
 
-    def __init__(self, connector: _Connector | _AsyncConnector, schema: str | None, names: list[str]) -> None:
-        engine = connector.engine
+    def __init__(self, engine: sa.Engine | AsyncEngine, schema: str | None, names: list[str]) -> None:
         self.name = engine.url.set(query={}).render_as_string() + (f" (schema {schema})" if schema else "")
-        self.source: object = (
-            engine.dialect
-        )  # unlike its pool, an engine keeps this, and shares it only with its copies
+        self.source = _identify(engine)
         self.schema = schema
-        self._connector = connector
+        # Each copies the engine's pool, since a connection of the application may have kept a `search_path`.
+        self._connector = _Connector(engine) if isinstance(engine, sa.Engine) else _AsyncConnector(engine)
         self._tables = Tables(self._execute, engine.dialect.name, *names)
 
     def open(self) -> Tables:
@@ -153,42 +153,41 @@ class _Database:
         return self._connector.run(commit)
 
 
-def _connect_apart(engine: sa.Engine | AsyncEngine) -> _Connector | _AsyncConnector:
-    """Relays use a copy of the engine's pool, since a connection of the application may have kept a `search_path`."""
-    return _Connector(engine) if isinstance(engine, sa.Engine) else _AsyncConnector(engine)
+def _identify(engine: sa.Engine | AsyncEngine) -> object:
+    """Equal for engines that are known to reach one database. An engine shares its dialect only with its copies."""
+    path = engine.url.database
+    return os.path.abspath(path) if engine.dialect.name == "sqlite" and path else engine.dialect
 
 
 class _Connector:
     def __init__(self, engine: sa.Engine) -> None:
-        self.engine = engine
-        self._pool: sa.Pool | None = None
-        self._pid = 0
+        self._engine = engine
+        self._pools: dict[int, sa.Pool] = {}
+        """By process, and made late, so as to have the listeners that the application adds."""
         sa.event.listen(engine, "engine_disposed", lambda _: self.close())
 
     def run(self, function: Callable[[sa.Connection], Rows]) -> Rows:
-        if (pool := self._pool) is None or self._pid != os.getpid():
-            pool = self._pool = self.engine.pool.recreate()
-            self._pid = os.getpid()
-        with sa.Connection(self.engine, pool.connect()) as connection:
+        pool = self._pools.get(os.getpid()) or self._pools.setdefault(os.getpid(), self._engine.pool.recreate())
+        with sa.Connection(self._engine, pool.connect()) as connection:
             return function(connection)
 
     def close(self) -> None:
-        if self._pool is not None and self._pid == os.getpid():
-            self._pool.dispose()
+        if pool := self._pools.get(os.getpid()):
+            pool.dispose()
 
 
 class _AsyncConnector(threading.local):
     """Async connections belong to an event loop, so each thread gets a loop and a pool."""
 
     def __init__(self, engine: AsyncEngine) -> None:
-        self.engine = engine
+        self._engine = engine
         self._own: tuple[asyncio.Runner, AsyncEngine] | None = None
 
     def run(self, function: Callable[[sa.Connection], Rows]) -> Rows:
         if self._own is None:
             from sqlalchemy.ext.asyncio import create_async_engine
 
-            copy = create_async_engine(self.engine.url, pool=self.engine.pool.recreate())
+            copy = create_async_engine(self._engine.url, pool=self._engine.pool.recreate())
             self._own = asyncio.Runner(loop_factory=asyncio.new_event_loop), copy
         runner, engine = self._own
 

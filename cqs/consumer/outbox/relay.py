@@ -51,7 +51,7 @@ class Database(Protocol):
     name: str
     """For people."""
     source: object
-    """What the application connects through: an alias or an engine's dialect."""
+    """Identifies what the application connects through: an alias or an engine."""
     schema: str | None
     remedy: str
     """How to create the tables."""
@@ -175,6 +175,9 @@ class Relay:
             self._asked_at_s[threading.get_ident()] = time.monotonic()
             try:
                 return tables.execute(statement, parameters)
+            except Exception as error:
+                error.add_note(f"The outbox is in {self._database.name}.")
+                raise
             finally:
                 del self._asked_at_s[threading.get_ident()]
 
