@@ -46,7 +46,7 @@ class App(Registry):
         self._pool = pool
         self._producer = Producer(endpoint, enqueue_timeout)
         self._handlers: dict[str, Handler] = {}
-        self._scheduler = Scheduler(self._handlers, self._producer)
+        self._schedulers: dict[str, Scheduler] = {}
         self.handlers: Mapping[str, Handler] = self._handlers
         self.hooks = Hooks(outbox=outbox)
         if outbox is not None:
@@ -68,7 +68,8 @@ class App(Registry):
             raise ValueError(f"there are two tasks called {handler.name}; give one another with name=")
         handler.pool, handler.hooks, handler.producer = handler.pool or self._pool, self.hooks, self._producer
         if handler.schedule is not None:
-            self.add_service(self._scheduler)
+            scheduler = Scheduler(self._handlers, self._producer, handler.pool)
+            self.add_service(self._schedulers.setdefault(handler.pool, scheduler))
 
     def on_start(self, hook: _Hook) -> _Hook:
         """Registers a function, plain or async, that each worker process calls before its first job."""

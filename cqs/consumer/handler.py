@@ -25,7 +25,7 @@ from cqs.consumer.arguments import Arguments, read_signature
 from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import Job
-from cqs.consumer.schedule import Schedule, is_obsolete
+from cqs.consumer.schedule import PERIODIC_ZONE, Schedule, is_obsolete
 from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
 
 if TYPE_CHECKING:
@@ -46,6 +46,8 @@ class Body(msgspec.Struct, omit_defaults=True):
 
     def build_job(self, message_id: str, zone: str, attempt: int) -> Job:
         tick = datetime.fromtimestamp(self.tick_ms / 1_000, UTC) if self.tick_ms else None
+        if tick and zone.startswith(f"{PERIODIC_ZONE}/"):
+            zone = PERIODIC_ZONE  # whether it was forwarded or not
         return Job(self.id or message_id, zone, attempt, False, self.task, self.headers, tick)
 
 
@@ -69,6 +71,7 @@ class Handler:
     key_scope: str
     key_until: str
     schedule: Schedule | None
+    overlap: bool
     hooks: Hooks = field(default_factory=Hooks, init=False)
     producer: Producer | None = field(default=None, init=False)
     """Set by the app that takes the task, with `hooks`, and with `pool` if that is empty."""
@@ -93,6 +96,8 @@ class Handler:
             ),
             ("key_scope", self.key_scope in ("zone", "task"), "'zone' or 'task'"),
             ("key_until", self.key_until in ("finished", "started"), "'finished' or 'started'"),
+            ("overlap", isinstance(self.overlap, bool), "True or False"),
+            ("overlap", self.overlap or self.schedule is not None, "True, unless the task has a cron expression"),
         ):
             if not is_valid:
                 raise ValueError(f"task {self.name}: {option} is {getattr(self, option)!r}; expected {expected}")

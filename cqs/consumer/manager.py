@@ -31,6 +31,7 @@ from typing import Any
 import msgspec
 import structlog
 
+from cqs.consumer import periodic
 from cqs.consumer.arguments import UnknownArgument
 from cqs.consumer.handler import Handler, decode_body
 from cqs.consumer.log import log_failure
@@ -48,6 +49,7 @@ from cqs.consumer.outcomes import (
 )
 from cqs.consumer.overflow import Overflow
 from cqs.consumer.runner import Attempt
+from cqs.consumer.schedule import PERIODIC_ZONE
 from cqs.consumer.source import Change, Source
 from cqs.limits import RECEIVE_COUNT_MAX
 from cqs.receipt import read_received_ms
@@ -361,6 +363,10 @@ class Manager:
                 hint="this worker's App has no such task; the job goes back to the pool for a worker that has it",
             )
             end("", UNKNOWN)
+            return None
+        if zone == PERIODIC_ZONE and body.tick_ms and periodic.needs_forwarding(handler, body):
+            successor = periodic.prepare_forward(handler, body, read_received_ms(handle))
+            source.forward(handle, successor, lambda: periodic.log_duplicate(handler, body))
             return None
         if handler.is_expired(body, time.time() * 1_000):
             return fail(handler, expire(job))

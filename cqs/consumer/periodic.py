@@ -7,6 +7,14 @@ finished, so the server accepts such a send only while the job can't have starte
     ──────────┬───────────────┬──────────────────┼──────────────┼───────────────┬────────────────► the server's clock
     worker A: stored          │                  │              runs, finishes  │
     worker B:             duplicate              │                    a send that was held up: refused
+
+All ticks wait in one zone, since that is where the workers of every version compare keys. A worker that receives one
+forwards it to the zone of its task, so that tasks take turns. If a task forbids overlap, all its jobs have one key
+there.
+
+A distant tick would outlive the pool's retention. Until it is near, its key is held by a reminder: the same job, but
+due earlier, and sent anew by each worker that receives it. A reminder expires before its tick, so a version that knows
+none does not run it, and then enqueues the tick itself.
 """
 
 from __future__ import annotations
@@ -14,61 +22,155 @@ from __future__ import annotations
 import uuid
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
+from urllib.parse import quote
 
 import structlog
+from msgspec.structs import replace
 
-from cqs.consumer.handler import Handler
+from cqs.consumer.handler import Body, Handler
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.producer import Producer
+from cqs.consumer.schedule import PERIODIC_ZONE, Schedule
 from cqs.errors import CqsError
 
 INTERVAL_S = 10
 MARGIN = timedelta(seconds=8)
 """Covers a send's wait for its key, and the difference between the clocks of nodes."""
 NEAREST, LEAD, HORIZON = timedelta(seconds=10), timedelta(seconds=30), timedelta(days=1)
-"""Enqueued are the ticks from NEAREST to LEAD, and the next one if it is within HORIZON. Waiting uses up retention."""
+"""Enqueued are the ticks from NEAREST to LEAD and the next one; beyond HORIZON, its reminder."""
 _log = structlog.get_logger("cqs.consumer")
 
 
 class Scheduler:
-    """A `Service`."""
+    """A `Service` for the tasks of one pool, so that a server that hangs delays no ticks of another."""
 
-    def __init__(self, handlers: Mapping[str, Handler], producer: Producer) -> None:
+    def __init__(self, handlers: Mapping[str, Handler], producer: Producer, pool: str) -> None:
         self._handlers = handlers
         self._producer = producer
+        self._pool = pool
+        self._started: datetime | None = None
+        self._enqueued_until: dict[str, datetime] = {}
 
     def start(self, registry: object) -> None:
         pass
 
     def run_once(self) -> float:
-        now = datetime.now(UTC)
-        jobs = [job for handler in list(self._handlers.values()) for job in prepare_ticks(handler, now)]
-        results = self._producer.send_all_sync(jobs, INTERVAL_S)
-        failed = {job.task: result for job, result in zip(jobs, results, strict=True) if isinstance(result, CqsError)}
-        for task, error in failed.items():
-            _log.warning("tick_not_enqueued", task=task, reason=str(error))
+        self.enqueue(datetime.now(UTC))
         return INTERVAL_S
 
     def stop(self) -> None:
-        pass
+        self._log_downtime()
+
+    def enqueue(self, now: datetime) -> None:
+        self._started = self._started or now
+        self._log_downtime()
+        schedules, failed = self._list_schedules(), {}
+        jobs = [job for task in schedules for job in prepare_ticks(self._handlers[task], now)]
+        for job, result in zip(jobs, self._producer.send_all_sync(jobs, INTERVAL_S), strict=True):
+            tick, last = _to_time(job.tick_ms), self._enqueued_until.get(job.task, self._started + NEAREST)
+            if isinstance(result, CqsError):
+                failed[job.task] = result
+            elif tick > last:
+                _log_gap(job.task, schedules[job.task], last, tick)
+                self._enqueued_until[job.task] = tick
+        for task, error in failed.items():
+            _log.warning("tick_not_enqueued", task=task, reason=str(error))
+
+    def _list_schedules(self) -> dict[str, Schedule]:
+        handlers = list(self._handlers.values())
+        return {one.name: one.schedule for one in handlers if one.schedule and one.pool == self._pool}
+
+    def _log_downtime(self) -> None:
+        """A tick that was overdue when this worker started shows that no other worker was running."""
+        if (started := self._started) is None:
+            return
+        for task, schedule in self._list_schedules().items():
+            received = [schedule.received.popleft() for _ in range(len(schedule.received))]
+            earlier = [tick for tick in received if tick <= started + NEAREST]
+            if earlier and min(earlier) < started and (first := next(schedule.list_ticks(started + NEAREST), None)):
+                _log_gap(task, schedule, max(earlier), first)
 
 
 def prepare_ticks(handler: Handler, now: datetime) -> Iterator[PreparedJob]:
     for tick in handler.schedule.list_ticks(now + NEAREST) if handler.schedule else ():
-        if tick > now + HORIZON:
-            return
-        tick_ms = round(tick.timestamp() * 1_000)
-        job_id = str(uuid.uuid5(uuid.NAMESPACE_URL, f"cqs:{handler.pool.rpartition('/')[2]}:{handler.name}:{tick_ms}"))
-        yield PreparedJob(
-            pool=handler.pool,
-            task=handler.name,
-            zone="cqs.periodic",
-            id=job_id,
-            key=job_id,
-            at_ms=tick_ms,
-            tick_ms=tick_ms,
-            expires_ms=tick_ms + round(handler.expires * 1_000) if handler.expires else 0,
-            send_before_ms=round((tick - MARGIN).timestamp() * 1_000),
-        )
+        yield _prepare_tick(handler, tick, now)
         if tick > now + LEAD:
             return
+
+
+def needs_forwarding(handler: Handler, body: Body) -> bool:
+    """Of a tick's message in PERIODIC_ZONE. `is_obsolete` deals with the tick of another schedule."""
+    return _is_reminder(body) or _is_scheduled(handler, body)
+
+
+def prepare_forward(handler: Handler, body: Body, received_ms: int) -> PreparedJob | None:
+    """The job that takes the place of a message that `needs_forwarding`, if any. The time is the server's."""
+    tick = _to_time(body.tick_ms)
+    if handler.schedule is not None:
+        handler.schedule.received.append(tick)
+    if _is_reminder(body):
+        job = _prepare_tick(handler, tick, _to_time(received_ms))
+        if job.at_ms != job.tick_ms and not _is_scheduled(handler, body):
+            return None
+        return replace(job, id=body.id, key=body.id or job.key, key_until="started", send_before_ms=None)
+    return PreparedJob(
+        pool=handler.pool,
+        task=handler.name,
+        args=body.args,
+        zone=f"{PERIODIC_ZONE}/{quote(handler.name)}"[:128],
+        key=(body.id or None) if handler.overlap else _build_id(handler, "overlap"),
+        headers=body.headers,
+        id=body.id,
+        expires_ms=body.expires_ms,
+        tick_ms=body.tick_ms,
+    )
+
+
+def log_duplicate(handler: Handler, body: Body) -> None:
+    """Called when the job of `prepare_forward` was not stored, because another has its key."""
+    if not handler.overlap and not _is_reminder(body):
+        hint = "the task forbids overlap, and the job of an earlier tick has not finished"
+        _log.warning("tick_skipped", task=handler.name, tick=_to_time(body.tick_ms).isoformat(), hint=hint)
+
+
+def _prepare_tick(handler: Handler, tick: datetime, now: datetime) -> PreparedJob:
+    tick_ms = _to_ms(tick)
+    job_id = _build_id(handler, tick_ms)
+    job = PreparedJob(
+        pool=handler.pool,
+        task=handler.name,
+        zone=PERIODIC_ZONE,
+        id=job_id,
+        key=job_id,
+        at_ms=tick_ms,
+        tick_ms=tick_ms,
+        expires_ms=tick_ms + round(handler.expires * 1_000) if handler.expires else 0,
+        send_before_ms=_to_ms(tick - MARGIN),
+    )
+    return job if tick <= now + HORIZON else replace(job, at_ms=_to_ms(now + HORIZON / 2), expires_ms=1)
+
+
+def _is_reminder(body: Body) -> bool:
+    return 0 < body.expires_ms < body.tick_ms
+
+
+def _is_scheduled(handler: Handler, body: Body) -> bool:
+    return handler.schedule is not None and _to_time(body.tick_ms) in handler.schedule
+
+
+def _log_gap(task: str, schedule: Schedule, after: datetime, before: datetime) -> None:
+    if (tick := next(schedule.list_ticks(after), before)) < before:
+        hint = "the ticks from `tick` to before `until` have no job, unless another worker could enqueue them in time"
+        _log.warning("tick_skipped", task=task, tick=tick.isoformat(), until=before.isoformat(), hint=hint)
+
+
+def _build_id(handler: Handler, part: object) -> str:
+    return str(uuid.uuid5(uuid.NAMESPACE_URL, f"cqs:{handler.pool.rpartition('/')[2]}:{handler.name}:{part}"))
+
+
+def _to_ms(moment: datetime) -> int:
+    return round(moment.timestamp() * 1_000)
+
+
+def _to_time(unix_ms: int) -> datetime:
+    return datetime.fromtimestamp(unix_ms / 1_000, UTC)

@@ -48,10 +48,10 @@ class Producer:
         return finish(finish(self._connect_blocking(name)).call(action, self._timeout_s, may_repeat))
 
     def send(self, job: PreparedJob, must_be_new: bool) -> Awaitable[str]:
-        return self.call(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
+        return self.call(job.pool, partial(send_job, job, must_be_new), may_repeat=job.key is not None)
 
     def send_sync(self, job: PreparedJob, must_be_new: bool) -> str:
-        return self.call_sync(job.pool, partial(_send, job, must_be_new), may_repeat=job.key is not None)
+        return self.call_sync(job.pool, partial(send_job, job, must_be_new), may_repeat=job.key is not None)
 
     async def send_all(self, jobs: Sequence[PreparedJob], timeout_s: float | None) -> list[str | CqsError]:
         return await _send_all(self._connect, jobs, timeout_s or self._timeout_s)
@@ -137,7 +137,7 @@ async def _close_at_shutdown(client: AsyncClient, forget: Callable[[], object]) 
         await client.close()
 
 
-async def _send(job: PreparedJob, must_be_new: bool, client: Actions, url: str) -> str:
+async def send_job(job: PreparedJob, must_be_new: bool, client: Actions, url: str) -> str:
     entry = messages.build_entry(job)
     sent = await client.send_message(
         url,

@@ -41,6 +41,7 @@ class Registry(ABC):
         key_until: Literal["finished", "started"] = ...,
         cron: str | None = ...,
         timezone: str | tzinfo = ...,
+        overlap: bool = ...,
     ) -> Callable[[Callable[P, R]], Task[P, R]]: ...
 
     def task(
@@ -61,6 +62,7 @@ class Registry(ABC):
         key_until: Literal["finished", "started"] = "finished",
         cron: str | None = None,
         timezone: str | tzinfo = UTC,
+        overlap: bool = True,
     ) -> Any:
         """Makes a task of a function. An async one runs on the worker's event loop, any other in a thread.
 
@@ -72,7 +74,8 @@ class Registry(ABC):
         A key is shared by all tasks of a zone, unless `key_scope` is "task". An enqueue is a duplicate of a job with
         its key that has not finished or, if `key_until` says so, has not started.
 
-        With a `cron` expression, workers make one job of each of its ticks in `timezone`.
+        With a `cron` expression, workers make one job of each of its ticks in `timezone`. Without `overlap`, they skip
+        a tick while the job of an earlier one has not finished.
         """
 
         def register(function: Callable[P, R]) -> Task[P, R]:
@@ -90,6 +93,7 @@ class Registry(ABC):
                 key_scope,
                 key_until,
                 None if cron is None else Schedule(name or function.__name__, cron, timezone),
+                overlap,
             )
             self._add(handler)
             return Task(handler)

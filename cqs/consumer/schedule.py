@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import heapq
+from collections import deque
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -11,9 +13,14 @@ from cronsim import CronSim, CronSimError
 
 from cqs.consumer.job import Job, Snooze
 
+PERIODIC_ZONE = "cqs.periodic"
 DEPLOYMENT = timedelta(minutes=10)
 """For so long after a tick that a worker does not know, a worker with another schedule may want its job."""
 _SNOOZE_S = 30
+_YEARS_MAX = 50
+"""Ends the search for an expression that matches only times that the clocks skip."""
+_SHIFT_MAX = timedelta(hours=3)
+"""Clocks go back by less."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -27,6 +34,9 @@ class Schedule:
         if not isinstance(cron, str):
             raise ValueError(f"task {task}: cron is {cron!r}; expected a string such as '30 4 * * MON'")
         self._cron = cron
+        self._is_fixed = not any(field.startswith("*") for field in cron.split()[-5:-3])  # minute and hour
+        self.received: deque[datetime] = deque(maxlen=1_000)
+        """The ticks that this process has received since the scheduler's last round."""
         try:
             next(self.list_ticks(datetime.now(UTC)))
         except (CronSimError, StopIteration) as error:
@@ -35,8 +45,30 @@ class Schedule:
 
     def list_ticks(self, after: datetime) -> Iterator[datetime]:
         """In UTC, and in order."""
-        ticks = (tick.astimezone(UTC) for tick in CronSim(self._cron, after.astimezone(self._zone)))
-        return (tick for tick in ticks if tick > after)
+        choices = (min,) if self._is_fixed else (min, max)
+        for tick in heapq.merge(*(self._match(after, choose) for choose in choices)):
+            if tick > after:
+                yield (after := tick)
+
+    def _match(self, after: datetime, choose: Callable[[list[datetime]], datetime]) -> Iterator[datetime]:
+        """Matches readings of the wall clock, and takes one of the two moments of a repeated one. May start early."""
+        start = min(self._read_clock(after), self._read_clock(after + _SHIFT_MAX) - _SHIFT_MAX)
+        for reading in CronSim(self._cron, start):
+            if reading.year > start.year + _YEARS_MAX:
+                return
+            while not (moments := self._find_moments(reading)) and self._is_fixed:
+                reading = reading.replace(second=0) + timedelta(minutes=1)
+            if moments:
+                yield choose(moments)
+
+    def _read_clock(self, moment: datetime) -> datetime:
+        return moment.astimezone(self._zone).replace(tzinfo=None, fold=0)
+
+    def _find_moments(self, reading: datetime) -> list[datetime]:
+        """None if the clocks skip this reading."""
+        near = (reading.replace(tzinfo=UTC) + timedelta(days=days) for days in (-1, 1))
+        moments = (one + (reading - self._read_clock(one)) for one in near)
+        return [moment for moment in moments if self._read_clock(moment) == reading]
 
     def __contains__(self, tick: datetime) -> bool:
         return next(self.list_ticks(tick - timedelta(seconds=1)), None) == tick

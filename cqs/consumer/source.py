@@ -16,9 +16,11 @@ import structlog
 
 from cqs.client import AsyncClient, CallFailed
 from cqs.consumer import traces
+from cqs.consumer.job import DuplicateJob, PreparedJob
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location, open_pool
+from cqs.consumer.producer import send_job
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 
 REASON_LENGTH_MAX = 1_000
@@ -76,11 +78,12 @@ class Source:
         self._changes: dict[str, Change] = {}
         self._has_changes = asyncio.Event()
         self._sending = 0
+        self._forwarding: set[asyncio.Task[None]] = set()
         self._pause_s = 0.0
 
     @property
     def unacknowledged(self) -> int:
-        return len(self._changes) + self._sending
+        return len(self._changes) + self._sending + len(self._forwarding)
 
     @property
     def is_failing(self) -> bool:
@@ -118,6 +121,26 @@ class Source:
             change = change._replace(counted_as=(task, outcome))
         else:
             self._metrics.get_jobs(task, outcome).inc()
+        self.change(handle, change)
+
+    def forward(self, handle: str, job: PreparedJob | None, on_duplicate: Callable[[], None]) -> None:
+        """Sends a job to this pool in place of a leased message, and then completes that. Counts no outcome."""
+        if job is None:
+            self.change(handle, Change("complete"))
+        else:
+            self._forwarding.add(asyncio.create_task(self._forward(handle, job, on_duplicate)))
+
+    async def _forward(self, handle: str, job: PreparedJob, on_duplicate: Callable[[], None]) -> None:
+        change = Change("complete")
+        try:
+            async with asyncio.timeout(max(self._lease_s / 3, 3)):
+                await send_job(job, True, self.client, self._url)
+        except DuplicateJob:
+            on_duplicate()
+        except (CallFailed, TimeoutError) as error:
+            _log.warning("tick_not_forwarded", task=job.task, reason=str(error) or "no answer in time")
+            change = Change("requeue", PAUSE_S_MAX, is_attempt=False)
+        self._forwarding.discard(asyncio.current_task())
         self.change(handle, change)
 
     async def send_changes(self) -> None:

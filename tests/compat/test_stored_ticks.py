@@ -43,3 +43,16 @@ async def test_stored_tick_runs(release, cqs_server):  # noqa: F811
     await app.run_until_idle()
 
     assert [(job.id, job.scheduled_at) for job in ran] == [(json.loads(entry["MessageBody"])["cqs.id"], TICK)]
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("form", ["forwarded", "reminder"])
+async def test_stored_tick_runs_in_each_form(form, cqs_server):  # noqa: F811
+    entry, ran = read_entry(form), []
+    app = build_app(ran)
+    with Client() as client:
+        url = client.create_queue("jobs", tags={"cqs:pool": "true"})
+        client.send_message(url, entry["MessageBody"], message_group_id=entry["MessageGroupId"])
+
+    assert await app.run_until_idle() == {"completed": 1}
+    assert [(job.id, job.scheduled_at) for job in ran] == [(json.loads(entry["MessageBody"])["cqs.id"], TICK)]
