@@ -21,6 +21,7 @@ from msgspec import inspect as schema
 _PLAIN: tuple[type, ...] = (str, int, float, bytes, list, dict, tuple, set, frozenset)
 _BINARY = (bytes, bytearray, memoryview)
 _COLLECTIONS = (list, tuple, set, frozenset)
+_REST = "*"
 _split = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
@@ -29,23 +30,45 @@ class UnknownArgument(TypeError):
 
 
 class Arguments:
+    """Each travels by its name, also those of `**kwargs`. Those of `*args` are a list called `*`."""
+
     def __init__(self, function: Callable[..., Any]) -> None:
         """Raises TypeError for an annotation that can't be used."""
         self._signature = read_signature(function)
         namespace = getattr(inspect.unwrap(function), "__globals__", {})
-        parameters = self._signature.parameters
-        self._codecs = {name: _Codec(_resolve(one.annotation, namespace)) for name, one in parameters.items()}
-        self._positional = [name for name, one in parameters.items() if one.kind is not one.KEYWORD_ONLY]
-        self._required = {name for name, one in parameters.items() if one.default is one.empty}
+        self._codecs: dict[str, _Codec] = {}
+        self._other: _Codec | None = None
+        self._positional: list[str] = []
+        self._positional_only: list[str] = []
+        self._required: set[str] = set()
+        for name, one in self._signature.parameters.items():
+            annotation = _resolve(one.annotation, namespace)
+            if one.kind is one.VAR_POSITIONAL:
+                self._codecs[_REST] = _Codec(types.GenericAlias(list, annotation))
+            elif one.kind is one.VAR_KEYWORD:
+                self._other = _Codec(annotation)
+            else:
+                self._codecs[name] = _Codec(annotation)
+                if one.kind is not one.KEYWORD_ONLY:
+                    self._positional.append(name)
+                if one.kind is one.POSITIONAL_ONLY:
+                    self._positional_only.append(name)
+                if one.default is one.empty:
+                    self._required.add(name)
+        self._reserved = {_REST, *self._positional_only}
 
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> msgspec.Raw:
         """Raises TypeError, which names the argument."""
+        if not self._reserved.isdisjoint(kwargs):
+            raise TypeError(f"`{min(self._reserved & kwargs.keys())}` can't be passed by keyword")
         encoded, given = {}, dict(zip(self._positional, args, strict=False), **kwargs)
         if len(given) < len(args) + len(kwargs) or not self._required <= given.keys() <= self._codecs.keys():
             self._signature.bind(*args, **kwargs)  # slow, but it says what is wrong
+            if rest := args[len(self._positional) :]:
+                given[_REST] = list(rest)
         for name, value in given.items():
             try:
-                encoded[name] = self._codecs[name].encode(value)
+                encoded[name] = self._get_codec(name).encode(value)
             except (TypeError, ValueError, OverflowError, RecursionError) as error:
                 raise TypeError(f"`{name}`: {error}") from error
         return msgspec.Raw(_encode(encoded))
@@ -53,16 +76,29 @@ class Arguments:
     def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
         """Raises UnknownArgument, TypeError, ValueError, or whatever an annotated class raises."""
         given, decoded = _split(arguments), {}
-        if unknown := given.keys() - self._codecs.keys():
-            raise UnknownArgument(f"there is no parameter `{min(unknown)[:200]}`")
+        for name in given.keys() - self._codecs.keys():
+            self._get_codec(name)  # before other faults, which a newer version may not find
         if missing := self._required - given.keys():
             raise TypeError(f"`{min(missing)}` is missing")
         for name, value in given.items():
             try:
-                decoded[name] = self._codecs[name].decode(value)
+                decoded[name] = self._get_codec(name).decode(value)
             except ValueError as error:
-                raise TypeError(f"`{name}`: {error}") from error
+                raise TypeError(f"`{name[:200]}`: {error}") from error
         return decoded
+
+    def call(self, function: Callable[..., Any], decoded: dict[str, Any]) -> Any:
+        if _REST not in decoded and not self._positional_only:
+            return function(**decoded)
+        named, parameters = dict(decoded), self._signature.parameters
+        leading = self._positional if _REST in named else self._positional_only
+        args = [*(named.pop(name, parameters[name].default) for name in leading), *named.pop(_REST, ())]
+        return function(*args, **named)
+
+    def _get_codec(self, name: str) -> _Codec:
+        if (codec := self._codecs.get(name, None if name == _REST else self._other)) is None:
+            raise UnknownArgument(f"there is no parameter `{name[:200]}`")
+        return codec
 
 
 def read_signature(function: Callable[..., Any]) -> inspect.Signature:

@@ -105,9 +105,8 @@ class Handler:
             raise TypeError(f"task {self.name}: a generator can't be a task")
         self.is_async = inspect.iscoroutinefunction(self.function)
         for parameter in read_signature(self.function).parameters.values():
-            if parameter.kind not in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY):
-                raise TypeError(f"task {self.name}: arguments are passed by name, which `{parameter}` does not allow")
-            if self.schedule is not None and parameter.default is parameter.empty:
+            is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
+            if self.schedule is not None and parameter.default is parameter.empty and not is_variadic:
                 raise TypeError(
                     f"task {self.name}: a periodic task gets no arguments, so `{parameter}` needs a default"
                 )
@@ -133,7 +132,7 @@ class Handler:
             raise TypeError(f"the arguments do not fit {self.name}: {error}") from error
 
     def decode(self, arguments: msgspec.Raw) -> dict[str, Any]:
-        """The function's keyword arguments. Raises as `Arguments.decode`."""
+        """The function's arguments, by name. Raises as `Arguments.decode`."""
         return self._arguments.decode(arguments)
 
     def is_expired(self, body: Body, now_ms: float) -> bool:
@@ -149,7 +148,7 @@ class Handler:
                     stack.enter_context(middleware)
             # A plain decorator hides that a function is async; its job must not count as done without having run.
             with ForkBoundary():
-                if inspect.iscoroutine(result := self.function(**arguments)):
+                if inspect.iscoroutine(result := self._arguments.call(self.function, arguments)):
                     asyncio.run(result)
 
     async def call_async(self, job: Job, arguments: dict[str, Any]) -> None:
@@ -158,7 +157,7 @@ class Handler:
             return
         if not self.hooks.around_run:
             with ForkBoundary():
-                await self.function(**arguments)
+                await self._arguments.call(self.function, arguments)
             return
         async with AsyncExitStack() as stack:
             for around in self.hooks.around_run:
@@ -167,7 +166,7 @@ class Handler:
                 else:
                     await stack.enter_async_context(middleware)
             with ForkBoundary():
-                await self.function(**arguments)
+                await self._arguments.call(self.function, arguments)
 
     def choose_backoff_s(self, attempt: int) -> float:
         """The delay after this attempt has failed: exponential, and then cut by up to a half at random."""

@@ -126,3 +126,60 @@ def test_unset_fields_of_a_model_stay_unset():
     got = carry(Patch, Patch(age=None, dogs=[Dog()]))
 
     assert got.model_dump(exclude_unset=True) == {"age": None, "dogs": [{"kind": "dog"}]}
+
+
+def spread(first, second=2, /, third=3, *rest: UUID, named=4, **more: bytes):
+    return first, second, third, rest, named, more
+
+
+@pytest.mark.parametrize(
+    ("args", "kwargs"),
+    [
+        ([1], {}),
+        ([1], {"third": 5, "named": 6}),
+        ([1, 7, 8, ID, ID], {"rest": b"a", "more": b"b", "self": b"c", "no name": b""}),
+    ],
+)
+def test_every_kind_of_parameter_gets_what_was_sent(args, kwargs):
+    arguments = Arguments(spread)
+
+    assert arguments.call(spread, arguments.decode(arguments.encode(args, kwargs))) == spread(*args, **kwargs)
+
+
+@pytest.mark.parametrize(
+    ("function", "args", "kwargs", "named"),
+    [
+        (lambda *rest: None, [1, (2,)], {}, "`\\*`: .*tuple would arrive as list"),
+        (lambda **more: None, [], {"when": NOW}, "`when`: .*datetime would arrive as str"),
+        (lambda *rest: None, [], {"rest": [1]}, "unexpected keyword"),
+        (lambda *rest: None, [], {"*": [1]}, "can't be passed by keyword"),
+        (lambda **more: None, [1], {}, "too many positional"),
+        (lambda first, /: None, [], {"first": 1}, "`first` can't be passed by keyword"),
+        (spread, [1, 2, 3, 4], {}, "`\\*`: Expected `uuid`"),
+        (spread, [1, 2, 3, ID], {"third": 3}, "multiple values"),
+        (spread, [1], {"second": b""}, "`second` can't be passed by keyword"),
+        (spread, [1], {"*": b""}, "`\\*`"),
+    ],
+)
+def test_extra_arguments_that_would_not_arrive_are_refused(function, args, kwargs, named):
+    with pytest.raises(TypeError, match=named):
+        Arguments(function).encode(args, kwargs)
+
+
+def test_extra_arguments_wait_for_a_version_that_takes_them():
+    with pytest.raises(UnknownArgument):
+        Arguments(lambda **more: None).decode(Arguments(lambda *rest: None).encode([1], {}))
+
+
+async def test_jobs_get_extra_arguments(app):
+    got = []
+
+    @app.task
+    async def gather(*args, **kwargs):
+        got.append((args, kwargs))
+
+    await gather.enqueue(1, "a", args=[2])
+    await app.task(lambda *args, **kwargs: got.append((args, kwargs))).enqueue(1, "a", args=[2])
+    await app.run_until_idle()
+
+    assert got == [((1, "a"), {"args": [2]})] * 2

@@ -45,8 +45,6 @@ def test_functions_that_cannot_be_tasks():
 
     with pytest.raises(ValueError, match="two tasks called add"):
         app.task(add)
-    with pytest.raises(TypeError, match=r"passed by name, which `\*args`"):
-        app.task(lambda *args: None)
     with pytest.raises(TypeError, match="a generator"):
         app.task(lambda: (yield))
 
