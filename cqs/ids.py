@@ -42,6 +42,7 @@ _LOW_MASK = (1 << 62) - 1
 _MIDDLE_MASK = (1 << 14) - 1
 _PARTS_MAX = 1_024
 _TEXT = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}")
+_UUID_7 = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-7")
 
 
 def pack(key: int, tail: int) -> int:
@@ -135,6 +136,14 @@ def parse(text: str) -> int | None:
         return None
     number = int(text.replace("-", ""), 16)
     return number >> 80 << 74 | (number >> 64 & 0xFFF) << 62 | number & _LOW_MASK
+
+
+def read_time_ms(text: str) -> int:
+    """When an id was made, if it is an address or a UUID of version 7, as an outbox makes them; else 0."""
+    if (address := parse(text)) is not None:
+        return ms_of(address)
+    ms = int(text[:8] + text[9:13], 16) if _UUID_7.match(text) else 0
+    return ms if first_at(ms) < END else 0
 
 
 class Addresses:

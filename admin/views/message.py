@@ -9,6 +9,7 @@ from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
 from cqs.failure import read_failure, remove_failure
 from cqs.job_body import read_task
+from cqs.job_id import read_job_id
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service.by_id import Change
@@ -45,6 +46,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         kinds=KINDS,
         attributes=[(one, attribute_text(one)) for one in remove_failure(message.attributes)],
         task=read_task(message.body),
+        job_id=read_job_id(message),
         failure=read_failure(message.attributes),
         md5=digests.of_body(message),
         history=recent_events.history(queue, message.address),

@@ -177,11 +177,12 @@ class Actions(BatchCaller):
         message_id: str | None = None,
         key: str | None = None,
         message_group_id: str | None = None,
+        search: bool = False,
     ) -> str:
         """One entry of CancelMessages; gathered. Returns "cancelled", "in_flight" or "not_found"."""
         if (message_id is None) == (key is None):
             raise TypeError("cancel_message() takes either message_id or key")
-        members = {"MessageId": message_id, "Key": key, "MessageGroupId": message_group_id}
+        members = {"MessageId": message_id, "Key": key, "MessageGroupId": message_group_id, "Search": search or None}
         return (await self._gather(_CANCEL, queue_url, encode_members(members), may_repeat=False)).outcome
 
     async def create_queue(

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import inspect
 import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
+from cqs import ids
 from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
 from cqs.consumer.handler import Handler
 from cqs.consumer.hooks import Hooks, Outbox, Service
@@ -132,14 +134,28 @@ class App(Registry):
         self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
     ) -> str:
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
-        "in_flight" if a worker has it and goes on. Raises NotAPool or CallFailed."""
+        "in_flight" if a worker has it and goes on. With an id, `zone` narrows the search for a job that has a new
+        message or came through the outbox. Raises NotAPool, CallFailed, or the error of the outbox's database."""
+        if self._may_be_in_outbox(id):
+            return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool)
         return await self._producer.call(pool or self._pool, _build_cancel(id, key, zone))
 
     def cancel_sync(
         self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
     ) -> str:
         """As `cancel`, for code without an event loop."""
-        return self._producer.call_sync(pool or self._pool, _build_cancel(id, key, zone))
+        action = _build_cancel(id, key, zone)
+
+        def cancel_in_pool(known: str | None) -> str:
+            return self._producer.call_sync(known or pool or self._pool, action)
+
+        if self._may_be_in_outbox(id):
+            return cast("str", cast("Any", self.hooks.outbox).cancel(id, cancel_in_pool))
+        return cancel_in_pool(None)
+
+    def _may_be_in_outbox(self, id: str | None) -> bool:
+        """Not with the id of a message. An application's own outbox need not have `cancel`."""
+        return isinstance(id, str) and ids.parse(id) is None and hasattr(self.hooks.outbox, "cancel")
 
     def build_consumer(
         self,
@@ -185,5 +201,6 @@ def _join(endpoint: str | Sequence[str] | None) -> str | None:
 def _build_cancel(id: str | None, key: str | None, zone: str | None) -> Action[str]:
     if (id is None) == (key is None):
         raise ValueError("give either the job's id or its key")
-    group = None if key is None else zone
-    return lambda client, url: client.cancel_message(url, message_id=id, key=key, message_group_id=group)
+    return lambda client, url: client.cancel_message(
+        url, message_id=id, key=key, message_group_id=zone, search=key is None
+    )

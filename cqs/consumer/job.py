@@ -26,6 +26,10 @@ class Snooze(Exception):
         self.seconds = seconds
 
 
+class LeaseLost(RuntimeError):
+    """Raised by an outbox's `complete` in a job that `is_cancelled`: another worker may be running it."""
+
+
 class DuplicateJob(Exception):
     """Raised by an enqueue with `if_duplicate="raise"`: nothing was stored, because the job `id` has the same key."""
 
@@ -60,7 +64,7 @@ class Job:
     """The job that a handler is running, as `get_current_job` returns it."""
 
     id: str
-    """What `enqueue` returned; the same in every attempt."""
+    """What `enqueue` returned; the same in every attempt, also after an operator has retried or moved the job."""
     zone: str
     attempt: int
     """From 1. In-line retries belong to one attempt."""

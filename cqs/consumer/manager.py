@@ -51,6 +51,7 @@ from cqs.consumer.overflow import Overflow
 from cqs.consumer.runner import Attempt
 from cqs.consumer.schedule import PERIODIC_ZONE
 from cqs.consumer.source import Change, Source
+from cqs.job_id import JOB_ID
 from cqs.limits import RECEIVE_COUNT_MAX
 from cqs.receipt import read_received_ms
 from cqs.util.plural import counted
@@ -332,6 +333,8 @@ class Manager:
         """None for a message that needs no worker; its lease is ended here."""
         handle, attributes = message["ReceiptHandle"], message["Attributes"]
         zone, attempt = attributes.get("MessageGroupId", ""), int(attributes["ApproximateReceiveCount"])
+        trace = {name: value.get("StringValue", "") for name, value in message.get("MessageAttributes", {}).items()}
+        job_id = trace.pop(JOB_ID, "") or message["MessageId"]
 
         def end(task: str, outcome: Outcome) -> None:
             source.end(handle, task, outcome.name, outcome.change)
@@ -345,7 +348,7 @@ class Manager:
             return None
 
         def refuse(task: str, reason: str) -> Outcome:
-            log_failure("job_refused", task=task, job=message["MessageId"], reason=reason)
+            log_failure("job_refused", task=task, job=job_id, reason=reason)
             return dead_letter("dead", reason, attempt - 1)
 
         try:
@@ -354,7 +357,8 @@ class Manager:
             advice = "enqueue it through a task, or subscribe with raw delivery"
             end("", refuse("", f"the message is no job: {error}; {advice}"))
             return None
-        job = body.build_job(message["MessageId"], zone, attempt)
+        job = body.build_job(job_id, zone, attempt)
+        job_id = job.id
         if (handler := self._handlers.get(body.task)) is None:
             _log.warning(
                 "task_unknown",
@@ -382,7 +386,6 @@ class Manager:
             return None
         except Exception as error:
             return fail(handler, refuse(handler.name, f"the arguments do not fit {handler.name}: {error}"))
-        trace = {name: value.get("StringValue", "") for name, value in message.get("MessageAttributes", {}).items()}
         return Lease(job, handler, body, arguments, trace, source, handle, now_s + self._lease_s / 3)
 
 

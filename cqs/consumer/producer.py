@@ -147,8 +147,8 @@ async def send_job(job: PreparedJob, must_be_new: bool, client: Actions, url: st
         message_group_id=entry.message_group_id,
     )
     if must_be_new and sent.duplicate:
-        raise DuplicateJob(sent.message_id)
-    return job.id or sent.message_id
+        raise DuplicateJob(sent.job_id or sent.message_id)
+    return sent.job_id or job.id or sent.message_id
 
 
 async def _send_all(
@@ -181,5 +181,5 @@ def _read_batch(jobs: Sequence[PreparedJob], answer: dict[str, Any]) -> dict[int
         for one in answer.get("Failed", ())
     }
     for one in answer.get("Successful", ()):
-        results[int(one["Id"])] = jobs[int(one["Id"])].id or one["MessageId"]
+        results[int(one["Id"])] = one.get("JobId") or jobs[int(one["Id"])].id or one["MessageId"]
     return results

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from cqs.consumer import traces
+from cqs.consumer.completion import begin_call
 from cqs.consumer.handler import Body, Handler
 from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import CURRENT, Failure, Job, PermanentError, Snooze
@@ -64,6 +65,7 @@ class LocalRunner:
         for _ in range(1 + handler.inline_retries):
             if job.is_cancelled or isinstance(failure, (PermanentError, Snooze)):
                 break
+            begin_call()
             try:
                 with traces.start_span(handler.name, job, attempt.trace):
                     await self._call(attempt)

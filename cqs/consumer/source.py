@@ -21,6 +21,7 @@ from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location, open_pool
 from cqs.consumer.producer import send_job
+from cqs.job_id import JOB_ID
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 
 REASON_LENGTH_MAX = 1_000
@@ -101,7 +102,7 @@ class Source:
                 WaitTimeSeconds=wait_s,
                 VisibilityTimeout=self._lease_s,
                 MessageSystemAttributeNames=_SYSTEM_ATTRIBUTES,
-                MessageAttributeNames=(*traces.ATTRIBUTES, REQUIRE_LEASE),
+                MessageAttributeNames=(*traces.ATTRIBUTES, JOB_ID, REQUIRE_LEASE),
             )
         except CallFailed as error:
             if error.is_not_found:

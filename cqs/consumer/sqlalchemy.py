@@ -16,7 +16,8 @@ from sqlalchemy.orm import Session, scoped_session
 from sqlalchemy.pool import SingletonThreadPool, StaticPool
 
 from cqs.consumer.app import App
-from cqs.consumer.job import PreparedJob, get_current_job
+from cqs.consumer.job import PreparedJob
+from cqs.consumer.outbox.cancel import cancel
 from cqs.consumer.outbox.databases import Databases, list_schemas
 from cqs.consumer.outbox.relay import KEEP_COMPLETED, Database
 from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, Rows, Tables, build_search_path
@@ -105,16 +106,20 @@ class SQLAlchemyOutbox:
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None:
         return None if transaction is None else await _run_sync(transaction, functools.partial(self.add, job))
 
+    def cancel(self, job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
+        """For `App.cancel`."""
+        return cancel(self._databases, job_id, cancel_in_pool)
+
     def complete(self, transaction: Session | scoped_session[Any] | sa.Connection) -> bool:
         """Records the current job in this transaction. False: an earlier run has committed, so do nothing. Raises
-        LookupError outside a job, and ValueError for a connection that commits each statement."""
+        LookupError outside a job, LeaseLost, and ValueError for a connection that commits each statement."""
         connection = _get_connection(transaction)
         if (
             connection.get_execution_options().get("isolation_level") == "AUTOCOMMIT"
             or getattr(connection.connection.dbapi_connection, "autocommit", False) is True
         ):
             raise ValueError("complete() needs a transaction, but the connection's isolation level is AUTOCOMMIT")
-        return self._open(connection).complete(get_current_job().id)
+        return self._open(connection).complete()
 
     async def complete_async(self, transaction: AsyncSession | async_scoped_session[Any] | AsyncConnection) -> bool:
         """As `complete`."""

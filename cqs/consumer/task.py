@@ -15,6 +15,7 @@ from typing import Generic, Literal, ParamSpec, Self, TypeVar, cast
 import msgspec
 
 from cqs.consumer import messages, traces
+from cqs.consumer.completion import call_plainly
 from cqs.consumer.handler import Handler
 from cqs.consumer.hooks import Outbox
 from cqs.consumer.job import PreparedJob
@@ -54,7 +55,8 @@ class Task(Generic[P, R]):
         return f"task {self.name} belongs to no App; import one that calls app.discover({module!r}) first"
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
-        return cast("Callable[P, R]", self._handler.function)(*args, **kwargs)
+        function = cast("Callable[P, R]", self._handler.function)
+        return call_plainly(self.name, lambda: function(*args, **kwargs))
 
     def with_options(
         self,

@@ -5,7 +5,7 @@ ChangeMessages.
 
 A crash between the two leaves both messages, never none. On a FIFO queue the copy gets a new deduplication id unless
 one is given. If the copy is a duplicate of an earlier message, nothing new was sent, so the original stays.
-In a pool the copy keeps its key and is never a duplicate.
+In a pool the copy keeps its key and is never a duplicate. The copy of a job keeps the job's id.
 
 `change` handles each message separately. One that is gone by then, or in another state, is skipped and reported.
 """
@@ -29,6 +29,7 @@ from cqs.errors import (
 )
 from cqs.failure import remove_failure
 from cqs.job_body import remove_past_expiry
+from cqs.job_id import keep_job_id
 from cqs.message import Attribute
 from cqs.queue import Queue
 from cqs.receipt import Receipt
@@ -79,6 +80,8 @@ async def resend(
     before = engine.addresses.next(engine.store.rows)
     copy = _build_copy(engine, target, original, edits, is_retry=pool_rules.is_retry(original.message, source, target))
     body = copy.body if target.pool is None else remove_past_expiry(copy.body, engine.clock.now_ms())
+    if pool_rules.may_be_job(source, target, engine.registry.of_arn(original.message.source_arn or "")):
+        copy = msgspec.structs.replace(copy, attributes=keep_job_id(original.message, body, copy.attributes))
     replaced = original.message.address if is_original_deleted and target.key == source.key else 0
     sent = await send_copy(engine, target, msgspec.structs.replace(copy, body=body), sender_id, replaced)
     address = ids.parse(sent.message_id)

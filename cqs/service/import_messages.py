@@ -54,7 +54,7 @@ def check(given: MessageInput, settings: Settings) -> None:
     for added in filter(failure.is_added, given.attributes):
         message_rules.check_attribute(added)
     own = failure.remove_failure(given.attributes)
-    message_rules.check(msgspec.structs.replace(given, attributes=own), _relax(settings))
+    message_rules.check_copy(msgspec.structs.replace(given, attributes=own), _relax(settings))
 
 
 def check_time(queue: Queue, visible_ms: int, now_ms: int) -> None:
@@ -94,9 +94,9 @@ async def _append_part(engine: Engine, part: Part) -> list[str]:
         await write_path.append_deduplicated(queue, messages, [Wanted("", "", one) for one in part.addresses], 0)
     elif queue.pool is not None:
         results = await pool_send.append(engine, queue, messages, is_import=True)
-        if errors := [one for one in results if not isinstance(one, str)]:
+        if errors := [one for one in results if not isinstance(one, Message)]:
             raise OutcomeUnknown(f"Only some of the messages were stored. {errors[0]}")
-        return [one for one in results if isinstance(one, str)]
+        return [one.message_id for one in results if isinstance(one, Message)]
     else:
         await write_path.append(queue, messages)
     return [message.message_id for message in messages]

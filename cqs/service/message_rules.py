@@ -13,6 +13,7 @@ import msgspec
 
 from cqs import limits
 from cqs.errors import InvalidMessageContents, InvalidParameterValue, MissingParameter
+from cqs.job_id import is_job_id, remove_job_id
 from cqs.message import Attribute
 from cqs.queue import Settings
 
@@ -43,6 +44,16 @@ def size_of(given: MessageInput) -> int:
     body = given.body
     size = len(body) if body.isascii() else len(body.encode(errors="surrogatepass"))
     return size + sum(attribute.size for attribute in given.attributes) if given.attributes else size
+
+
+def check_copy(given: MessageInput, settings: Settings) -> None:
+    """As `check`, but a job's id does not count towards the limits."""
+    added = [one for one in given.attributes if is_job_id(one)]
+    for one in added:
+        check_attribute(one)
+    if len(added) == 1:
+        given = msgspec.structs.replace(given, attributes=remove_job_id(given.attributes))
+    check(given, settings)
 
 
 def check(given: MessageInput, settings: Settings) -> None:

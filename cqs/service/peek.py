@@ -11,7 +11,7 @@ message wherever it stands now, and may show a message twice if it moved to the 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 import msgspec
 
@@ -19,6 +19,7 @@ from cqs import ids, limits
 from cqs.cache.interface import Entry, State
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ResourceNotFound
+from cqs.job_id import read_job_id
 from cqs.message import Message
 from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue
@@ -45,6 +46,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
     text: str | None = None
     message_id: str | None = None
+    """Or the id of a job."""
+    any_id: frozenset[str] | None = None
     group: str | None = None
     tenant: str | None = None
     attribute: str | None = None
@@ -55,7 +58,9 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
         return self.group in (None, entry.group) and (self.tenant is None or self.tenant == tenant_of(entry.group))
 
     def matches(self, message: Message) -> bool:
-        if self.message_id is not None and self.message_id not in (message.message_id, ids.text_of(message.address)):
+        if self.message_id is not None and self.message_id not in _list_ids(message):
+            return False
+        if self.any_id is not None and self.any_id.isdisjoint(_list_ids(message)):
             return False
         if self.text is not None and not contains(message.body, self.text):
             return False
@@ -199,19 +204,17 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
 
 
 async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool = False) -> Peeked:
-    """The message with this id or with this address as text. A moved message, looked up by its id, is searched for
-    among the first SCAN_MAX of each state. `is_acting`: to change it, which may move the queue's home here. Raises
-    ResourceNotFound, CacheUnavailable, StoreUnavailable."""
+    """The message with this address as text, or else what `search` finds: a moved message or a job by its id.
+    `is_acting`: to change it, which may move the queue's home here. Raises ResourceNotFound, CacheUnavailable,
+    StoreUnavailable."""
     filler, address = engine.coherence.filler, ids.parse(message_id.lower())
     for shard in queue.list_readable():
         await (filler.fill if is_acting else filler.fill_for_peek)(shard)
         entry = None if address is None else await look_up(engine, shard, address)
         if entry is not None and (loaded := await _load(engine, queue, [(entry, shard.shard)])):
             return loaded[entry.address]
-    wanted = Filter(message_id=message_id)
-    for state in State:
-        if (found := await _first(engine, queue, state, wanted)) is not None:
-            return found
+    if found := await search(engine, queue, [message_id]):
+        return found[message_id]
     raise ResourceNotFound(f"There is no message {message_id[:100]} in the queue {queue.name}.")
 
 
@@ -224,18 +227,33 @@ async def look_up(engine: Engine, shard: Queue, address: int) -> Entry | None:
     return next((one for one in await engine.coherence.entries.load(shard, [address]) if one.sent_ms > oldest_ms), None)
 
 
-async def _first(engine: Engine, queue: Queue, state: State, wanted: Filter) -> Peeked | None:
-    """The first match among the first SCAN_MAX."""
-    after: int | None = None
-    left = SCAN_MAX
-    while left:
-        page = await peek(engine, queue, state, after=after, count_max=1, scan_max=left, wanted=wanted)
-        if page.found:
-            return page.found[0]
-        left, after = left - (page.scanned or left), page.after
-        if after is None:
-            break
-    return None
+async def search(engine: Engine, queue: Queue, wanted: Collection[str], zone: str | None = None) -> dict[str, Peeked]:
+    """A message for each of these ids of messages or jobs that is found. No index has them, so this reads up to
+    SCAN_MAX messages of each state: those of a pool's `zone`, or first those stored since the oldest id was made.
+    Raises as `peek`."""
+    found: dict[str, Peeked] = {}
+    missing = set(wanted)
+    since_ms = min(map(ids.read_time_ms, wanted))
+    starts = [ids.first_at(since_ms) - 1, None] if since_ms and zone is None else [None]
+    for state in (State.DELAYED, State.READY, State.IN_FLIGHT):  # in the order in which a message passes them
+        left = SCAN_MAX
+        for after in starts:
+            while left > 0 and missing:
+                among = Filter(any_id=frozenset(missing), group=zone)
+                count = min(len(missing), COUNT_MAX)
+                page = await peek(engine, queue, state, after=after, count_max=count, scan_max=left, wanted=among)
+                for one in page.found:
+                    found |= dict.fromkeys(missing & _list_ids(one.message), one)
+                    missing -= found.keys()
+                if (after := page.after) is None:
+                    left -= page.scanned
+                    break
+                left -= page.scanned or left
+    return found
+
+
+def _list_ids(message: Message) -> set[str]:
+    return {message.message_id, ids.text_of(message.address), read_job_id(message)}
 
 
 async def _fill(engine: Engine, queue: Queue) -> None:

@@ -29,6 +29,7 @@ from cqs.errors import (
     SqsError,
 )
 from cqs.ids import texts_of
+from cqs.job_id import read_job_id
 from cqs.message import Attribute, Message
 from cqs.queue import DedupScope, Queue, Settings
 from cqs.service import message_rules
@@ -50,6 +51,8 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     sequence: int = 0
     is_duplicate: bool = False
     """In a pool: the id is that of another message with the same key."""
+    job_id: str = ""
+    """Of that other message, if it differs from its id."""
 
 
 async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
@@ -66,10 +69,15 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
 
 async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, replaced: int) -> Sent:
     """As `send`, but its key does not make it a duplicate; see `Pools.append_copy`."""
-    if queue.pool is None or engine.tuning.is_strict or pool_rules.read_key(given.attributes) is None:
-        return await send(engine, queue, given, sender_id)
-    message_rules.check(given, queue.settings)
-    given, shard = _check_for_pool(engine, queue, given), queue.with_shard(find_shard(queue, "", given.group))
+    message_rules.check_copy(given, queue.settings)
+    if is_pool := queue.pool is not None and not engine.tuning.is_strict:
+        given = _check_for_pool(engine, queue, given)
+    if not is_pool or pool_rules.read_key(given.attributes) is None:
+        (sent,) = await _route(engine, queue, [given], sender_id, "")
+        if isinstance(sent, SqsError):
+            raise sent
+        return sent
+    shard = queue.with_shard(find_shard(queue, "", given.group))
     addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
     (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
     await pool_send.append_copy(engine, shard, message, replaced)
@@ -206,13 +214,17 @@ async def _store(
     if queue.pool is not None and not engine.tuning.is_strict:
         stored = await pool_send.append(engine, queue, messages)
         return [
-            one
-            if isinstance(one, SqsError)
-            else msgspec.structs.replace(own, message_id=one, is_duplicate=one != own.message_id)
+            one if isinstance(one, SqsError) else own if one.message_id == own.message_id else _as_duplicate(own, one)
             for one, own in zip(stored, _build_results(messages, addresses, [0] * len(messages)), strict=True)
         ]
     await write_path.append(queue, messages)
     return _build_results(messages, addresses, [0] * len(messages))
+
+
+def _as_duplicate(sent: Sent, first: Message) -> Sent:
+    job_id = read_job_id(first)
+    differing = "" if job_id == first.message_id else job_id
+    return msgspec.structs.replace(sent, message_id=first.message_id, is_duplicate=True, job_id=differing)
 
 
 def _build_messages(

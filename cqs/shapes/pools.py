@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from cqs.shapes.batches import BatchResultErrorEntry, SendMessageBatchResultEntry
 from cqs.shapes.messages import SendMessageResult
 from cqs.shapes.shape import Int32, Output, Shape
@@ -12,14 +10,13 @@ from cqs.shapes.shape import Int32, Output, Shape
 class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
     duplicate: bool = False
     """Nothing was stored, because the message with this id has the same key. AWS's SDKs ignore this member."""
+    job_id: str = ""
+    """Of that message, if it differs from its id. Every other send is answered with exactly AWS's members."""
 
 
 class SentEntry(SendMessageBatchResultEntry, frozen=True, kw_only=True, gc=False):
     duplicate: bool = False
-
-
-DUPLICATE_RESULT, DUPLICATE_ENTRY = partial(SentResult, duplicate=True), partial(SentEntry, duplicate=True)
-"""Every other send is answered with exactly AWS's members."""
+    job_id: str = ""
 
 
 class ChangeLeasesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
@@ -51,12 +48,13 @@ class ChangeLeasesResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class CancelMessagesRequestEntry(Shape, frozen=True, kw_only=True, gc=False):
-    """Either an id, or a key in a zone."""
+    """Either an id, or a key in a zone. With `search`, the id may also be that of a job, in that zone or in any."""
 
     id: str
     message_id: str | None = None
     key: str | None = None
     message_group_id: str | None = None
+    search: bool = False
 
 
 class CancelMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):

@@ -8,7 +8,9 @@ import msgspec
 
 from cqs import limits
 from cqs.client import Client
+from cqs.job_id import JOB_ID, needs_job_id
 from cqs.shapes.extensions import ImportEntry, PeekedMessage, PeekMessagesResult
+from cqs.shapes.messages import MessageAttributeValue
 from cqs.shapes.transfer import EXPIRED
 
 PAGE = 100
@@ -25,13 +27,16 @@ def peek_pages(client: Client, url: str, state: str, tenant: str | None = None) 
         token = page.next_token
 
 
-def to_import_entry(message: PeekedMessage) -> ImportEntry:
+def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportEntry:
     """What ImportMessages needs to store the message again. One in flight becomes ready: its receiver's handle is of no
-    use in another queue. Raises ValueError if a number in its attributes is invalid."""
-    system = message.attributes
+    use in another queue. A job keeps its id if it comes from a pool or is a dead letter. Raises ValueError if a number
+    in its attributes is invalid."""
+    system, attributes = message.attributes, message.message_attributes
+    if (is_pool or "DeadLetterQueueSourceArn" in system) and needs_job_id(message.body, attributes):
+        attributes = attributes | {JOB_ID: MessageAttributeValue(data_type="String", string_value=message.message_id)}
     entry = {
         "MessageBody": message.body,
-        "MessageAttributes": message.message_attributes,
+        "MessageAttributes": attributes,
         "MessageGroupId": system.get("MessageGroupId"),
         "MessageDeduplicationId": system.get("MessageDeduplicationId"),
         "TraceHeader": system.get("AWSTraceHeader"),

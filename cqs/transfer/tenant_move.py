@@ -173,7 +173,7 @@ class Move:
         batch: dict[str, ImportEntry] = {}
         room = BATCH_BYTES
         for message in page:
-            entry = to_import_entry(message)
+            entry = to_import_entry(message, is_pool=True)
             if f":{self._target_account}:" not in (entry.dead_letter_queue_source_arn or ""):
                 entry = msgspec.structs.replace(entry, dead_letter_queue_source_arn=None)
             size = len(msgspec.json.encode(entry))

@@ -45,7 +45,8 @@ async def move(jobs, target="jobs"):
     source, destination = (jobs.queue.arn.replace("jobs", name) for name in ("dead", target))
     task = await jobs.call("StartMessageMoveTask", SourceArn=source, DestinationArn=destination)
     jobs.bench.clock.advance_ms(1_000)
-    await move_runner.step(jobs.bench.engine, task["TaskHandle"])
+    for _ in ("moves", "ends"):
+        await move_runner.step(jobs.bench.engine, task["TaskHandle"])
 
 
 async def copy(jobs, messages, target):
@@ -151,3 +152,50 @@ async def test_resend_removes_only_an_expiry_that_has_passed(jobs, left_ms):
 
     assert (await resend(jobs)).get("ExpiryRemoved", False) == (not left_ms)
     assert await jobs.bodies() == [body if left_ms else start + "}"]
+
+
+JOB = '{"task":"note","args":{"text":"%s"}}'
+
+
+@pytest.mark.parametrize("retry", [resend, move])
+async def test_fullest_job_keeps_its_id_in_retries_and_an_import(jobs, retry):
+    body = JOB % ("x" * (MESSAGE_SIZE_MAX - len(JOB % "") - 10 * len("cqs.aStringv")))
+    job_id = await jobs.send(body, **dict.fromkeys("abcdefghij", "v"))
+    own = read_attributes(*await peek(jobs))
+
+    for _ in range(2):
+        await fail(jobs)
+        await retry(jobs)
+    await copy(jobs, await peek(jobs), "other")
+
+    assert [(one["Body"], read_attributes(one)) for one in await peek(jobs, "other")] == [
+        (body, own | {"cqs.id": job_id})
+    ]
+
+
+async def test_message_of_a_plain_queue_gets_no_job_id(jobs):
+    await jobs.bench.create("plain")
+    await jobs.call("SendMessage", QueueUrl="dead", MessageBody=JOB)
+
+    await move(jobs, "plain")
+
+    assert read_attributes(*await peek(jobs, "plain")) == {}
+
+
+async def test_search_for_jobs_passes_an_older_backlog_and_is_bounded(jobs, monkeypatch):
+    monkeypatch.setattr("cqs.service.peek.SCAN_MAX", 3)
+    for _ in range(5):
+        await jobs.send("older", "a")
+    await jobs.advance(1_000)
+    sent = [await jobs.send(JOB, zone) for zone in "aaab"]
+    for one in sent:
+        await jobs.call("ResendMessage", MessageId=one, DeleteOriginal=True)
+
+    async def cancel(*job_ids, **members):
+        entries = [{"Id": str(at), "MessageId": one, "Search": True, **members} for at, one in enumerate(job_ids)]
+        return [one["Outcome"] for one in (await jobs.call("CancelMessages", Entries=entries))["Successful"]]
+
+    assert await cancel(sent[3]) == ["not_found"]
+    assert await cancel(sent[3], MessageGroupId="b") == ["cancelled"]
+    assert await cancel(*sent) == ["cancelled"] * 3 + ["not_found"]
+    assert await jobs.bodies() == ["older"] * 5

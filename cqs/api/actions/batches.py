@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import find_trace_header
@@ -27,7 +28,7 @@ from cqs.shapes.batches import (
     SendMessageBatchResult,
     SendMessageBatchResultEntry,
 )
-from cqs.shapes.pools import DUPLICATE_ENTRY
+from cqs.shapes.pools import SentEntry
 
 
 async def send_message_batch(context: Context, request: SendMessageBatchRequest) -> SendMessageBatchResult:
@@ -50,7 +51,7 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
         context.engine, queue, drafts, context.caller.sender_id, context.name_producer(queue)
     )
     successful: list[SendMessageBatchResultEntry] = [
-        (DUPLICATE_ENTRY if sent.is_duplicate else SendMessageBatchResultEntry)(
+        (partial(SentEntry, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageBatchResultEntry)(
             id=entry.id,
             message_id=sent.message_id,
             md5_of_message_body=sent.md5_of_body,

@@ -35,7 +35,7 @@ from cqs.shapes.messages import (
     SendMessageRequest,
     SendMessageResult,
 )
-from cqs.shapes.pools import DUPLICATE_RESULT
+from cqs.shapes.pools import SentResult
 from cqs.shapes.visibility import ChangeMessageVisibilityRequest
 
 SYSTEM_ATTRIBUTES = frozenset(
@@ -62,7 +62,7 @@ async def send_message(context: Context, request: SendMessageRequest) -> SendMes
 
 
 def to_send_result(request: SendMessageRequest, sent: send.Sent) -> SendMessageResult:
-    return (DUPLICATE_RESULT if sent.is_duplicate else SendMessageResult)(
+    return (partial(SentResult, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageResult)(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
         md5_of_message_attributes=sent.md5_of_attributes,

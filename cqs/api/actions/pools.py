@@ -172,10 +172,14 @@ def _parse_cancel(entry: shapes.CancelMessagesRequestEntry) -> cancel.Wanted:
     """A text that is no id of ours becomes the address 0, which no message has."""
     if (entry.key is None) == (entry.message_id is None):
         raise InvalidParameterValue("An entry must contain either MessageId or Key.")
-    if entry.key is None:
+    if entry.search and entry.key is not None:
+        raise InvalidParameterValue("Search goes with MessageId, not with Key.")
+    if entry.key is None and not entry.search:
         return ids.parse((entry.message_id or "").lower()) or 0
     if entry.message_group_id:
         message_rules.check_id("MessageGroupId", entry.message_group_id)
+    if entry.key is None:
+        return cancel.JobId(entry.message_id or "", entry.message_group_id or None)
     return entry.message_group_id, entry.key
 
 

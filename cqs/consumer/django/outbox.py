@@ -6,7 +6,7 @@ import functools
 import logging
 import re
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
@@ -16,7 +16,8 @@ from django.db.transaction import TransactionManagementError
 
 from cqs.consumer.app import App
 from cqs.consumer.django.worker import manage_connections
-from cqs.consumer.job import PreparedJob, get_current_job
+from cqs.consumer.job import PreparedJob
+from cqs.consumer.outbox.cancel import cancel
 from cqs.consumer.outbox.databases import Databases, list_schemas
 from cqs.consumer.outbox.relay import KEEP_COMPLETED
 from cqs.consumer.outbox.tables import Rows, Tables, build_search_path
@@ -73,16 +74,20 @@ class DjangoOutbox:
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None:
         return await sync_to_async(self.add)(job, transaction)
 
+    def cancel(self, job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
+        """For `App.cancel`."""
+        return cancel(self._databases, job_id, cancel_in_pool)
+
     def complete(self, using: str | None = None) -> bool:
         """Records the current job in the current transaction, or in that of the database `using`. False: an earlier run
-        has committed, so do nothing. Raises LookupError outside a job, and TransactionManagementError outside a
-        transaction."""
+        has committed, so do nothing. Raises LookupError outside a job, LeaseLost, and TransactionManagementError
+        outside a transaction."""
         if using is not None and using not in self._aliases:
             raise ValueError(f"using is {using!r}; expected one of {self._aliases}")
         connection = connections[using or self._find_transaction("complete(using=ALIAS)") or self._aliases[0]]
         if not _is_in_transaction(connection):
             raise TransactionManagementError(f"call complete() inside transaction.atomic(using={connection.alias!r})")
-        return _open(connection).complete(get_current_job().id)
+        return _open(connection).complete()
 
     def _find_transaction(self, remedy: str) -> str | None:
         """The outbox's database that is in a transaction. Django does not record which of several began last."""

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from cqs.consumer.completion import record_completion
 from cqs.consumer.job import PreparedJob
 from cqs.errors import ConfigError
 
@@ -159,6 +160,17 @@ class Tables:
     def delete(self, ids: Sequence[str]) -> None:
         self._run_on(ids, f"DELETE FROM {self.outbox}")
 
+    def has(self, job_id: str) -> bool:
+        """Takes no write lock."""
+        return bool(self._run_on([job_id], f"SELECT 1 FROM {self.outbox}"))
+
+    def delete_unless_held(self, job_id: str, now_ms: int, until_ms: int) -> Sequence[Any] | None:
+        """Leaves a row that a claim or a failure hides until a time in this range. Returns the partition and the
+        attempts of a row that it has deleted."""
+        is_free = "since_ms = next_ms OR next_ms <= :now OR next_ms > :until"
+        statement = f"DELETE FROM {self.outbox} WHERE id = :id AND ({is_free}) RETURNING pool, attempts"
+        return next(iter(self._run(statement, id=job_id, now=now_ms, until=until_ms)), None)
+
     def record_failure(self, ids: Sequence[str], error: str, next_ms: int) -> None:
         self._run_on(ids, f"UPDATE {self.outbox} SET next_ms = :next, error = :error", next=next_ms, error=error)
 
@@ -171,10 +183,11 @@ class Tables:
         oldest_ms: int | None = self._run(f"SELECT min(since_ms) FROM {self.outbox}")[0][0]
         return oldest_ms
 
-    def complete(self, job_id: str) -> bool:
-        """Whether this is the job's first record. The primary key makes a concurrent repeat wait for the outcome."""
+    def complete(self) -> bool:
+        """Whether this is the current job's first record. The primary key makes a concurrent repeat wait for the
+        outcome. Raises as `record_completion`."""
         statement = f"INSERT INTO {self.completed} (id, at_ms) VALUES (:id, :now) ON CONFLICT DO NOTHING RETURNING id"
-        return bool(self._run(statement, id=job_id, now=read_clock_ms()))
+        return record_completion(lambda job_id: bool(self._run(statement, id=job_id, now=read_clock_ms())))
 
     def find_completed(self, ids: Sequence[str]) -> set[str]:
         return {job_id for (job_id,) in self._run_on(ids, f"SELECT id FROM {self.completed}")}

@@ -26,6 +26,7 @@ from cqs import limits
 from cqs.cache.interface import Received, TakeRequest
 from cqs.errors import CqsError
 from cqs.failure import remove_failure
+from cqs.job_id import keep_job_id
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import revisibility
@@ -244,13 +245,16 @@ def _target(engine: Engine, task: MoveTask, source: Queue, message: Message) -> 
 
 
 def _as_new_message(engine: Engine, source: Queue, target: Queue, message: Message) -> Message:
-    """As if it were sent to the target now: a new id and time, without its history."""
+    """As if it were sent to the target now: a new id and time, without its history. A job keeps its own id."""
     now_ms = engine.clock.now_ms()
     delay_ms, is_retry = target.settings.delay_ms, pool_rules.is_retry(message, source, target)
+    attributes = remove_failure(message.attributes) if is_retry else message.attributes
+    if pool_rules.may_be_job(source, target, engine.registry.of_arn(message.source_arn or "")):
+        attributes = keep_job_id(message, message.body, attributes)
     return msgspec.structs.replace(
         message,
         address=engine.addresses.next(engine.store.rows),
-        attributes=remove_failure(message.attributes) if is_retry else message.attributes,
+        attributes=attributes,
         sent_ms=now_ms,
         visible_ms=now_ms + delay_ms if delay_ms else 0,
         sequence=pool_rules.read_sequence(message.attributes) if target.pool else 0,

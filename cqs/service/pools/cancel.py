@@ -3,21 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 
+from cqs import ids
 from cqs.cache.interface import KeyClaim, Outcome
 from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import SqsError
 from cqs.pool import PRIORITY_DEFAULT, pack_sequence
 from cqs.queue import Queue
 from cqs.service.engine import Engine
+from cqs.service.peek import search
 from cqs.service.pools.rules import require_pool
 from cqs.sharding.routing import find_shard
 from cqs.sharding.shard import shard_of
 
-Wanted = int | tuple[str | None, str]
+
+@dataclass(frozen=True, slots=True)
+class JobId:
+    """A job that is searched for unless its id is its address: in that zone, or in all."""
+
+    text: str
+    zone: str | None
+
+
+_Indexed = int | tuple[str | None, str]
 """An address, or a zone and a key."""
+Wanted = _Indexed | JobId
 
 
 class Cancellation(StrEnum):
@@ -37,6 +50,26 @@ async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequ
     """Durable when it returns. If only some shards fail, their entries do. Raises UnsupportedOperation, and as
     `Pools.cancel`."""
     require_pool(queue)
+    indexed = [(ids.parse(one.text.lower()) or 0) if isinstance(one, JobId) else one for one in wanted]
+    results = list(await _cancel_indexed(engine, queue, indexed))
+    missed = {
+        index: one
+        for index, one in enumerate(wanted)
+        if isinstance(one, JobId) and results[index] is Cancellation.NOT_FOUND
+    }
+    for zone in {one.zone for one in missed.values()}:
+        texts = {index: one.text for index, one in missed.items() if one.zone == zone}
+        found = await search(engine, queue, texts.values(), zone)
+        if addresses := {index: found[text].message.address for index, text in texts.items() if text in found}:
+            outcomes = await _cancel_indexed(engine, queue, list(addresses.values()))
+            for index, outcome in zip(addresses, outcomes, strict=True):
+                results[index] = outcome
+    return results
+
+
+async def _cancel_indexed(
+    engine: Engine, queue: Queue, wanted: Sequence[_Indexed]
+) -> Sequence[Cancellation | SqsError]:
     if queue.layout is None:
         return await _cancel(engine, queue, wanted)
     held = await _locate(engine, queue, [one for one in wanted if isinstance(one, int)])
@@ -54,7 +87,7 @@ async def _locate(engine: Engine, queue: Queue, addresses: Sequence[int]) -> dic
     return found
 
 
-async def _cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> list[Cancellation]:
+async def _cancel(engine: Engine, queue: Queue, wanted: Sequence[_Indexed]) -> list[Cancellation]:
     pools = engine.coherence.pools
     claims = [KeyClaim(one[0], pack_sequence(PRIORITY_DEFAULT, one[1])) for one in wanted if isinstance(one, tuple)]
     owners = iter(await pools.reserve_keys(queue, claims) if claims else ())

@@ -57,6 +57,11 @@ def is_retry(message: Message, source: Queue, target: Queue) -> bool:
     return target.arn == message.source_arn or (target.pool is not None and target.key != source.key)
 
 
+def may_be_job(source: Queue, target: Queue, origin: Queue | None) -> bool:
+    """Whether a message that is sent on belongs to a pool. `origin` is the queue whose dead letter it is."""
+    return any(one is not None and one.pool is not None for one in (source, target, origin))
+
+
 def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: int) -> None:
     _read_priority(attributes)
     read_key(attributes)

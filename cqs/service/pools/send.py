@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from cqs.errors import ServiceUnavailable
+from cqs.job_id import remove_job_id
 from cqs.message import Message
 from cqs.pool import pack_sequence, unpack_priority
 from cqs.queue import Queue
@@ -16,16 +17,16 @@ from cqs.service.pools import rules as pool_rules
 
 async def append(
     engine: Engine, queue: Queue, messages: Sequence[Message], *, is_import: bool = False
-) -> list[str | ServiceUnavailable]:
-    """Returns for each message its id, that of the message which has its key, or the error that tells its sender to try
-    again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache.
+) -> list[Message | ServiceUnavailable]:
+    """Returns for each message the stored one, which is another if that has its key, or the error that tells its sender
+    to try again. Raises as `WritePath.append`, and ServiceUnavailable for a key without a ready cache.
 
     Imported messages have been accepted before, and may share a key: only an equal message stands for one of them."""
     messages = [
         replace(one, sequence=pool_rules.read_sequence(one.attributes)) if one.attributes else one for one in messages
     ]
     successors = {one.address for one in messages if one.attributes and pool_rules.follows_received(one.attributes)}
-    results: list[str | ServiceUnavailable] = []
+    results: list[Message | ServiceUnavailable] = []
     for message, stored in zip(messages, await engine.coherence.pools.append(queue, messages, successors), strict=True):
         if stored is None:
             results.append(ServiceUnavailable("Another send with this key is under way. Send it again."))
@@ -36,7 +37,7 @@ async def append(
         elif is_import and not _is_equal(stored, message):
             stored = message
             await engine.coherence.write_path.append(queue, [stored])
-        results.append(stored.message_id)
+        results.append(stored)
     return results
 
 
@@ -50,4 +51,5 @@ def _is_equal(stored: Message, imported: Message) -> bool:
     """A successor may differ from the message that it follows only in not having been received."""
     if pool_rules.follows_received(imported.attributes) and stored.earlier_receives != imported.earlier_receives:
         return False
-    return stored.body == imported.body and set(stored.attributes) == set(imported.attributes)
+    ours, theirs = (set(remove_job_id(one.attributes)) for one in (stored, imported))
+    return stored.body == imported.body and ours == theirs

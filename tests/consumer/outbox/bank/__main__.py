@@ -62,8 +62,15 @@ def transfer():
     for number in range(last.id + 1 if last else 0, int(os.environ["BANK_TRANSFERS"])):
         with transaction.atomic():
             Transfer.objects.create(id=number)
-            book.with_options(zone=str(number % 50)).enqueue_sync(number)
+            book.with_options(zone=str(number % 50)).enqueue_sync(number, risk=0.02)
             transaction.set_rollback(number % 10 == 3)
+
+
+def order():
+    """Transfers from outside a transaction, with the numbers after those of `transfer`."""
+    first = int(os.environ["BANK_TRANSFERS"])
+    for number in range(first, first + int(os.environ["BANK_ORDERS"])):
+        book.with_options(zone=str(number % 50), delay=number % 30).enqueue_sync(number, risk=0.2)
 
 
 for step in sys.argv[1:]:

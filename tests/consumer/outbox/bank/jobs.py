@@ -1,8 +1,10 @@
+import random
+
 from django.db import transaction
 from django.db.models import F
 
 from bank.models import Account, Note
-from cqs.consumer import App
+from cqs.consumer import App, PermanentError
 from cqs.consumer.django import DjangoOutbox
 
 outbox = DjangoOutbox()
@@ -20,8 +22,17 @@ async def note_async(text: str):
 
 
 @app.task(retries=None, backoff=0.1)
-def book(number: int):
-    """Moves `number` coins from one of the accounts 0 to 9 to one of 10 to 16."""
+def book(number: int, risk: float = 0):
+    """With the probability `risk` the job dies before its transaction, and with the same after it."""
+    if random.random() < risk:
+        raise PermanentError("before the commit")
+    move_coins(number)
+    if random.random() < risk:
+        raise PermanentError("after the commit")
+
+
+def move_coins(number):
+    """From one of the accounts 0 to 9 to one of 10 to 16."""
     with transaction.atomic():
         if not outbox.complete():
             Note.objects.create(text="repeat")

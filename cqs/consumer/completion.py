@@ -1,0 +1,65 @@
+"""Who may record a job as completed: its own handler, while the worker holds its lease.
+
+A job has one record. Code that shared it would find it taken, and skip its own work as if that had been done.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Coroutine
+from contextvars import ContextVar
+from typing import Any, TypeVar, cast
+
+from cqs.consumer.job import CURRENT, LeaseLost, get_current_job
+from cqs.consumer.log import log_failure
+
+_T = TypeVar("_T")
+_CALLED: ContextVar[str] = ContextVar("called", default="")
+"""The task that the current job is calling as a plain function."""
+_RECORDED: ContextVar[set[str]] = ContextVar("recorded")
+"""Has the job's id once this call of the handler has recorded it. Shared with the threads and tasks that it starts."""
+
+
+def begin_call() -> None:
+    """Before each call of a handler, in its context."""
+    _CALLED.set("")
+    _RECORDED.set(set())
+
+
+def record_completion(insert: Callable[[str], bool]) -> bool:
+    """Returns what `insert` does for the current job's id: whether its record is new. Raises LookupError outside a job
+    and in a task that a job calls as a function, and LeaseLost."""
+    job, recorded = get_current_job(), _RECORDED.get(set())
+    if called := _CALLED.get():
+        raise LookupError(
+            f"{called} was called as a plain function, so it has no job to complete; enqueue it, or call complete() "
+            f"once in {job.task} and leave it out of the code that both share"
+        )
+    if job.is_cancelled:
+        raise LeaseLost(f"the job {job.id} is not this worker's any more, so it can't be completed here")
+    if is_new := insert(job.id):
+        recorded.add(job.id)
+    elif recorded:  # no exception: the handler may be repeating a transaction whose commit was in doubt
+        hint = "complete() returns True once for a job; give each piece of work a job of its own"
+        log_failure("complete_repeated", task=job.task, job=job.id, hint=hint)
+    return is_new
+
+
+def call_plainly(task: str, call: Callable[[], _T]) -> _T:
+    """Calls a task's function so that it can't complete a job that is running."""
+    if CURRENT.get(None) is None:
+        return call()
+    token = _CALLED.set(task)
+    try:
+        result = call()
+    finally:
+        _CALLED.reset(token)
+    return cast("_T", _await_plainly(task, result)) if inspect.iscoroutine(result) else result
+
+
+async def _await_plainly(task: str, coroutine: Coroutine[Any, Any, _T]) -> _T:
+    token = _CALLED.set(task)
+    try:
+        return await coroutine
+    finally:
+        _CALLED.reset(token)

@@ -1,0 +1,66 @@
+"""Cancels a job that may be in an outbox, in its pool, or on its way.
+
+A relay deletes a row only after its send, so the table is asked first and the pool second. A row that a relay has
+claimed is waited for, since deleting it would not stop that send:
+
+    relay:   claims ─────────────── sends ── deletes the row
+    cancel:         finds the row held, and waits ───────────── finds no row ── cancels in the pool
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from time import monotonic, sleep
+from typing import NamedTuple
+
+from cqs.consumer.outbox.relay import CLAIM_MS, Database, ask_in_thread
+from cqs.consumer.outbox.tables import Tables, get_pool, read_clock_ms
+from cqs.consumer.pools import NotAPool
+
+HELD_MS = 2 * CLAIM_MS
+"""A row that is hidden for no longer than this may be claimed, also by a relay whose clock is ahead."""
+PAUSE_S, ANSWER_S_MAX = 0.05, 45
+
+
+class _Found(NamedTuple):
+    outcome: str
+    pool: str | None = None
+    """Where a relay may have sent a copy."""
+
+
+def cancel(databases: Iterable[Database], job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
+    """As `App.cancel`. `cancel_in_pool` gets the row's pool, if there was a row. If the job is found nowhere and a
+    database has not answered, raises its error or TimeoutError."""
+    failure = None
+    for database in databases:
+        try:
+            found = ask_in_thread(database, partial(_delete_row, job_id)).result(ANSWER_S_MAX)
+        except Exception as error:
+            error.add_note(f"the job {job_id} could not be cancelled in {database.name}")
+            failure = error
+            continue
+        if found is None:
+            continue
+        try:
+            outcome = "not_found" if found.pool is None else cancel_in_pool(found.pool)
+        except NotAPool:
+            outcome = "not_found"
+        return found.outcome if outcome == "not_found" else outcome
+    if (outcome := cancel_in_pool(None)) == "not_found" and failure is not None:
+        raise failure
+    return outcome
+
+
+def _delete_row(job_id: str, tables: Tables) -> _Found | None:
+    deadline_s = monotonic() + HELD_MS / 1_000
+    while tables.has(job_id):
+        now_ms = read_clock_ms()
+        if deleted := tables.delete_unless_held(job_id, now_ms, now_ms + HELD_MS):
+            partition, attempts = deleted
+            outcome = "not_found" if tables.find_completed([job_id]) else "cancelled"
+            return _Found(outcome, get_pool(partition) if attempts else None)
+        if monotonic() >= deadline_s:
+            return _Found("in_flight")
+        sleep(PAUSE_S)
+    return None
