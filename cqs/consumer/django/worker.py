@@ -11,7 +11,7 @@ from asgiref.sync import ThreadSensitiveContext, sync_to_async
 from django.apps import apps
 from django.conf import settings
 from django.db import close_old_connections, connections, reset_queries
-from django.utils.module_loading import autodiscover_modules
+from django.utils.module_loading import autodiscover_modules, module_has_submodule
 
 from cqs.consumer.app import App
 from cqs.consumer.job import Job
@@ -21,6 +21,13 @@ def set_up() -> None:
     """Loads the settings and the installed apps, unless that is done."""
     if not apps.ready:
         django.setup()
+
+
+def discover(app: App, module: str = "tasks") -> None:
+    """`App.discover` for the module of this name in each installed app that has one. Call it in `AppConfig.ready`."""
+    for config in apps.get_app_configs():
+        if module_has_submodule(config.module, module):
+            app.discover(f"{config.name}.{module}")
 
 
 def install(app: App) -> None:
