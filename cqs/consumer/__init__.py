@@ -11,7 +11,18 @@
 """
 
 from cqs.consumer.app import App
-from cqs.consumer.job import DuplicateJob, Failure, Job, LeaseLost, PermanentError, PreparedJob, Snooze, get_current_job
+from cqs.consumer.job import (
+    DuplicateJob,
+    Failure,
+    Job,
+    JobError,
+    JobResult,
+    LeaseLost,
+    PermanentError,
+    PreparedJob,
+    Snooze,
+    get_current_job,
+)
 from cqs.consumer.pools import NotAPool
 from cqs.consumer.registry import shared_task
 from cqs.consumer.task import Task
@@ -21,6 +32,8 @@ __all__ = [
     "DuplicateJob",
     "Failure",
     "Job",
+    "JobError",
+    "JobResult",
     "LeaseLost",
     "NotAPool",
     "PermanentError",

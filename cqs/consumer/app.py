@@ -15,12 +15,12 @@ from cqs import ids
 from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
 from cqs.consumer.handler import Handler
 from cqs.consumer.hooks import Hooks, Outbox, Service
-from cqs.consumer.job import Failure, Job, PreparedJob
+from cqs.consumer.job import Failure, Job, JobResult, PreparedJob
 from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import Location, locate
 from cqs.consumer.producer import TIMEOUT_S, Action, Producer
 from cqs.consumer.registry import SHARED, Registry, import_all
-from cqs.errors import CqsError
+from cqs.errors import ConfigError, CqsError
 
 _Hook = TypeVar("_Hook", bound=Callable[[], object])
 _FailureHook = TypeVar("_FailureHook", bound=Callable[[Job, Failure], object])
@@ -136,7 +136,7 @@ class App(Registry):
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
         "in_flight" if a worker has it and goes on. With an id, `zone` narrows the search for a job that has a new
         message or came through the outbox. Raises NotAPool, CallFailed, or the error of the outbox's database."""
-        if self._may_be_in_outbox(id):
+        if self._may_be_in_outbox(id) or self.hooks.results:
             return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool)
         return await self._producer.call(pool or self._pool, _build_cancel(id, key, zone))
 
@@ -149,13 +149,31 @@ class App(Registry):
         def cancel_in_pool(known: str | None) -> str:
             return self._producer.call_sync(known or pool or self._pool, action)
 
-        if self._may_be_in_outbox(id):
-            return cast("str", cast("Any", self.hooks.outbox).cancel(id, cancel_in_pool))
-        return cancel_in_pool(None)
+        results = self.hooks.results
+        if id is not None and self._may_be_in_outbox(id):
+            if results:
+                results.add_unsent(id)
+            outcome = cast("str", cast("Any", self.hooks.outbox).cancel(id, cancel_in_pool))
+        else:
+            outcome = cancel_in_pool(None)
+        if results and outcome == "cancelled":
+            results.record_cancelled(id, pool or self._pool, zone, key)
+        return outcome
 
     def _may_be_in_outbox(self, id: str | None) -> bool:
         """Not with the id of a message. An application's own outbox need not have `cancel`."""
         return isinstance(id, str) and ids.parse(id) is None and hasattr(self.hooks.outbox, "cancel")
+
+    async def get_result(self, id: str) -> JobResult | None:
+        """The job's status and result; None if the id is unknown or the result has expired. Raises ConfigError unless
+        the outbox has `keep_results` and its table, TimeoutError after 15 seconds, or the errors of the database."""
+        return await asyncio.to_thread(self.get_result_sync, id)
+
+    def get_result_sync(self, id: str) -> JobResult | None:
+        """As `get_result`, for code without an event loop."""
+        if self.hooks.results is None:
+            raise ConfigError("this App keeps no results; give it an outbox with keep_results=timedelta(...)")
+        return self.hooks.results.get(str(id))
 
     def build_consumer(
         self,

@@ -138,27 +138,29 @@ class Handler:
     def is_expired(self, body: Body, now_ms: float) -> bool:
         return 0 < body.expires_ms <= now_ms
 
-    def call(self, job: Job, arguments: dict[str, Any]) -> None:
+    def call(self, job: Job, arguments: dict[str, Any]) -> object:
         """Runs a plain function inside the plain middleware."""
         if is_obsolete(job, self.schedule):
-            return
+            return None
+        result = None
         with ExitStack() as stack:
             for around in self.hooks.around_run:
                 if isinstance(middleware := around(job), AbstractContextManager):
                     stack.enter_context(middleware)
             # A plain decorator hides that a function is async; its job must not count as done without having run.
             with ForkBoundary():
-                if inspect.iscoroutine(result := self._arguments.call(self.function, arguments)):
-                    asyncio.run(result)
+                returned = self._arguments.call(self.function, arguments)
+                result = asyncio.run(returned) if inspect.iscoroutine(returned) else returned
+        return result
 
-    async def call_async(self, job: Job, arguments: dict[str, Any]) -> None:
+    async def call_async(self, job: Job, arguments: dict[str, Any]) -> object:
         """Runs an async function inside all middleware."""
         if is_obsolete(job, self.schedule):
-            return
+            return None
         if not self.hooks.around_run:
             with ForkBoundary():
-                await self._arguments.call(self.function, arguments)
-            return
+                return await self._arguments.call(self.function, arguments)
+        result = None
         async with AsyncExitStack() as stack:
             for around in self.hooks.around_run:
                 if isinstance(middleware := around(job), AbstractContextManager):
@@ -166,7 +168,8 @@ class Handler:
                 else:
                     await stack.enter_async_context(middleware)
             with ForkBoundary():
-                await self._arguments.call(self.function, arguments)
+                result = await self._arguments.call(self.function, arguments)
+        return result
 
     def choose_backoff_s(self, attempt: int) -> float:
         """The delay after this attempt has failed: exponential, and then cut by up to a half at random."""

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
 from cqs.consumer.forks import ForkBoundary
-from cqs.consumer.job import Failure, Job, PreparedJob
+from cqs.consumer.job import Failure, Job, JobResult, PreparedJob
 from cqs.consumer.log import log_failure
 
 if TYPE_CHECKING:
@@ -42,6 +42,36 @@ class Outbox(Protocol):
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None: ...
 
 
+class Results(Protocol):
+    """Keeps the status and result of jobs. Plain methods block. Unless they say otherwise, methods raise ConfigError
+    for a missing table, TimeoutError, or the errors of the database."""
+
+    def get(self, job_id: str) -> JobResult | None: ...
+
+    def add(self, jobs: Sequence[PreparedJob]) -> None:
+        """Records that these jobs wait, unless they have a status."""
+
+    def add_sent(self, job: PreparedJob, job_id: str) -> None:
+        """As `add`, but only logs a failure: the job exists, so its enqueue must succeed."""
+
+    def add_unsent(self, job_id: str) -> None:
+        """As `add`, if the job is in the outbox, so that its status outlives its row there."""
+
+    def record_cancelled(self, job_id: str | None, pool: str, zone: str | None, key: str | None) -> None:
+        """Without an id, it is the newest unfinished job with this key."""
+
+    def record_duplicate(self, job_id: str, original_id: str) -> None:
+        """The server has not stored the job, because another has its key."""
+
+    async def record_start(self, job: Job, arguments: bytes) -> None:
+        """Only logs a failure."""
+
+    async def record_snooze(self, job: Job) -> None:
+        """Only logs a failure."""
+
+    async def record_success(self, job: Job, value: object) -> None: ...
+
+
 @dataclass
 class Hooks:
     """Those of one app, in the order of their registration."""
@@ -57,6 +87,7 @@ class Hooks:
     )
     services: list[Service] = field(default_factory=list)
     outbox: Outbox | None = None
+    results: Results | None = None
     around_plain_hook: Callable[[], AbstractContextManager[object]] = nullcontext
     around_async_hook: Callable[[], AbstractAsyncContextManager[object]] = nullcontext
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 
@@ -75,6 +75,8 @@ class Job:
     """What the sender's middleware has added."""
     scheduled_at: datetime | None = None
     """The tick of a periodic job, in UTC."""
+    received_ms: int = field(default=0, kw_only=True, repr=False)
+    """When the server handed out this delivery, by its clock. Set only if the app keeps results."""
 
     @property
     def tenant(self) -> str:
@@ -93,6 +95,51 @@ class Failure:
     """Empty unless the handler raised an exception."""
     arguments: dict[str, Any]
     """The job's, by name. Empty if they do not fit the task."""
+    exception: str = ""
+    """The dotted path of the exception's class; empty if the job did not start."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobError:
+    """A failure as a result keeps it. The members are those of `Failure`."""
+
+    reason: str
+    traceback: str
+    exception: str
+
+
+@dataclass(frozen=True, slots=True)
+class JobResult:
+    """What `App.get_result` knows of a job."""
+
+    id: str
+    task: str
+    zone: str
+    arguments: Any
+    """By name, as JSON has them."""
+    status: Literal["waiting", "running", "succeeded", "failed", "cancelled"]
+    attempt: int = 0
+    worker: str = ""
+    """HOST:PID of the last attempt."""
+    errors: list[JobError] = field(default_factory=list)
+    """The oldest first."""
+    enqueued_at: datetime | None = None
+    """When it was sent to the server; None while it is in the outbox."""
+    started_at: datetime | None = None
+    """Of the first attempt."""
+    attempted_at: datetime | None = None
+    """The start of the last attempt."""
+    finished_at: datetime | None = None
+    value_json: str | None = None
+    """None unless the job has succeeded, and its return value could be stored."""
+
+    @property
+    def value(self) -> Any:
+        """What the task returned, as JSON has it. Raises ValueError if there is no such value."""
+        if self.value_json is None:
+            reason = f": {self.errors[-1].reason}" if self.errors else ""
+            raise ValueError(f"the job {self.id} has the status {self.status}, and no value{reason}")
+        return msgspec.json.decode(self.value_json)
 
 
 CURRENT: ContextVar[Job] = ContextVar("job")

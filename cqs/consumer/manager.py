@@ -372,6 +372,8 @@ class Manager:
             successor = periodic.prepare_forward(handler, body, read_received_ms(handle))
             source.forward(handle, successor, lambda: periodic.log_duplicate(handler, body))
             return None
+        if handler.hooks.results:
+            job.received_ms = read_received_ms(handle)
         if handler.is_expired(body, time.time() * 1_000):
             return fail(handler, expire(job))
         if attempt > CRASHES_MAX and count_crashes(handler, job) > CRASHES_MAX:

@@ -29,6 +29,7 @@ class Outcome(NamedTuple):
     change: Change
     reason: str = ""
     traceback: str = ""
+    exception: str = ""
 
 
 class ProcessDied(Exception):
@@ -77,7 +78,7 @@ def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
         outcome = Outcome("retried", change, reason, _format(error) if handler.hooks.on_retry else "")
     fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
     log_failure("job_failed", error, **fields, outcome=outcome.name, reason=reason)
-    return outcome
+    return outcome._replace(exception=f"{type(error).__module__}.{type(error).__qualname__}")
 
 
 def _describe(error: BaseException) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import signal
 from collections.abc import Callable
 from contextlib import suppress
@@ -28,6 +27,8 @@ class Attempt:
     trace: dict[str, str]
     failed: Outcome | None = field(default=None, kw_only=True)
     """The job has ended like this, and the failure hooks are to run instead of its handler."""
+    value: object = field(default=None, kw_only=True)
+    """What the handler has returned."""
 
 
 class Runner(Protocol):
@@ -57,11 +58,26 @@ class LocalRunner:
 
     async def run(self, attempt: Attempt) -> Outcome:
         """Even `sys.exit()` or a stray CancelledError only fail the job."""
-        handler, job, failure = attempt.handler, attempt.job, None
+        handler, job, results = attempt.handler, attempt.job, self._hooks.results
         CURRENT.set(job)
         if attempt.failed:
             await self._report(attempt, attempt.failed)
             return attempt.failed
+        if results is None:
+            return await self._run_handler(attempt)
+        await results.record_start(job, bytes(attempt.body.args))
+        outcome = await self._run_handler(attempt)
+        if outcome.name == "snoozed":
+            await results.record_snooze(job)
+        elif outcome.name == "completed" and not job.is_cancelled:
+            try:
+                await results.record_success(job, attempt.value)
+            except Exception as error:  # the job must not be deleted without its result
+                return judge(handler, job, error)
+        return outcome
+
+    async def _run_handler(self, attempt: Attempt) -> Outcome:
+        handler, job, failure = attempt.handler, attempt.job, None
         for _ in range(1 + handler.inline_retries):
             if job.is_cancelled or isinstance(failure, (PermanentError, Snooze)):
                 break
@@ -88,7 +104,7 @@ class LocalRunner:
         arguments = {}
         with suppress(Exception):
             arguments = attempt.handler.decode(attempt.body.args)  # anew: the handler may have changed its own
-        failure = Failure(failed.name, failed.reason, failed.traceback, arguments)
+        failure = Failure(failed.name, failed.reason, failed.traceback, arguments, failed.exception)
         self._cancellable[attempt] = asyncio.current_task()
         with suppress(asyncio.CancelledError):
             if not attempt.job.is_cancelled:
@@ -99,11 +115,15 @@ class LocalRunner:
         if attempt.handler.is_async:
             self._cancellable[attempt] = asyncio.current_task()
             try:
-                await attempt.handler.call_async(attempt.job, attempt.arguments)
+                attempt.value = await attempt.handler.call_async(attempt.job, attempt.arguments)
             finally:
                 self._cancellable.pop(attempt, None)
         else:
-            returned = self._threads.start(functools.partial(attempt.handler.call, attempt.job, attempt.arguments))
+
+            def call() -> None:
+                attempt.value = attempt.handler.call(attempt.job, attempt.arguments)
+
+            returned = self._threads.start(call)
             if (error := await returned) is not None:
                 raise error
 

@@ -20,13 +20,14 @@ from cqs.consumer.job import PreparedJob
 from cqs.consumer.outbox.cancel import cancel
 from cqs.consumer.outbox.databases import Databases, list_schemas
 from cqs.consumer.outbox.relay import KEEP_COMPLETED, Database
-from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, Rows, Tables, build_search_path
+from cqs.consumer.outbox.results import StoredResults
+from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, RESULTS, Rows, Tables, build_search_path
 from cqs.errors import ConfigError
 
 if TYPE_CHECKING:  # it needs greenlet, which a blocking application may lack
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession, async_scoped_session
 
-__all__ = ["SQLAlchemyOutbox", "define_tables"]
+__all__ = ["SQLAlchemyOutbox", "define_results_table", "define_tables"]
 _T = TypeVar("_T")
 _parse = functools.lru_cache(512)(sa.text)
 
@@ -58,10 +59,38 @@ def define_tables(metadata: sa.MetaData) -> tuple[sa.Table, sa.Table]:
     return outbox, completed
 
 
+def define_results_table(metadata: sa.MetaData) -> sa.Table:
+    """As `define_tables`, for `cqs_results`, which only an outbox with `keep_results` needs."""
+    return sa.Table(
+        RESULTS,
+        metadata,
+        sa.Column("id", sa.Text, primary_key=True),
+        sa.Column("task", sa.Text, nullable=False),
+        sa.Column("zone", sa.Text, nullable=False),
+        sa.Column("arguments", sa.Text, nullable=False),
+        sa.Column("status", sa.Text, nullable=False),
+        sa.Column("attempt", sa.Integer, nullable=False),
+        sa.Column("worker", sa.Text, nullable=False),
+        sa.Column("value", sa.Text),
+        sa.Column("errors", sa.Text, nullable=False),
+        sa.Column("enqueued_ms", sa.BigInteger, nullable=False),
+        sa.Column("started_ms", sa.BigInteger),
+        sa.Column("attempted_ms", sa.BigInteger),
+        sa.Column("finished_ms", sa.BigInteger),
+        sa.Column("key", sa.Text),
+        sa.Column("received_ms", sa.BigInteger, nullable=False),
+        sa.Column("expires_ms", sa.BigInteger, nullable=False),
+        sa.Index("cqs_results_key", "key"),
+        sa.Index("cqs_results_expires", "expires_ms"),
+        keep_existing=True,
+    )
+
+
 class SQLAlchemyOutbox:
     """For `App(outbox=...)`. Takes the jobs whose `transaction` is a session or connection on the database of `engine`,
     or of one in a list of engines, and adds its tables to `metadata`. In each database, jobs may be in each of the
     PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises ConfigError.
+    With `keep_results`, the first database and schema keeps each job's result for that long.
     Raises ConfigError for a database that can't be used."""
 
     def __init__(
@@ -70,6 +99,7 @@ class SQLAlchemyOutbox:
         metadata: sa.MetaData,
         *,
         keep_completed: timedelta = KEEP_COMPLETED,
+        keep_results: timedelta | None = None,
         schemas: Sequence[str | None] = (None,),
     ) -> None:
         engines, schemas = engine if isinstance(engine, Sequence) else [engine], list_schemas(schemas)
@@ -85,9 +115,15 @@ class SQLAlchemyOutbox:
             keep_completed,
         )
         self._watched: weakref.WeakKeyDictionary[sa.Connection, set[Database]] = weakref.WeakKeyDictionary()
+        self._results = None
+        if keep_results is not None:
+            name = engines[0].dialect.identifier_preparer.format_table(define_results_table(metadata))
+            self._results = StoredResults(list(self._databases), keep_results, name)
 
     def install(self, app: App) -> None:
         self._databases.install(app)
+        if self._results is not None:
+            self._results.install(app)
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
         if transaction is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import math
 import time
@@ -116,7 +117,10 @@ class Task(Generic[P, R]):
                 stored := await outbox.add_async(_to_stored(job), self._transaction)
             ):
                 return stored
-            return await self._producer.send(job, self._if_duplicate == "raise")
+            job_id = await self._producer.send(job, self._if_duplicate == "raise")
+            if results := self._handler.hooks.results:
+                await asyncio.to_thread(results.add_sent, job, job_id)
+            return job_id
 
     def enqueue_sync(self, /, *args: P.args, **kwargs: P.kwargs) -> str:
         """As `enqueue`, for code without an event loop. Thread-safe."""
@@ -124,7 +128,10 @@ class Task(Generic[P, R]):
             job = self._prepare(args, kwargs, middleware)
             if (outbox := self._get_outbox()) and (stored := outbox.add(_to_stored(job), self._transaction)):
                 return stored
-            return self._producer.send_sync(job, self._if_duplicate == "raise")
+            job_id = self._producer.send_sync(job, self._if_duplicate == "raise")
+            if results := self._handler.hooks.results:
+                results.add_sent(job, job_id)
+            return job_id
 
     def _get_outbox(self) -> Outbox | None:
         return None if self._transaction is False else self._handler.hooks.outbox

@@ -52,7 +52,7 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     is_duplicate: bool = False
     """In a pool: the id is that of another message with the same key."""
     job_id: str = ""
-    """Of that other message, if it differs from its id."""
+    """Of that other message."""
 
 
 async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, producer: str = "") -> Sent:
@@ -222,9 +222,7 @@ async def _store(
 
 
 def _as_duplicate(sent: Sent, first: Message) -> Sent:
-    job_id = read_job_id(first)
-    differing = "" if job_id == first.message_id else job_id
-    return msgspec.structs.replace(sent, message_id=first.message_id, is_duplicate=True, job_id=differing)
+    return msgspec.structs.replace(sent, message_id=first.message_id, is_duplicate=True, job_id=read_job_id(first))
 
 
 def _build_messages(

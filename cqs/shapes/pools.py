@@ -11,7 +11,7 @@ class SentResult(SendMessageResult, frozen=True, kw_only=True, gc=False):
     duplicate: bool = False
     """Nothing was stored, because the message with this id has the same key. AWS's SDKs ignore this member."""
     job_id: str = ""
-    """Of that message, if it differs from its id. Every other send is answered with exactly AWS's members."""
+    """Of that message. Every other send is answered with exactly AWS's members."""
 
 
 class SentEntry(SendMessageBatchResultEntry, frozen=True, kw_only=True, gc=False):

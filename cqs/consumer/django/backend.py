@@ -13,6 +13,7 @@ import socket
 import threading
 import traceback
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
@@ -23,17 +24,20 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from cqs.consumer.app import App
-from cqs.consumer.job import Snooze, get_current_job
+from cqs.consumer.job import JobResult, Snooze, get_current_job
 from cqs.consumer.task import Task
 from cqs.pool import PRIORITY_DEFAULT
 
 _PACKAGE = "django_tasks" if django.VERSION < (6,) or "django_tasks" in settings.INSTALLED_APPS else "django.tasks"
 _framework = importlib.import_module(f"{_PACKAGE}.base")
 _signals = importlib.import_module(f"{_PACKAGE}.signals")
+_exceptions = importlib.import_module(f"{_PACKAGE}.exceptions")
 _Base: Any = import_string(f"{_PACKAGE}.backends.base.BaseTaskBackend")
 _Status = _framework.TaskResultStatus
-_registered: dict[tuple[App, str], Task[..., None]] = {}
+_registered: dict[tuple[App, str], Task[..., object]] = {}
 """Shared, because Django makes a backend for each thread."""
+_defined: dict[tuple[App, str], Any] = {}
+"""Django's tasks, by the same keys."""
 _registering = threading.Lock()
 
 
@@ -41,6 +45,10 @@ class Backend(_Base):
     """The option `app` is the dotted path of an `App`; the others are those of `App.task`. A queue is a zone."""
 
     supports_defer = supports_async_task = supports_priority = True
+
+    @property
+    def supports_get_result(self) -> bool:
+        return self._load_app().hooks.results is not None
 
     def validate_task(self, task: Any) -> None:
         super().validate_task(task)
@@ -60,20 +68,54 @@ class Backend(_Base):
         _signals.task_enqueued.send(type(self), task_result=result)
         return result
 
-    def _register(self, task: Any) -> Task[..., None]:
-        options = dict(self.options)
-        path = options.pop("app", None)
+    def get_result(self, result_id: str) -> Any:
+        """A job that was cancelled, or whose return value could not be stored, has failed."""
+        app = self._load_app()
+        if app.hooks.results is None:
+            raise NotImplementedError("results are not stored; give the App a DjangoOutbox(keep_results=...)")
+        if (stored := app.get_result_sync(result_id)) is None:
+            raise _exceptions.TaskResultDoesNotExist(result_id)
+        if (app, stored.task) not in _defined:
+            with suppress(ImportError):
+                import_string(stored.task)
+        if (task := _defined.get((app, stored.task))) is None:
+            raise _exceptions.TaskResultDoesNotExist(f"{result_id} is a job of {stored.task}, which is no Django task")
+        status, errors = _convert_status(stored)
+        given = stored.arguments  # empty if the job has failed before anything else recorded it
+        enqueued_at = datetime.fromisoformat(given["enqueued_at"]) if "enqueued_at" in given else timezone.now()
+        result = dataclasses.replace(
+            self._describe(task, given.get("args", []), given.get("kwargs", {}), enqueued_at),
+            task=task.using(queue_name=stored.zone or None),
+            id=stored.id,
+            status=status,
+            started_at=_localize(stored.started_at),
+            last_attempted_at=_localize(stored.attempted_at),
+            finished_at=_localize(stored.finished_at),
+            errors=errors,
+            worker_ids=[""] * (stored.attempt - 1) + [stored.worker] if stored.started_at else [],
+        )
+        if status == _Status.SUCCESSFUL:
+            object.__setattr__(result, "_return_value", stored.value)
+        return result
+
+    def _load_app(self) -> App:
+        path = self.options.get("app")
         if not isinstance(path, str) or not isinstance(app := import_string(path), App):
             raise ImproperlyConfigured(
                 f"TASKS[{self.alias!r}]['OPTIONS']['app'] is {path!r}; expected the dotted path of a cqs.consumer.App"
             )
+        return app
 
-        def run(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> None:
-            self._run(self._describe(task, args, kwargs, enqueued_at))
+    def _register(self, task: Any) -> Task[..., object]:
+        app, options = self._load_app(), {name: value for name, value in self.options.items() if name != "app"}
+
+        def run(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> object:
+            return self._run(self._describe(task, args, kwargs, enqueued_at))
 
         with _registering:
             if (app, task.module_path) not in _registered:
                 _registered[app, task.module_path] = app.task(name=task.module_path, **options)(run)
+                _defined[app, task.module_path] = task
             return _registered[app, task.module_path]
 
     def _describe(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object], enqueued_at: datetime) -> Any:
@@ -92,7 +134,7 @@ class Backend(_Base):
             worker_ids=[],
         )
 
-    def _run(self, result: Any) -> None:
+    def _run(self, result: Any) -> object:
         job, now = get_current_job(), timezone.now()
         workers = [""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"]  # Django counts attempts by them
         result = dataclasses.replace(
@@ -110,12 +152,29 @@ class Backend(_Base):
             self._finish(result, _Status.FAILED, None)
             raise
         self._finish(result, _Status.SUCCESSFUL, value)
+        return value
 
     def _finish(self, result: Any, status: object, value: object) -> None:
         """A receiver that fails is logged; it does not repeat the job."""
         for name, member in (("status", status), ("finished_at", timezone.now()), ("_return_value", value)):
             object.__setattr__(result, name, member)  # frozen; the framework's own backends change it this way
         _signals.task_finished.send_robust(type(self), task_result=result)
+
+
+def _convert_status(stored: JobResult) -> tuple[object, list[Any]]:
+    """With the errors. Django expects the class of an exception in each, and one for each job that has failed."""
+    errors = [(one.exception or "cqs.consumer.PermanentError", one.traceback or one.reason) for one in stored.errors]
+    if stored.status == "cancelled":
+        errors.append(("concurrent.futures.CancelledError", "the job was cancelled"))
+    status = {"waiting": _Status.READY, "running": _Status.RUNNING}.get(stored.status, _Status.FAILED)
+    return (
+        status if stored.value_json is None else _Status.SUCCESSFUL,
+        [_framework.TaskError(exception_class_path=path, traceback=text) for path, text in errors],
+    )
+
+
+def _localize(time: datetime | None) -> datetime | None:
+    return time if time is None or settings.USE_TZ else timezone.make_naive(time)
 
 
 def _convert_priority(priority: int) -> int:

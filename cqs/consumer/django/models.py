@@ -2,7 +2,7 @@
 
 from django.db import models
 
-from cqs.consumer.outbox.tables import COMPLETED, OUTBOX
+from cqs.consumer.outbox.tables import COMPLETED, OUTBOX, RESULTS
 
 
 class OutboxJob(models.Model):
@@ -29,3 +29,29 @@ class CompletedJob(models.Model):
     class Meta:
         db_table = COMPLETED
         indexes = [models.Index(name="cqs_completed_at", fields=["at_ms"])]
+
+
+class StoredResult(models.Model):
+    id = models.TextField(primary_key=True)
+    task = models.TextField()
+    zone = models.TextField()
+    arguments = models.TextField()
+    status = models.TextField()
+    attempt = models.IntegerField()
+    worker = models.TextField()
+    value = models.TextField(null=True)
+    errors = models.TextField()
+    enqueued_ms = models.BigIntegerField()
+    started_ms = models.BigIntegerField(null=True)
+    attempted_ms = models.BigIntegerField(null=True)
+    finished_ms = models.BigIntegerField(null=True)
+    key = models.TextField(null=True)
+    received_ms = models.BigIntegerField()
+    expires_ms = models.BigIntegerField()
+
+    class Meta:
+        db_table = RESULTS
+        indexes = [
+            models.Index(name="cqs_results_key", fields=["key"]),
+            models.Index(name="cqs_results_expires", fields=["expires_ms"]),
+        ]

@@ -20,7 +20,8 @@ from cqs.consumer.job import PreparedJob
 from cqs.consumer.outbox.cancel import cancel
 from cqs.consumer.outbox.databases import Databases, list_schemas
 from cqs.consumer.outbox.relay import KEEP_COMPLETED
-from cqs.consumer.outbox.tables import Rows, Tables, build_search_path
+from cqs.consumer.outbox.results import StoredResults
+from cqs.consumer.outbox.tables import RESULTS, Rows, Tables, build_search_path
 from cqs.errors import ConfigError
 
 _log = logging.getLogger("cqs.consumer")
@@ -30,13 +31,15 @@ class DjangoOutbox:
     """For `App(outbox=...)`. Takes the jobs that are enqueued in a transaction of the database `using`, and with
     `transaction=True` also those outside one. With a list of databases, it takes those of each, `transaction` may name
     one, and an enqueue in a transaction of any other raises ConfigError. In each database, jobs may be in each of the
-    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too."""
+    PostgreSQL `schemas`, where None is the one that a new connection uses; an enqueue anywhere else raises too.
+    With `keep_results`, the first database and schema keeps each job's result for that long."""
 
     def __init__(
         self,
         using: str | Sequence[str] = DEFAULT_DB_ALIAS,
         *,
         keep_completed: timedelta = KEEP_COMPLETED,
+        keep_results: timedelta | None = None,
         schemas: Sequence[str | None] = (None,),
     ) -> None:
         self._aliases = [using] if isinstance(using, str) else list(using)
@@ -45,9 +48,14 @@ class DjangoOutbox:
         self._databases = Databases(
             [_Database(alias, schema) for alias in self._aliases for schema in list_schemas(schemas)], keep_completed
         )
+        self._results = None
+        if keep_results is not None:
+            self._results = StoredResults(list(self._databases), keep_results, RESULTS, self._list_transactions)
 
     def install(self, app: App) -> None:
         self._databases.install(app)
+        if self._results is not None:
+            self._results.install(app)
         manage_connections(app, may_keep=False)
 
     def add(self, job: PreparedJob, transaction: object | None) -> str | None:
@@ -88,6 +96,9 @@ class DjangoOutbox:
         if not _is_in_transaction(connection):
             raise TransactionManagementError(f"call complete() inside transaction.atomic(using={connection.alias!r})")
         return _open(connection).complete()
+
+    def _list_transactions(self) -> list[Tables]:
+        return [_open(connections[alias]) for alias in self._aliases if connections[alias].in_atomic_block]
 
     def _find_transaction(self, remedy: str) -> str | None:
         """The outbox's database that is in a transaction. Django does not record which of several began last."""

@@ -218,7 +218,12 @@ class Relay:
         """A pool that takes nothing is left alone for a while, so most of the time goes to the others."""
         assert self._app is not None
         started_s = time.monotonic()
+        if stored := self._app.hooks.results:
+            stored.add(jobs)
         results = self._app.send_sync(jobs, SEND_TIMEOUT_S)
+        for job, result in zip(jobs, results, strict=True):
+            if stored and isinstance(result, str) and job.id not in ("", result):
+                stored.record_duplicate(job.id, result)
         if results and all(map(_is_pool_failure, results)):
             self._paused_until_s[pool] = time.monotonic() + max(POLL_S, 2 * (time.monotonic() - started_s))
         return results

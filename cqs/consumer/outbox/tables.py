@@ -19,7 +19,7 @@ from cqs.consumer.completion import record_completion
 from cqs.consumer.job import PreparedJob
 from cqs.errors import ConfigError
 
-OUTBOX, COMPLETED = "cqs_outbox", "cqs_completed"
+OUTBOX, COMPLETED, RESULTS = "cqs_outbox", "cqs_completed", "cqs_results"
 CLAIM_ROWS, CLAIM_BYTES = 100, 4 << 20
 PRUNE_ROWS = 250
 _LOCATION = {

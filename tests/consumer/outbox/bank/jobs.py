@@ -1,4 +1,6 @@
+import os
 import random
+from datetime import timedelta
 
 from django.db import transaction
 from django.db.models import F
@@ -7,7 +9,7 @@ from bank.models import Account, Note
 from cqs.consumer import App, PermanentError
 from cqs.consumer.django import DjangoOutbox
 
-outbox = DjangoOutbox()
+outbox = DjangoOutbox(keep_results=timedelta(days=1) if "BANK_RESULTS" in os.environ else None)
 app = App(outbox=outbox)
 
 

@@ -1,3 +1,5 @@
+import os
+
 import django
 
 from bank.models import Note
@@ -20,6 +22,16 @@ def fail_once(context, *words, **named):
 @task
 async def echo(text):
     return text
+
+
+@task
+def crash():
+    os._exit(7)
+
+
+@task
+def return_no_json():
+    return type("Odd", (), {"__str__": lambda _: "odd"})()
 
 
 def note_result(task_result, **_):

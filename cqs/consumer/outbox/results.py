@@ -1,0 +1,347 @@
+"""The status and result of each job, in the table `cqs_results` of an outbox's first database.
+
+    enqueue or relay ──► waiting ──► running ──► succeeded
+                          │  ▲          │  └───► failed ──► running, if an operator retries it
+             cancelled ◄──┘  └──────────┘ a retry or a snooze
+
+The application's transactions never write here: a job that is still in the outbox is read from its row there.
+
+A worker's write carries the time at which the server handed out its delivery, so a worker that has lost its lease
+can't overwrite what a later delivery wrote. Only its success still counts, as long as the job has not finished:
+
+    worker A:  delivery 100, running ── freezes ─────────────────────────── "waiting" or "succeeded": refused
+    worker B:                           delivery 200, running ── failed
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import logging
+import os
+import socket
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import Any, TypeVar
+
+import msgspec
+
+from cqs.consumer.app import App
+from cqs.consumer.job import Failure, Job, JobError, JobResult, PreparedJob
+from cqs.consumer.log import log_failure
+from cqs.consumer.outbox.relay import PRUNE_S, Database
+from cqs.consumer.outbox.tables import PRUNE_ROWS, Tables, read_clock_ms
+from cqs.errors import ConfigError
+from cqs.limits import RETENTION_S_MAX
+
+VALUE_BYTES_MAX = 1 << 20
+TRACEBACK_LENGTH_MAX, ERRORS_LENGTH_MAX = 8_000, 100_000
+"""A job's earlier errors are dropped when they exceed the latter."""
+ANSWER_S_MAX = 15
+ENQUEUE_WAIT_S = 1
+"""Then the write goes on in the background: on SQLite, it may be waiting for the caller's own transaction."""
+PAUSES_S = (0.1, 1, 2, 4)
+"""Between the tries to store how an attempt has ended."""
+THREADS_MAX, CALLS_MAX, IDLE_S = 4, 1_000, 1
+_T = TypeVar("_T")
+_log = logging.getLogger("cqs.consumer")
+
+_COLUMNS = """id, task, zone, arguments, status, attempt, worker, value, errors,
+    enqueued_ms, started_ms, attempted_ms, finished_ms"""
+_INSERT = f"INSERT INTO {{table}} AS was ({_COLUMNS}, key, received_ms, expires_ms) VALUES"
+_WRITE = f"""{_INSERT} (:id, :task, :zone, :arguments, :status, :attempt, :worker, :value, :error,
+        :now, :started, :started, :finished, NULL, :received, :expires)
+    ON CONFLICT (id) DO UPDATE SET
+        arguments = CASE WHEN excluded.status = 'running' THEN excluded.arguments ELSE was.arguments END,
+        status = excluded.status, attempt = excluded.attempt, worker = excluded.worker, value = excluded.value,
+        errors = CASE WHEN excluded.errors <> '' AND length(was.errors) > {ERRORS_LENGTH_MAX} THEN '' ELSE was.errors
+            END || excluded.errors,
+        started_ms = coalesce(was.started_ms, excluded.started_ms),
+        attempted_ms = coalesce(excluded.attempted_ms, was.attempted_ms), finished_ms = excluded.finished_ms,
+        received_ms = excluded.received_ms, expires_ms = excluded.expires_ms
+    WHERE was.status <> 'succeeded' AND (was.received_ms < excluded.received_ms
+        OR was.finished_ms IS NULL AND (was.received_ms = excluded.received_ms OR excluded.status = 'succeeded'))"""
+
+
+class StoredResults:
+    """`Results`, and the `Service` that deletes old ones. `databases` are those of the outbox, and `table` is in the
+    first. `list_transactions` gives the outbox as the calling thread's open transactions see it."""
+
+    def __init__(
+        self,
+        databases: Sequence[Database],
+        keep: timedelta,
+        table: str,
+        list_transactions: Callable[[], Sequence[Tables]] = tuple,
+    ) -> None:
+        if not isinstance(keep, timedelta) or keep <= timedelta(0):
+            raise ValueError(f"keep_results is {keep!r}; expected a positive timedelta")
+        self._databases = databases
+        self._keep_ms = keep // timedelta(milliseconds=1)
+        self._table = table
+        self._list_transactions = list_transactions
+        self._threads = _Threads(databases)
+
+    def install(self, app: App) -> None:
+        app.hooks.results = self
+        app.hooks.on_failure.append(self._record_failure)
+        app.hooks.on_retry.append(self._record_failure)
+        app.add_service(self)
+
+    def start(self, registry: object) -> None:
+        self._threads.submit(self._check).result()
+
+    def run_once(self) -> float:
+        old = f"SELECT id FROM {self._table} WHERE expires_ms < :now ORDER BY expires_ms LIMIT {PRUNE_ROWS}"
+        statement = f"DELETE FROM {self._table} WHERE id IN ({old}) AND expires_ms < :now RETURNING id"
+        deleted = self._threads.submit(lambda: self._run(statement, now=read_clock_ms())).result()
+        return 0 if len(deleted) == PRUNE_ROWS else PRUNE_S
+
+    def stop(self) -> None:
+        pass
+
+    def get(self, job_id: str) -> JobResult | None:
+        if "\0" in job_id:
+            return None
+        for tables in self._list_transactions():
+            if unsent := _find_unsent(tables, job_id):
+                return unsent
+        return self._ask(lambda: self._find(job_id))
+
+    def add(self, jobs: Sequence[PreparedJob]) -> None:
+        self._ask(lambda: self._insert([job for job in jobs if job.id]))
+
+    def add_sent(self, job: PreparedJob, job_id: str) -> None:
+        def log(written: Future[None]) -> None:
+            if error := written.exception():
+                _log.warning("the job %s is enqueued, but has no status until it starts: %s", job_id, error)
+
+        written = self._threads.submit(lambda: self._insert([msgspec.structs.replace(job, id=job_id)]))
+        written.add_done_callback(log)
+        wait([written], ENQUEUE_WAIT_S)
+
+    def add_unsent(self, job_id: str) -> None:
+        self.add(self._ask(lambda: [job for one in self._databases for job in _read_unsent(one.open(), job_id)]))
+
+    def record_cancelled(self, job_id: str | None, pool: str, zone: str | None, key: str | None) -> None:
+        if key is None:
+            self._cancel("id = :id", id=job_id)
+        else:
+            waiting = f"SELECT id FROM {self._table} WHERE key = :key AND finished_ms IS NULL"
+            self._cancel(f"id = ({waiting} ORDER BY enqueued_ms DESC LIMIT 1)", key=_hash_key(pool, zone, key))
+
+    def record_duplicate(self, job_id: str, original_id: str) -> None:
+        """A job that an earlier send has brought to a worker stays as it is."""
+        error = _encode_error(f"not sent, because the job {original_id} has the same key", "", "")
+        self._cancel("id = :id AND received_ms = 0", error, id=job_id)
+
+    async def record_start(self, job: Job, arguments: bytes) -> None:
+        await self._try_write(job, "running", arguments=arguments.decode())
+
+    async def record_snooze(self, job: Job) -> None:
+        await self._try_write(job, "waiting")
+
+    async def record_success(self, job: Job, value: object) -> None:
+        try:
+            encoded = msgspec.json.encode(value, enc_hook=_dump_model)
+            if len(encoded) > VALUE_BYTES_MAX:
+                raise ValueError(f"it has {len(encoded)} bytes; expected at most {VALUE_BYTES_MAX}")
+        except Exception as error:  # the job has done its work, so it is not repeated
+            reason, kind = f"the return value was not stored: {error}"[:1_000], type(error)
+            log_failure("value_not_stored", task=job.task, job=job.id, reason=reason)
+            line = _encode_error(reason, "", f"{kind.__module__}.{kind.__qualname__}")
+            await self._write_patiently(job, "succeeded", error=line)
+        else:
+            await self._write_patiently(job, "succeeded", value=encoded.decode())
+
+    async def _record_failure(self, job: Job, failure: Failure) -> None:
+        line = _encode_error(failure.reason, failure.traceback, failure.exception)
+        await self._write_patiently(job, "waiting" if failure.outcome == "retried" else "failed", error=line)
+
+    async def _try_write(self, job: Job, status: str, **columns: str) -> None:
+        try:
+            await self._write(job, status, **columns)
+        except Exception as error:
+            log_failure("status_not_stored", error, task=job.task, job=job.id)
+
+    async def _write_patiently(self, job: Job, status: str, **columns: str) -> None:
+        for pause_s in PAUSES_S:
+            with suppress(Exception):
+                return await self._write(job, status, **columns)
+            await asyncio.sleep(pause_s)
+        return await self._write(job, status, **columns)
+
+    async def _write(
+        self, job: Job, status: str, arguments: str = "{}", value: str | None = None, error: str = ""
+    ) -> None:
+        now_ms, is_finished = read_clock_ms(), status in ("succeeded", "failed")
+        parameters = {
+            "id": job.id,
+            "task": job.task,
+            "zone": job.zone,
+            "arguments": arguments,
+            "status": status,
+            "attempt": job.attempt,
+            "worker": f"{socket.gethostname()}:{os.getpid()}",
+            "value": value,
+            "error": error,
+            "now": now_ms,
+            "started": now_ms if status == "running" else None,
+            "finished": now_ms if is_finished else None,
+            "received": job.received_ms,
+            "expires": self._compute_expiry_ms(now_ms, is_finished),
+        }
+        written = self._threads.submit(lambda: self._run(_WRITE.format(table=self._table), **parameters))
+        await asyncio.wait_for(asyncio.wrap_future(written), ANSWER_S_MAX)
+
+    def _insert(self, jobs: Sequence[PreparedJob]) -> None:
+        """A worker may have been first."""
+        now_ms, rows = read_clock_ms(), []
+        parameters: dict[str, object] = {}
+        for number, job in enumerate(jobs):
+            due_ms = max(job.at_ms or 0, now_ms + (job.delay_s or 0) * 1_000)
+            key = None if job.key is None else _hash_key(job.pool, job.zone, job.key)
+            values = (job.id, job.task, job.zone or "", bytes(job.args).decode(), "waiting", 0, "", None, "")
+            times = (now_ms, None, None, None, key, 0, self._compute_expiry_ms(due_ms, is_finished=False))
+            named = {f"v{number}_{place}": value for place, value in enumerate((*values, *times))}
+            rows.append(f"(:{', :'.join(named)})")
+            parameters |= named
+        if rows:
+            self._run(f"{_INSERT.format(table=self._table)} {', '.join(rows)} ON CONFLICT DO NOTHING", **parameters)
+
+    def _cancel(self, condition: str, error: str = "", **parameters: object) -> None:
+        statement = f"""UPDATE {self._table} SET status = 'cancelled', errors = errors || :error, finished_ms = :now,
+            expires_ms = :expires WHERE {condition} AND finished_ms IS NULL"""
+        now_ms = read_clock_ms()
+        expires_ms = self._compute_expiry_ms(now_ms, is_finished=True)
+        self._ask(lambda: self._run(statement, error=error, now=now_ms, expires=expires_ms, **parameters))
+
+    def _compute_expiry_ms(self, from_ms: int, is_finished: bool) -> int:
+        return from_ms + self._keep_ms + (0 if is_finished else RETENTION_S_MAX * 1_000)
+
+    def _find(self, job_id: str) -> JobResult | None:
+        """A relay writes here before it deletes a job's row, so the last look finds a job that has just left."""
+        if found := self._read(job_id):
+            return found
+        for database in self._databases:
+            if unsent := _find_unsent(database.open(), job_id):
+                return unsent
+        return self._read(job_id)
+
+    def _read(self, job_id: str) -> JobResult | None:
+        for row in self._run(f"SELECT {_COLUMNS} FROM {self._table} WHERE id = :id", id=job_id):
+            _, task, zone, arguments, status, attempt, worker, value, errors, *times = row
+            failures = [msgspec.json.decode(line, type=JobError) for line in errors.split("\n")[:-1]]
+            known = (job_id, task, zone, msgspec.json.decode(arguments), status, attempt, worker, failures)
+            enqueued_at, started_at, attempted_at, finished_at = map(_to_datetime, times)
+            return JobResult(*known, enqueued_at, started_at, attempted_at, finished_at, value)
+        return None
+
+    def _ask(self, function: Callable[[], _T]) -> _T:
+        answer = self._threads.submit(function)
+        try:
+            return answer.result(ANSWER_S_MAX)
+        finally:
+            answer.cancel()
+
+    def _run(self, statement: str, **parameters: object) -> Sequence[Sequence[Any]]:
+        """Tries twice, since the database may have dropped an idle connection."""
+        try:
+            return self._databases[0].open().execute(statement, parameters)
+        except Exception:
+            self._check()
+        return self._databases[0].open().execute(statement, parameters)
+
+    def _check(self) -> None:
+        database = self._databases[0]
+        tables = database.open()
+        tables.execute("SELECT 1", {})
+        try:
+            tables.execute(f"SELECT id FROM {self._table} LIMIT 0", {})
+        except Exception as error:
+            reason, _, _ = str(error).partition("\n")
+            problem = f"keep_results needs the table {self._table}, which is missing or can't be read"
+            raise ConfigError(f"{problem}; for {database.name}, {database.remedy} ({reason})") from error
+
+
+class _Threads:
+    """Make calls on connections that the application has not used. Both exist only while there are calls."""
+
+    def __init__(self, databases: Sequence[Database]) -> None:
+        self._databases = databases
+        self._reset()
+        os.register_at_fork(after_in_child=self._reset)
+
+    def _reset(self) -> None:
+        self._changed = threading.Condition()
+        self._calls: deque[tuple[Callable[[], Any], Future[Any]]] = deque()
+        self._count = self._idle = 0
+
+    def submit(self, function: Callable[[], _T]) -> Future[_T]:
+        answer: Future[_T] = Future()
+        with self._changed:
+            if len(self._calls) >= self._idle and self._count < THREADS_MAX:
+                threading.Thread(target=self._serve, name="cqs-results", daemon=True).start()
+                self._count += 1
+            if len(self._calls) < CALLS_MAX:
+                self._calls.append((function, answer))
+                self._changed.notify()
+            else:
+                answer.set_exception(TimeoutError(f"{CALLS_MAX} calls are waiting for {self._databases[0].name}"))
+        return answer
+
+    def _serve(self) -> None:
+        while call := self._take():
+            function, answer = call
+            if answer.set_running_or_notify_cancel():
+                try:
+                    answer.set_result(function())
+                except Exception as error:
+                    answer.set_exception(error)
+        for database in self._databases:
+            database.close()
+
+    def _take(self) -> tuple[Callable[[], Any], Future[Any]] | None:
+        with self._changed:
+            self._idle += 1
+            self._changed.wait_for(lambda: self._calls, IDLE_S)
+            self._idle -= 1
+            if self._calls:
+                return self._calls.popleft()
+            self._count -= 1
+            return None
+
+
+def _read_unsent(tables: Tables, job_id: str) -> list[PreparedJob]:
+    found = tables.execute(f"SELECT job FROM {tables.outbox} WHERE id = :id", {"id": job_id})
+    return [msgspec.json.decode(job, type=PreparedJob) for (job,) in found]
+
+
+def _find_unsent(tables: Tables, job_id: str) -> JobResult | None:
+    for job in _read_unsent(tables, job_id):
+        return JobResult(job_id, job.task, job.zone or "", msgspec.json.decode(job.args), "waiting")
+    return None
+
+
+def _hash_key(pool: str, zone: str | None, key: str) -> str:
+    return hashlib.sha256(f"{pool.rpartition('/')[2]} {zone or ''} {key}".encode()).hexdigest()[:32]
+
+
+def _encode_error(reason: str, traceback: str, exception: str) -> str:
+    texts = (text.encode(errors="replace").decode() for text in (reason, traceback[-TRACEBACK_LENGTH_MAX:], exception))
+    return msgspec.json.encode(JobError(*texts)).decode() + "\n"
+
+
+def _dump_model(value: Any) -> object:
+    """For Pydantic."""
+    if not hasattr(value, "model_dump"):
+        raise TypeError(f"{type(value).__name__} is not JSON")
+    return value.model_dump(mode="json")
+
+
+def _to_datetime(ms: int | None) -> datetime | None:
+    return None if ms is None else datetime.fromtimestamp(ms / 1_000, UTC)

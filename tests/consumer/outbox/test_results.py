@@ -1,0 +1,180 @@
+"""Status and result by id, through SQLAlchemy on both databases."""
+
+import asyncio
+import dataclasses
+import threading
+from datetime import UTC, datetime, timedelta
+
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import create_async_engine
+
+from cqs.consumer import App, Failure, Job, PermanentError, Snooze, get_current_job
+from cqs.consumer.outbox import relay as relaying
+from cqs.consumer.outbox import results as storing
+from cqs.consumer.sqlalchemy import SQLAlchemyOutbox
+from cqs.errors import ConfigError
+from tests.consumer.helpers import count_messages, until
+from tests.unit.sources import ROOT
+
+pytestmark = pytest.mark.slow
+WEEK = timedelta(days=7)
+
+
+@pytest.fixture
+def build(engine, cqs_server, monkeypatch):
+    monkeypatch.setattr(relaying, "SEND_TIMEOUT_S", 60)
+    monkeypatch.setattr(storing, "ENQUEUE_WAIT_S", 60)
+    monkeypatch.setattr(storing, "IDLE_S", 0.05)
+    built = []
+
+    def build(through=engine, is_migrated=True):
+        outbox = SQLAlchemyOutbox(through, metadata := sa.MetaData(), keep_results=WEEK)
+        outbox._databases.wake = lambda _: None  # only workers send
+        metadata.create_all(engine, [one for one in metadata.sorted_tables if is_migrated or "results" not in one.name])
+        built.append(App(outbox=outbox))
+        return built[-1]
+
+    yield build
+    for thread in threading.enumerate():
+        if thread.name == "cqs-results":
+            thread.join(60)
+
+
+async def test_a_job_waits_runs_fails_and_succeeds(build, engine, cqs_server):
+    app, seen = build(), []
+
+    @app.task(backoff=600)
+    def add(a: int, b: int):
+        seen.append(app.get_result_sync(get_current_job().id).status)
+        if get_current_job().attempt == 1:
+            raise KeyError("\0 :x %s \ud800")
+        return {"sum": a + b, "at": datetime(2026, 1, 1, tzinfo=UTC)}
+
+    with engine.begin() as connection:
+        ids = [add.with_options(transaction=connection, zone="acme").enqueue_sync(1, 2)]
+    ids += [add.with_options(zone="acme").enqueue_sync(1, 2), await add.with_options(zone="acme").enqueue(1, 2)]
+    for job_id in ids:
+        result = await app.get_result(job_id)
+        assert (result.task, result.zone, result.status, result.attempt) == ("add", "acme", "waiting", 0)
+        assert result.arguments == {"a": 1, "b": 2}
+        with pytest.raises(ValueError, match="status waiting"):
+            (lambda result=result: result.value)()
+
+    assert await app.run_until_idle() == {"retried": 3}
+    assert [app.get_result_sync(one).status for one in ids] == ["waiting"] * 3
+    cqs_server.advance(601)
+    assert await app.run_until_idle() == {"completed": 3}
+    for result in map(app.get_result_sync, ids):
+        assert (result.status, result.attempt) == ("succeeded", 2)
+        assert result.value == {"sum": 3, "at": "2026-01-01T00:00:00Z"}
+        assert result.started_at <= result.attempted_at <= result.finished_at
+        assert [(one.exception, "raise KeyError" in one.traceback) for one in result.errors] == [
+            ("builtins.KeyError", True)
+        ]
+    assert seen == ["running"] * 6
+    assert app.get_result_sync("unknown") is None and app.get_result_sync("\0") is None
+
+
+@pytest.mark.extended
+async def test_every_other_end_has_its_status(build, engine, client):
+    url = engine.url.set(drivername="sqlite+aiosqlite") if engine.name == "sqlite" else engine.url
+    app, is_mended = build(through := create_async_engine(url)), False
+
+    @app.task(retries=0)
+    async def do(what: str):
+        if what == "snooze":
+            raise Snooze(600)
+        if what == "die" and not is_mended:
+            raise PermanentError("broken")
+        return {"large": "x" * storing.VALUE_BYTES_MAX, "odd": object()}.get(what)
+
+    @app.task(retries=0, timeout=0.05)
+    async def hang():
+        await asyncio.Event().wait()
+
+    ids = {what: await do.enqueue(what) for what in ("snooze", "die", "large", "odd")}
+    ids["hang"] = await hang.enqueue()
+    ids["expired"] = await app.task(name="late", expires=0.001)(lambda: None).with_options(delay=0).enqueue()
+    ids["by id"], ids["by key"] = await do.enqueue(""), await do.with_options(key="k", zone="a").enqueue("")
+    assert (await app.cancel(ids["by id"]), app.cancel_sync(key="k", zone="a")) == ("cancelled", "cancelled")
+    ids["first"] = await do.with_options(key="same", delay=600).enqueue("")
+    async with through.begin() as connection:
+        ids["duplicate"] = await do.with_options(key="same", transaction=connection).enqueue("")
+        ids["unsent"] = await do.with_options(transaction=connection).enqueue("")
+    assert await app.cancel(ids["unsent"]) == "cancelled"
+    await through.dispose()
+    await app.run_until_idle()
+
+    results = {what: await app.get_result(job_id) for what, job_id in ids.items()}
+    assert {what: one.status for what, one in results.items()} == {
+        **dict.fromkeys(["snooze", "first"], "waiting"),
+        **dict.fromkeys(["die", "hang", "expired"], "failed"),
+        **dict.fromkeys(["large", "odd"], "succeeded"),
+        **dict.fromkeys(["by id", "by key", "duplicate", "unsent"], "cancelled"),
+    }
+    reasons = {"large": "expected at most", "odd": "not JSON", "hang": "TimeoutError", "duplicate": ids["first"]}
+    for what, reason in reasons.items():
+        with pytest.raises(ValueError, match=reason):
+            (lambda what=what: results[what].value)()
+
+    is_mended = True
+    client.call("StartMessageMoveTask", SourceArn=client.queue_arn("jobs-dead"))
+    await until(lambda: count_messages(client)[0] == 3)
+    await app.run_until_idle()
+    retried = await app.get_result(ids["die"])
+    assert (retried.status, retried.value, len(retried.errors)) == ("succeeded", None, 1)
+
+
+async def test_a_worker_that_lost_its_lease_overwrites_nothing_later(build):
+    app = build()
+    results = app.hooks.results
+    old, new, newest = (Job("j", "", 1, task="t", received_ms=ms) for ms in (100, 200, 300))
+
+    await results.record_start(new, b"{}")
+    await results._record_failure(old, Failure("dead", "stale", "", {}))
+    assert app.get_result_sync("j").status == "running"
+    await results._record_failure(new, Failure("dead", "broken", "", {}))
+    for job in (old, new):
+        await results.record_start(job, b"{}")
+        await results.record_success(job, 1)
+    assert app.get_result_sync("j").status == "failed"
+    await results.record_start(newest, b"{}")
+    await results.record_success(newest, 2)
+    await results.record_success(dataclasses.replace(newest, received_ms=400), 3)
+    assert app.get_result_sync("j").value == 2
+
+
+@pytest.mark.extended
+async def test_a_result_that_cannot_be_stored_fails_the_attempt(build, sql, monkeypatch):
+    monkeypatch.setattr(storing, "PAUSES_S", ())
+    app = build()
+    await app.task(name="drop", backoff=600)(lambda: sql("DROP TABLE cqs_results")).enqueue()
+    await (consumer := app.build_consumer()).run(until_idle=True)
+    assert consumer.metrics.count_outcomes() == {"retried": 1}
+
+
+async def test_the_first_format_is_read_and_old_results_are_deleted(build, sql):
+    app = build(is_migrated=False)
+    with pytest.raises(ConfigError, match="keep_results"):
+        App().get_result_sync("1")
+    with pytest.raises(ConfigError, match=r"cqs_results, which is missing.*Alembic"):
+        app.get_result_sync("1")
+    with pytest.raises(ConfigError, match="cqs_results, which is missing"):
+        await app.run_until_idle()
+
+    for statement in (ROOT / "tests/compat/outbox/results.sql").read_text().split(";")[:-1]:
+        sql(statement)
+    assert app.get_result_sync("expired").status == "failed"
+    await app.run_until_idle()
+    assert sql("SELECT id FROM cqs_results") == ["kept"]
+    result = app.get_result_sync("kept")
+    assert (result.value, result.arguments, result.errors[0].reason) == (["thé"], {"a": 1}, "KeyError: 1")
+    assert result.finished_at == datetime.fromtimestamp(1_700_000_003, UTC)
+
+
+@pytest.mark.extended
+def test_django_gets_results_also_of_child_processes(cqs_server, monkeypatch, start):
+    monkeypatch.setenv("BANK_RESULTS", "1")
+    assert start("bank migrate").wait() == 0
+    assert start("bank.results").wait() == 0
