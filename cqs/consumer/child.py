@@ -9,6 +9,7 @@ import os
 import pickle
 import signal
 import socket
+import subprocess
 import sys
 import threading
 from contextlib import suppress
@@ -59,8 +60,8 @@ def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target:
 
 
 def _die_with_parent(lifeline: int) -> None:
-    """Kills this process group when the parent's end of the pipe closes. Linux does that itself, which also works while
-    a handler holds the interpreter's lock."""
+    """Kills this process group when the parent's end of the pipe closes. Linux does that itself, and elsewhere a shell
+    does, which also works while a handler holds the interpreter's lock."""
 
     def watch() -> None:
         os.read(lifeline, 1)
@@ -72,6 +73,8 @@ def _die_with_parent(lifeline: int) -> None:
             fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
             fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
             fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+    else:
+        subprocess.Popen(["/bin/sh", "-c", "read _; kill -9 0"], stdin=lifeline)
     threading.Thread(target=watch, name="cqs-lifeline", daemon=True).start()
 
 

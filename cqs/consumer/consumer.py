@@ -6,6 +6,7 @@
       └── extend, complete, requeue, dead-letter
 
 No handler runs in the manager's thread, so none can delay an extension, short of holding the interpreter's lock.
+For that case, `cqs work` has `cqs.consumer.keeper`.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ import structlog
 
 from cqs.consumer.handler import Handler
 from cqs.consumer.hooks import Hooks
+from cqs.consumer.keeper import Keeper
 from cqs.consumer.manager import Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
@@ -61,6 +63,8 @@ class Consumer:
         self.locations = locations
         self.runner: Runner | None = None
         """Set before `run`, for handlers to run elsewhere than in this process."""
+        self.keeper: Keeper | None = None
+        """Set before `run`, for leases to last while a handler holds the interpreter's lock."""
         self.on_started: Callable[[], None] = lambda: None
         """Called when the start hooks have run and the services have started, before any job is fetched."""
         self.on_stuck: Callable[[], None] = lambda: None
@@ -137,7 +141,10 @@ class Consumer:
     async def _manage(self, until_idle: bool) -> None:
         manager, settled = self._manager, asyncio.Event()
         async with contextlib.AsyncExitStack() as stack:
-            sources = [Source(location, self._lease_s, self.metrics, not until_idle) for location in self.locations]
+            sources = [
+                Source(location, self._lease_s, self.metrics, not until_idle, self.keeper)
+                for location in self.locations
+            ]
             for source in sources:
                 stack.push_async_callback(source.client.close)
             tasks = await stack.enter_async_context(asyncio.TaskGroup())

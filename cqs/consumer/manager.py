@@ -93,6 +93,8 @@ class Manager:
         self._metrics = metrics
         self._leases: dict[str, Lease] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._clock_s = math.inf
+        self._resumed_s = -math.inf
         self._is_stopped = False
         self._is_giving_back = False
         self._is_skipping = False  # the last receive had jobs that were given back at once
@@ -134,10 +136,16 @@ class Manager:
         with self._lock:
             return any(lease.failed for lease in self._waiting)
 
-    def accept(self, source: Source, messages: Sequence[dict[str, Any]]) -> None:
-        now_s = time.monotonic()
+    def accept(self, source: Source, messages: Sequence[dict[str, Any]], asked_s: float) -> None:
+        """An answer that may have lain unread while this process was blocked or stopped is given back: its leases may
+        have run out, and another worker may be running its jobs."""
+        now_s = self._read_clock()
         self._is_skipping = False
         for message in messages:
+            if asked_s < self._resumed_s:
+                self.has_given_back = True
+                source.change(message["ReceiptHandle"], GIVEN_BACK.change)
+                continue
             if (lease := self._admit(source, message, now_s)) is None:
                 continue
             self._leases[lease.handle] = lease
@@ -190,7 +198,7 @@ class Manager:
         extension = Change("extend", self._lease_s)
         while True:
             await asyncio.sleep(TICK_S)
-            now_s = time.monotonic()
+            now_s = self._read_clock()
             if is_giving_back and self._waiting:
                 self._give_back(now_s - WAIT_S)
             if self._suspects or self._alone:
@@ -255,6 +263,8 @@ class Manager:
 
     def end(self, lease: Lease, outcome: Outcome) -> None:
         """Does nothing if the lease was lost or has ended."""
+        if lease.source.keeper and (lease.failed or lease.handler.timeout):
+            lease.source.keeper.set_deadline(lease.handle, 0)
         if outcome.reason and not lease.failed and lease.handler.hooks.get_failure_hooks(outcome.name):
             successor = replace(lease, job=replace(lease.job, is_cancelled=False), failed=outcome)
             with self._lock:
@@ -281,6 +291,14 @@ class Manager:
             mean_s = took_s if self._mean_job_s == math.inf else 0.9 * self._mean_job_s + 0.1 * took_s
             self._mean_job_s = max(mean_s, 1e-6)
         self._wake()
+
+    def _read_clock(self) -> float:
+        """Also notes the end of a pause in which this thread could not run."""
+        now_s = time.monotonic()
+        if now_s - self._clock_s > max(self._lease_s / 4, LAPSE_MS_MIN / 1_000):
+            self._resumed_s = now_s
+        self._clock_s = now_s
+        return now_s
 
     def _wake(self) -> None:
         """One wake-up serves all jobs that end before the manager's thread gets to run."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -91,7 +92,7 @@ class Scanner:
         return not pool.receives or (pool.is_busy and pool.receives < RECEIVES_MAX and room >= RECEIVE_COUNT_MAX)
 
     async def _receive(self, pool: _Pool, count: int, reservation: object) -> None:
-        changes = self._changes
+        changes, asked_s = self._changes, time.monotonic()
         wait_s = 0 if reservation in self._reserved or self._until_idle else WAIT_S_MAX
         if self._until_idle and self._manager.has_given_back:
             wait_s = 1  # the server takes a moment to make those jobs ready again
@@ -106,7 +107,7 @@ class Scanner:
             pool.is_busy = len(messages) == count
             if not messages:
                 pool.empty_at = max(pool.empty_at, changes)
-            self._manager.accept(pool.source, messages)
+            self._manager.accept(pool.source, messages, asked_s)
         finally:
             turn.cancel()
         pool.receives -= 1

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
+import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
@@ -17,6 +18,7 @@ import structlog
 from cqs.client import AsyncClient, CallFailed
 from cqs.consumer import traces
 from cqs.consumer.job import DuplicateJob, PreparedJob
+from cqs.consumer.keeper import Keeper
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location, open_pool
@@ -69,9 +71,12 @@ class Source:
     on_changed: Callable[[], None]
     """Called after each answered call of changes."""
 
-    def __init__(self, location: Location, lease_s: int, metrics: Metrics, is_retrying: bool) -> None:
+    def __init__(
+        self, location: Location, lease_s: int, metrics: Metrics, is_retrying: bool, keeper: Keeper | None = None
+    ) -> None:
         self.client = AsyncClient(location.endpoint, attempts=1, auto_create=False)
         self.location = location
+        self.keeper = keeper
         self._lease_s = lease_s
         self._metrics = metrics
         self._is_retrying = is_retrying
@@ -110,6 +115,8 @@ class Source:
             raise
         self._pause_s = 0.0
         messages: list[dict[str, Any]] = answer.get("Messages", [])
+        if self.keeper:
+            self.keeper.add(self.location, [message["ReceiptHandle"] for message in messages])
         return messages
 
     def change(self, handle: str, change: Change) -> None:
@@ -154,6 +161,10 @@ class Source:
                 self._has_changes.clear()
             self._sending = len(batch)
             entries = [change.as_entry(number, handle) for number, (handle, change) in enumerate(batch)]
+            if self.keeper and (requeued := [handle for handle, change in batch if change.kind == "requeue"]):
+                self.keeper.remove(requeued)
+                await self.keeper.wait_for_extensions(self.location)
+            sent_s = time.monotonic()
             try:
                 async with asyncio.timeout(max(self._lease_s / 3, 3)):
                     answer = await self.client.call("ChangeLeases", QueueUrl=self._url, Entries=entries)
@@ -162,11 +173,11 @@ class Source:
             except CallFailed as error:
                 if error.is_not_found:
                     for handle, _ in batch:
-                        self.on_lost(handle)
+                        self._lose(handle)
                 else:
                     await self._retry(batch, error)
             else:
-                await self._read(batch, answer)
+                await self._read(batch, answer, sent_s)
             self._sending = 0
             self.on_changed()
 
@@ -180,9 +191,14 @@ class Source:
         _log.warning("pool_call_failed", pool=self.location.name, reason=str(error))
         await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
 
-    async def _read(self, batch: list[tuple[str, Change]], answer: dict[str, Any]) -> None:
+    async def _read(self, batch: list[tuple[str, Change]], answer: dict[str, Any], sent_s: float) -> None:
+        ended = []
         for entry in answer.get("Successful", ()):
-            change = batch[int(entry["Id"])][1]
+            handle, change = batch[int(entry["Id"])]
+            if change.kind != "extend":
+                ended.append(handle)
+            elif self.keeper:
+                self.keeper.note_extension(handle, sent_s)
             if change.counted_as:
                 self._metrics.get_jobs(*change.counted_as).inc()
             if entry.get("Dropped"):
@@ -193,16 +209,24 @@ class Source:
             if not entry["SenderFault"]:
                 again.append((handle, change))
             elif change.kind == "extend":
-                self.on_lost(handle)
+                self._lose(handle)
             elif change.counted_as and entry["Code"].endswith("NonExistentQueue"):
                 log_failure("dead_letter_queue_missing", pool=self.location.name, reason=change.reason)
                 self.end(handle, change.counted_as[0], "kept", Change("requeue", KEPT_DELAY_S, is_attempt=False))
             else:
+                ended.append(handle)
                 if change.counted_as:
                     self._metrics.get_jobs(change.counted_as[0], "lost").inc()
                 _log.warning("lease_change_refused", pool=self.location.name, change=change.kind, code=entry["Code"])
+        if self.keeper:
+            self.keeper.remove(ended)
         if again:
             await self._retry(again, CallFailed("the server could not change some leases"))
+
+    def _lose(self, handle: str) -> None:
+        if self.keeper:
+            self.keeper.remove([handle])
+        self.on_lost(handle)
 
     async def _retry(self, batch: list[tuple[str, Change]], error: CallFailed) -> None:
         self._changes = dict(batch) | self._changes

@@ -86,6 +86,8 @@ class Workers:
         handler = lease.handler
         timeout = HOOK_S_MAX if lease.failed else handler.timeout
         limit = None if timeout is None else self._loop.call_later(timeout, self._time_out, lease)
+        if timeout is not None and lease.source.keeper:
+            lease.source.keeper.set_deadline(lease.handle, lease.started_s + timeout)
         try:
             is_expired = not lease.failed and handler.is_expired(lease.body, time.time() * 1_000)
             outcome = expire(lease.job) if is_expired else await self._runner.run(lease)

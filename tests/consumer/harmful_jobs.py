@@ -143,3 +143,22 @@ def hold_interpreter():
 @app.task
 def grow():
     kept.append(b"x" * (200 << 20))
+
+
+@app.task(retries=0)
+def hold_until_released():
+    fifo = os.open("fifo", os.O_RDWR)
+    libc, events = ctypes.PyDLL(None), os.open("events", os.O_WRONLY | os.O_APPEND)
+    libc.write(events, b"holding 1\n", 10)
+    libc.read(fifo, ctypes.create_string_buffer(1), 1)
+
+
+@app.task
+def start_processes(with_bare_environment: bool):
+    record("pid", subprocess.Popen(["sleep", "600"], env={} if with_bare_environment else None).pid)
+    os.system("sleep 600 & echo pid $! >> events")
+    if not (pid := os.fork()):
+        time.sleep(600)
+    record("pid", pid)
+    record("daemon", subprocess.Popen(["sleep", "600"], start_new_session=True).pid)
+    time.sleep(600)

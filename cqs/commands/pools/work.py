@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import faulthandler
 import math
 import os
@@ -21,6 +22,7 @@ from cqs.client.options import ZERO_HOP_VARIABLE, Settings
 from cqs.commands.parameters import Seconds
 from cqs.consumer import lifetime
 from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer
+from cqs.consumer.keeper import Keeper
 from cqs.consumer.loading import load_app
 from cqs.consumer.log import log_failure
 from cqs.consumer.processes import Options, Processes
@@ -86,6 +88,9 @@ def command(
     concurrency, directory = processes or concurrency, os.getcwd()
     if no_zero_hop:
         os.environ[ZERO_HOP_VARIABLE] = "false"  # Also for the clients with which jobs enqueue others.
+    keeper = None if processes else Keeper(concurrency)
+    if keeper:
+        atexit.register(keeper.stop)  # runs after the application's functions
     app = load_app(target, endpoint)
     try:
         consumer = app.build_consumer(pools=pools, endpoint=endpoint, concurrency=concurrency, lease=lease)
@@ -106,6 +111,9 @@ def command(
         except OSError as error:
             raise CannotStart(f"can't serve metrics on {metrics_host}:{metrics_port}: {error.strerror}") from error
         log.info("serving_metrics", host=metrics_host, port=server.server_port)
+    if keeper:
+        keeper.start(consumer.locations, lease)
+        consumer.keeper = keeper
     worker = _Worker(consumer, grace, directory)
     log = log.bind(pid=os.getpid(), concurrency=concurrency, processes=processes or 0)
     log.info("worker_starting")
@@ -170,6 +178,8 @@ class _Worker:
     def _restart_if_stuck(self) -> None:
         if self._is_stuck and self._signalled_s == math.inf:
             lifetime.kill_children()
+            if self._consumer.keeper:
+                self._consumer.keeper.stop()
             lifetime.flush_output()
             os.chdir(self._directory)
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])

@@ -1,0 +1,109 @@
+"""Finds and kills the processes that another one has started, also after its death, when they have a new parent.
+
+A process group would be simpler, but a program that leaves its group no longer gets Ctrl-C or its terminal's input.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+MARK_VARIABLE = "_CQS_WORKER"
+_ROUNDS_MAX = 10
+"""Of killing, for processes that start others meanwhile."""
+_HAS_PROC = sys.platform == "linux"
+
+
+class Process(NamedTuple):
+    parent: int
+    state: str
+    started: str
+    """Tells it from a later one with the same id."""
+
+
+class Descendants:
+    """The processes that `root` starts from now on, and theirs, unless they start a session of their own. An orphan is
+    recognized if it has the mark in its environment, was given to `add`, or was seen by `look`."""
+
+    def __init__(self, root: int, mark: str) -> None:
+        self._root, self._session = root, os.getsid(root)
+        self._mark = f"{MARK_VARIABLE}={mark}".encode()
+        self._older = {(pid, one.started) for pid, one in self._read_session().items()}
+        self._known: set[tuple[int, str]] = set()
+
+    def add(self, pid: int) -> None:
+        self._known.update((pid, one.started) for one in read_processes(pid).values())
+
+    def look(self) -> None:
+        """Cheap on Linux while there is nothing to see."""
+        lists = list(Path(f"/proc/{self._root}/task").glob("*/children")) if _HAS_PROC else []
+        if self._known or not lists or {int(pid) for one in lists for pid in _read(one).split()} - {os.getpid()}:
+            self._find(by_mark=False)
+
+    def kill(self) -> None:
+        killed: set[int] = set()
+        for _ in range(_ROUNDS_MAX):
+            if not (found := self._find(by_mark=True) - killed):
+                return
+            for pid in found:
+                with suppress(ProcessLookupError, PermissionError):
+                    os.kill(pid, signal.SIGKILL)
+            killed |= found
+
+    def _find(self, by_mark: bool) -> set[int]:
+        processes = self._read_session()
+        new = {pid: one for pid, one in processes.items() if (pid, one.started) not in self._older}
+        found = {pid for pid, one in processes.items() if (pid, one.started) in self._known}
+        if by_mark:
+            found |= {pid for pid in processes if self._mark in _read_environment(pid)}
+        while more := {pid for pid, one in new.items() if one.parent == self._root or one.parent in found} - found:
+            found |= more
+        self._known = {(pid, processes[pid].started) for pid in found}
+        return found
+
+    def _read_session(self) -> dict[int, Process]:
+        members = {}
+        for pid, process in read_processes().items():
+            with suppress(OSError):
+                if pid != self._root and os.getsid(pid) == self._session:
+                    members[pid] = process
+        return members
+
+
+def is_stopped(pid: int) -> bool:
+    """By a signal such as SIGSTOP, or by a debugger."""
+    return any(one.state in "Tt" for one in read_processes(pid).values())
+
+
+def read_processes(only: int | None = None) -> dict[int, Process]:
+    """All, or only that one if it exists."""
+    if not _HAS_PROC:
+        rows = _run_ps("-o", "pid=,ppid=,stat=,lstart=", f"-p{only}" if only else "-A").decode().splitlines()
+        return {
+            int(pid): Process(int(parent), state[0], " ".join(at)) for pid, parent, state, *at in map(str.split, rows)
+        }
+    processes = {}
+    for pid in [only] if only else [int(one.name) for one in Path("/proc").glob("[0-9]*")]:
+        if fields := _read(Path(f"/proc/{pid}/stat")).rpartition(b")")[2].decode().split():
+            processes[pid] = Process(int(fields[1]), fields[0], fields[19])
+    return processes
+
+
+def _read_environment(pid: int) -> bytes:
+    return _read(Path(f"/proc/{pid}/environ")) if _HAS_PROC else _run_ps("eww", "-o", "command=", "-p", str(pid))
+
+
+def _read(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError:
+        return b""
+
+
+def _run_ps(*arguments: str) -> bytes:
+    return subprocess.run(["/bin/ps", *arguments], capture_output=True, check=False).stdout
