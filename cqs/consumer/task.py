@@ -40,6 +40,7 @@ class Task(Generic[P, R]):
     _key: str | None = None
     _if_duplicate: str = "ignore"
     _transaction: object | None = None
+    _headers: tuple[tuple[str, str], ...] = ()
 
     @property
     def name(self) -> str:
@@ -70,6 +71,7 @@ class Task(Generic[P, R]):
         pool: str | None = None,
         if_duplicate: Literal["ignore", "raise"] | None = None,
         transaction: object | None = None,
+        headers: Mapping[str, str] | None = None,
     ) -> Self:
         """A copy that enqueues with these options, and with those that it had.
 
@@ -77,7 +79,7 @@ class Task(Generic[P, R]):
         sooner than after `delay` seconds (rounded up), or than `at`. While a job with this `key` exists in the zone,
         enqueueing another does nothing, or raises DuplicateJob if `if_duplicate` says so. With a `transaction`, the job
         is stored in the app's outbox, and exists only if that commits; its key is compared later, so nothing is raised.
-        False sends it at once. Raises ValueError for options that can't be used.
+        False sends it at once. `headers` arrive as `Job.headers`. Raises ValueError for options that can't be used.
         """
         delay_s = delay.total_seconds() if isinstance(delay, timedelta) else delay
         if delay_s is not None and at is not None:
@@ -103,6 +105,7 @@ class Task(Generic[P, R]):
             "_pool": pool,
             "_if_duplicate": if_duplicate,
             "_transaction": transaction,
+            "_headers": (*self._headers, *dict(headers).items()) if headers else None,
         }
         task = copy.copy(self)  # with what a test has patched
         vars(task).update({name: value for name, value in given.items() if value is not None})
@@ -145,6 +148,7 @@ class Task(Generic[P, R]):
             zone=self._zone,
             priority=self._priority,
             key_until=handler.key_until,
+            headers=dict(self._headers),
             trace=traces.describe_current_span(),
         )
         if self._key is not None:

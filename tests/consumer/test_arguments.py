@@ -13,6 +13,8 @@ import pydantic
 import pytest
 
 from cqs.consumer.arguments import Arguments, UnknownArgument
+from cqs.consumer.handler import decode_body
+from tests.compat.server import HERE
 
 NOW, ID = datetime(2030, 1, 2, tzinfo=UTC), UUID(int=7)
 Colour = enum.Enum("Colour", "RED")
@@ -183,3 +185,12 @@ async def test_jobs_get_extra_arguments(app):
     await app.run_until_idle()
 
     assert got == [((1, "a"), {"args": [2]})] * 2
+
+
+def test_stored_extra_arguments_arrive():
+    def function(first, *rest, **others):
+        return first, rest, others
+
+    arguments, body = Arguments(function), decode_body((HERE / "job_bodies/extra_arguments.json").read_bytes())
+
+    assert arguments.call(function, arguments.decode(body.args)) == (1, (2, 3), {"more": 4})

@@ -181,3 +181,13 @@ def test_django_can_query_after_an_enqueue_under_gevent(client):
     subprocess.run([sys.executable, "-c", UNDER_GEVENT], check=True, timeout=120)
 
     assert count_messages(client) == (30, 0, 0)
+
+
+async def test_headers_add_up_and_arrive(app):
+    got = []
+    task = app.task(lambda: got.append(get_current_job().headers))
+
+    await task.with_options(headers={"a": "1", "b": "1"}).with_options(headers={"b": "2"}).enqueue()
+    await app.run_until_idle()
+
+    assert got == [{"a": "1", "b": "2"}]

@@ -127,7 +127,7 @@ def advance_to(cqs_server):
 
     def advance_to(moment):
         nonlocal ahead_s
-        step_s = max(0, moment.timestamp() - time.time() - ahead_s)
+        step_s = max(0, moment.timestamp() + 5 - time.time() - ahead_s)  # the two clocks may differ a little
         cqs_server.advance(step_s)
         ahead_s += step_s
 

@@ -1,21 +1,27 @@
 """A backend for Django's Tasks framework: `django.tasks`, or its backport `django_tasks` if that is an installed app.
 
-Each Django task becomes a task of an `App` when it is defined. A worker never imports what a message names.
+Each Django task becomes a task of an `App` when it is defined. A worker never imports what a message names. For
+`using(backend=...)` with other options, it becomes another one, called PATH@ALIAS.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import importlib
+import json
 import math
 import os
 import socket
+import string
+import sys
 import threading
 import traceback
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
+from types import ModuleType
 from typing import Any
+from urllib.parse import quote, unquote
 
 import django
 from django.conf import settings
@@ -26,6 +32,7 @@ from django.utils.module_loading import import_string
 from cqs.consumer.app import App
 from cqs.consumer.job import JobResult, Snooze, get_current_job
 from cqs.consumer.task import Task
+from cqs.limits import GROUP_OR_DEDUP_ID
 from cqs.pool import PRIORITY_DEFAULT
 
 _PACKAGE = "django_tasks" if django.VERSION < (6,) or "django_tasks" in settings.INSTALLED_APPS else "django.tasks"
@@ -33,11 +40,14 @@ _framework = importlib.import_module(f"{_PACKAGE}.base")
 _signals = importlib.import_module(f"{_PACKAGE}.signals")
 _exceptions = importlib.import_module(f"{_PACKAGE}.exceptions")
 _Base: Any = import_string(f"{_PACKAGE}.backends.base.BaseTaskBackend")
+_InvalidTask = getattr(_exceptions, "InvalidTask", None) or _exceptions.InvalidTaskError
+_CHOICES = "cqs.django"
+"""The header with what the caller has changed by `using`."""
 _Status = _framework.TaskResultStatus
 _registered: dict[tuple[App, str], Task[..., object]] = {}
 """Shared, because Django makes a backend for each thread."""
 _defined: dict[tuple[App, str], Any] = {}
-"""Django's tasks, by the same keys."""
+"""Django's tasks, by their dotted paths."""
 _registering = threading.Lock()
 
 
@@ -51,18 +61,24 @@ class Backend(_Base):
         return self._load_app().hooks.results is not None
 
     def validate_task(self, task: Any) -> None:
-        super().validate_task(task)
-        self._register(task)
+        """Django's reference allows a timedelta as `run_after`, but its own check fails on one."""
+        super().validate_task(_alter(task, run_after=None) if isinstance(task.run_after, timedelta) else task)
+        self._register(task, task.module_path)
 
     def enqueue(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
-        super().validate_task(task)
-        result = self._describe(task, args, kwargs, timezone.now())
-        at = task.run_after
-        sender = self._register(task).with_options(
+        self.validate_task(task)
+        if not GROUP_OR_DEDUP_ID.fullmatch(zone := quote(task.queue_name, safe=string.punctuation)):
+            raise _InvalidTask(f"queue_name is {task.queue_name!r}; expected 1 to 128 characters when percent-encoded")
+        now, declared = timezone.now(), self._find_declared(task)
+        if isinstance(task.run_after, timedelta):
+            task = _alter(task, run_after=now + task.run_after)
+        result, at = self._describe(task, args, kwargs, now), task.run_after
+        sender = self._register(task, self._choose_name(declared)).with_options(
             pool=self.options.get("pool"),
-            zone=task.queue_name,
+            zone=zone,
             priority=_convert_priority(task.priority),
             at=timezone.make_aware(at) if at and timezone.is_naive(at) else at,
+            headers=_write_choices(task, declared),
         )
         result = dataclasses.replace(result, id=sender.enqueue_sync(result.args, result.kwargs, result.enqueued_at))
         _signals.task_enqueued.send(type(self), task_result=result)
@@ -75,17 +91,18 @@ class Backend(_Base):
             raise NotImplementedError("results are not stored; give the App a DjangoOutbox(keep_results=...)")
         if (stored := app.get_result_sync(result_id)) is None:
             raise _exceptions.TaskResultDoesNotExist(result_id)
-        if (app, stored.task) not in _defined:
+        path = stored.task.partition("@")[0]
+        if (app, path) not in _defined:
             with suppress(ImportError):
-                import_string(stored.task)
-        if (task := _defined.get((app, stored.task))) is None:
+                import_string(path)
+        if (task := _defined.get((app, path))) is None:
             raise _exceptions.TaskResultDoesNotExist(f"{result_id} is a job of {stored.task}, which is no Django task")
+        task = _alter(task, queue_name=unquote(stored.zone or task.queue_name), backend=self.alias)
         status, errors = _convert_status(stored)
         given = stored.arguments  # empty if the job has failed before anything else recorded it
         enqueued_at = datetime.fromisoformat(given["enqueued_at"]) if "enqueued_at" in given else timezone.now()
         result = dataclasses.replace(
             self._describe(task, given.get("args", []), given.get("kwargs", {}), enqueued_at),
-            task=task.using(queue_name=stored.zone or None),
             id=stored.id,
             status=status,
             started_at=_localize(stored.started_at),
@@ -106,17 +123,35 @@ class Backend(_Base):
             )
         return app
 
-    def _register(self, task: Any) -> Task[..., object]:
+    def _find_declared(self, task: Any) -> Any:
+        """The task as it was before `using`."""
+        found = getattr(sys.modules.get(task.func.__module__), task.func.__qualname__, None)
+        if isinstance(found, _framework.Task) and found.func is task.func:
+            return found
+        return _defined.get((self._load_app(), task.module_path), task)
+
+    def _choose_name(self, declared: Any) -> str:
+        """The plain path, which older workers know too, if every worker runs that with this backend's options."""
+        if declared.backend == self.alias:
+            return str(declared.module_path)
+        backends = _list_backends(self._load_app())
+        owners = [one for one in backends if one.alias == declared.backend] or backends
+        per_job = {name: value for name, value in self.options.items() if name in ("app", "pool")}
+        is_alike = all(one.options | per_job == self.options for one in owners)
+        return str(declared.module_path) if is_alike else f"{declared.module_path}@{self.alias}"
+
+    def _register(self, task: Any, name: str) -> Task[..., object]:
         app, options = self._load_app(), {name: value for name, value in self.options.items() if name != "app"}
 
         def run(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> object:
-            return self._run(self._describe(task, args, kwargs, enqueued_at))
+            chosen = _read_choices(self._find_declared(task), get_current_job().headers)
+            return self._run(self._describe(chosen, args, kwargs, enqueued_at))
 
         with _registering:
-            if (app, task.module_path) not in _registered:
-                _registered[app, task.module_path] = app.task(name=task.module_path, **options)(run)
-                _defined[app, task.module_path] = task
-            return _registered[app, task.module_path]
+            if (app, name) not in _registered:
+                _registered[app, name] = app.task(name=name, **options)(run)
+                _defined.setdefault((app, task.module_path), task)
+            return _registered[app, name]
 
     def _describe(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object], enqueued_at: datetime) -> Any:
         return _framework.TaskResult(
@@ -129,7 +164,7 @@ class Backend(_Base):
             finished_at=None,
             args=args,
             kwargs=kwargs,
-            backend=self.alias,
+            backend=task.backend,
             errors=[],
             worker_ids=[],
         )
@@ -159,6 +194,48 @@ class Backend(_Base):
         for name, member in (("status", status), ("finished_at", timezone.now()), ("_return_value", value)):
             object.__setattr__(result, name, member)  # frozen; the framework's own backends change it this way
         _signals.task_finished.send_robust(type(self), task_result=result)
+
+
+def register_all(app: App) -> None:
+    """Lets a worker run each imported task for each backend of its app, since a caller may choose any by `using`."""
+    modules = [one for one in list(sys.modules.values()) if type(one) is ModuleType]  # isinstance wakes lazy objects
+    tasks = [one for module in modules for one in list(vars(module).values()) if issubclass(type(one), _framework.Task)]
+    for backend in _list_backends(app):
+        for task in [*tasks, *_defined.values()]:
+            backend._register(task, task.module_path)
+            if backend._find_declared(task).backend != backend.alias:
+                backend._register(task, f"{task.module_path}@{backend.alias}")
+
+
+def _list_backends(app: App) -> list[Backend]:
+    """Imports no other app."""
+    backends = []
+    for alias, parameters in settings.TASKS.items():
+        module, _, name = str(parameters.get("OPTIONS", {}).get("app")).rpartition(".")
+        if getattr(sys.modules.get(module), name, None) is app:
+            backends.append(importlib.import_module(_PACKAGE).task_backends[alias])
+    return [one for one in backends if isinstance(one, Backend)]
+
+
+def _alter(task: Any, **changes: object) -> Any:
+    """As `using`, but without a check."""
+    altered = object.__new__(type(task))
+    for field in dataclasses.fields(task):
+        object.__setattr__(altered, field.name, changes.get(field.name, getattr(task, field.name)))
+    return altered
+
+
+def _write_choices(task: Any, declared: Any) -> dict[str, str]:
+    names = ("priority", "queue_name", "run_after", "backend")
+    changed = {name: getattr(task, name) for name in names if getattr(task, name) != getattr(declared, name)}
+    return {_CHOICES: json.dumps(changed, default=datetime.isoformat)} if changed else {}
+
+
+def _read_choices(declared: Any, headers: Mapping[str, str]) -> Any:
+    changed = json.loads(headers.get(_CHOICES, "{}"))
+    if changed.get("run_after"):
+        changed["run_after"] = datetime.fromisoformat(changed["run_after"])
+    return _alter(declared, **changed) if changed else declared
 
 
 def _convert_status(stored: JobResult) -> tuple[object, list[Any]]:

@@ -36,6 +36,9 @@ def install(app: App) -> None:
     manage_connections(app, may_keep=True)
     if any("app" in backend.get("OPTIONS", {}) for backend in getattr(settings, "TASKS", {}).values()):
         autodiscover_modules("tasks")
+        from cqs.consumer.django.backend import register_all  # needs the Tasks framework
+
+        register_all(app)
 
 
 def manage_connections(app: App, *, may_keep: bool) -> None:
