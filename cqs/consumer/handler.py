@@ -11,25 +11,22 @@ from __future__ import annotations
 import asyncio
 import inspect
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import cached_property
 from numbers import Number
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any, Protocol
 
 import msgspec
 
 from cqs.consumer.arguments import Arguments, read_signature
 from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.hooks import Hooks
-from cqs.consumer.job import Job
+from cqs.consumer.job import Job, PreparedJob
 from cqs.consumer.schedule import PERIODIC_ZONE, Schedule, is_obsolete
 from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
-
-if TYPE_CHECKING:
-    from cqs.consumer.producer import Producer
 
 _Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]
 
@@ -54,6 +51,14 @@ class Body(msgspec.Struct, omit_defaults=True):
 decode_body = msgspec.json.Decoder(Body).decode
 
 
+class JobSender(Protocol):
+    """What a task needs of its app's `Producer`."""
+
+    def send(self, job: PreparedJob, must_be_new: bool) -> Awaitable[str]: ...
+
+    def send_sync(self, job: PreparedJob, must_be_new: bool) -> str: ...
+
+
 @dataclass(eq=False)
 class Handler:
     """The members are explained at `App.task`."""
@@ -73,7 +78,7 @@ class Handler:
     schedule: Schedule | None
     overlap: bool
     hooks: Hooks = field(default_factory=Hooks, init=False)
-    producer: Producer | None = field(default=None, init=False)
+    producer: JobSender | None = field(default=None, init=False)
     """Set by the app that takes the task, with `hooks`, and with `pool` if that is empty."""
 
     def __post_init__(self) -> None:

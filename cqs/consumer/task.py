@@ -17,11 +17,10 @@ import msgspec
 
 from cqs.consumer import messages, traces
 from cqs.consumer.completion import call_plainly
-from cqs.consumer.handler import Handler
+from cqs.consumer.handler import Handler, JobSender
 from cqs.consumer.hooks import Outbox
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.pools import locate
-from cqs.consumer.producer import Producer
 from cqs.errors import ConfigError
 
 P = ParamSpec("P")
@@ -47,7 +46,7 @@ class Task(Generic[P, R]):
         return self._handler.name
 
     @property
-    def _producer(self) -> Producer:
+    def _producer(self) -> JobSender:
         if self._handler.producer is None:
             raise ConfigError(self._describe_missing_app())
         return self._handler.producer
