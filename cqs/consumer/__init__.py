@@ -21,6 +21,7 @@ from cqs.consumer.job import (
     PermanentError,
     PreparedJob,
     Snooze,
+    SoftTimeout,
     get_current_job,
 )
 from cqs.consumer.pools import NotAPool
@@ -39,6 +40,7 @@ __all__ = [
     "PermanentError",
     "PreparedJob",
     "Snooze",
+    "SoftTimeout",
     "Task",
     "get_current_job",
     "shared_task",

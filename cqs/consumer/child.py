@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import faulthandler
 import fcntl
 import os
@@ -12,6 +13,7 @@ import socket
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import msgspec
@@ -26,7 +28,7 @@ from cqs.consumer.manager import UNKNOWN
 from cqs.consumer.outcomes import Outcome, judge
 from cqs.consumer.processes import READY, STARTED
 from cqs.consumer.runner import Attempt, LocalRunner
-from cqs.consumer.threads import Executor
+from cqs.consumer.threads import Calls, Executor, serve
 from cqs.errors import ConfigError
 from cqs.util.frames import framed, take_frames
 from cqs.util.system import read_resident_bytes
@@ -50,7 +52,10 @@ def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target:
     try:
         app = load_app(target, endpoint)
         lifetime.handle_signals(_PARENTS_SIGNALS, lambda *_: None)
-        lifetime.run_to_end(_serve(app, link))
+        if any(handler.soft_timeout and not handler.is_async for handler in app.handlers.values()):
+            _serve_from_main_thread(app, link)
+        else:
+            lifetime.run_to_end(_serve(app, link))
         code = 0
     except ConfigError as error:
         _send(link, ConfigError(str(error)))
@@ -78,9 +83,19 @@ def _die_with_parent(lifeline: int) -> None:
     threading.Thread(target=watch, name="cqs-lifeline", daemon=True).start()
 
 
-async def _serve(app: App, link: socket.socket) -> None:
+def _serve_from_main_thread(app: App, link: socket.socket) -> None:
+    """A signal interrupts a blocking call only in the main thread, so plain handlers run there, not the loop."""
+    calls = Calls()
+    with ThreadPoolExecutor(1, "cqs-loop") as thread:
+        served = thread.submit(contextvars.copy_context().run, lifetime.run_to_end, _serve(app, link, calls))
+        served.add_done_callback(lambda _: calls.put(None))
+        serve(calls)
+    served.result()
+
+
+async def _serve(app: App, link: socket.socket, served: Calls | None = None) -> None:
     """The event loop also runs between jobs, for the connections and tasks that the start hooks have made."""
-    runner, held = LocalRunner(app.hooks), bytearray()
+    runner, held = LocalRunner(app.hooks, served), bytearray()
     inbox: asyncio.Queue[bytes] = asyncio.Queue()
 
     def read() -> None:

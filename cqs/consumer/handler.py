@@ -71,6 +71,7 @@ class Handler:
     backoff: float
     max_backoff: float
     timeout: float | None
+    soft_timeout: float | None
     concurrency: int | None
     expires: float | None
     key_scope: str
@@ -83,7 +84,7 @@ class Handler:
 
     def __post_init__(self) -> None:
         """Raises ValueError for a policy, and TypeError for a function, that can't be used."""
-        optional = ("retries", "timeout", "concurrency", "expires")
+        optional = ("retries", "timeout", "soft_timeout", "concurrency", "expires")
         for option in ("inline_retries", "backoff", "max_backoff", *optional):
             if not isinstance(value := getattr(self, option), Number) and not (value is None and option in optional):
                 raise ValueError(f"task {self.name}: {option} is {value!r}; expected a number")
@@ -93,6 +94,11 @@ class Handler:
             ("backoff", self.backoff >= 0, "0 or more seconds"),
             ("max_backoff", 0 <= self.max_backoff <= VISIBILITY_S_MAX, f"0 to {VISIBILITY_S_MAX} seconds"),
             ("timeout", self.timeout is None or self.timeout > 0, "more than 0 seconds, or None"),
+            (
+                "soft_timeout",
+                self.soft_timeout is None or 0 < self.soft_timeout < (self.timeout or RETENTION_S_MAX),
+                "more than 0 seconds and less than the timeout, or None",
+            ),
             ("concurrency", self.concurrency is None or self.concurrency >= 1, "1 or more, or None"),
             (
                 "expires",
@@ -143,8 +149,8 @@ class Handler:
     def is_expired(self, body: Body, now_ms: float) -> bool:
         return 0 < body.expires_ms <= now_ms
 
-    def call(self, job: Job, arguments: dict[str, Any]) -> object:
-        """Runs a plain function inside the plain middleware."""
+    def call(self, job: Job, arguments: dict[str, Any], limit: AbstractContextManager[None]) -> object:
+        """Runs a plain function inside the plain middleware and, within that, the limit."""
         if is_obsolete(job, self.schedule):
             return None
         result = None
@@ -153,17 +159,17 @@ class Handler:
                 if isinstance(middleware := around(job), AbstractContextManager):
                     stack.enter_context(middleware)
             # A plain decorator hides that a function is async; its job must not count as done without having run.
-            with ForkBoundary():
+            with ForkBoundary(), limit:
                 returned = self._arguments.call(self.function, arguments)
                 result = asyncio.run(returned) if inspect.iscoroutine(returned) else returned
         return result
 
-    async def call_async(self, job: Job, arguments: dict[str, Any]) -> object:
+    async def call_async(self, job: Job, arguments: dict[str, Any], limit: AbstractContextManager[None]) -> object:
         """Runs an async function inside all middleware."""
         if is_obsolete(job, self.schedule):
             return None
         if not self.hooks.around_run:
-            with ForkBoundary():
+            with ForkBoundary(), limit:
                 return await self._arguments.call(self.function, arguments)
         result = None
         async with AsyncExitStack() as stack:
@@ -172,7 +178,7 @@ class Handler:
                     stack.enter_context(middleware)
                 else:
                     await stack.enter_async_context(middleware)
-            with ForkBoundary():
+            with ForkBoundary(), limit:
                 result = await self._arguments.call(self.function, arguments)
         return result
 

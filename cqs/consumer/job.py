@@ -26,6 +26,10 @@ class Snooze(Exception):
         self.seconds = seconds
 
 
+class SoftTimeout(Exception):
+    """Raised in a plain handler at its task's `soft_timeout`, and for an async one that was cancelled then."""
+
+
 class LeaseLost(RuntimeError):
     """Raised by an outbox's `complete` in a job that `is_cancelled`: another worker may be running it."""
 

@@ -25,6 +25,7 @@ import mmap
 import os
 import pickle
 import secrets
+import signal
 import struct
 import subprocess
 import sys
@@ -238,6 +239,8 @@ class _Process:
 
 
 def main(file: int) -> None:
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # a service manager may send them to all processes
+        signal.signal(number, signal.SIG_IGN)
     try:
         worker, locations, lease_s, environment = pickle.load(sys.stdin.buffer)
     except EOFError:  # the worker could not start

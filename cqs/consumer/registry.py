@@ -35,6 +35,7 @@ class Registry(ABC):
         backoff: float = ...,
         max_backoff: float = ...,
         timeout: float | None = ...,
+        soft_timeout: float | None = ...,
         concurrency: int | None = ...,
         expires: float | None = ...,
         key_scope: Literal["zone", "task"] = ...,
@@ -56,6 +57,7 @@ class Registry(ABC):
         backoff: float = 2,
         max_backoff: float = 3_600,
         timeout: float | None = None,
+        soft_timeout: float | None = None,
         concurrency: int | None = None,
         expires: float | None = None,
         key_scope: Literal["zone", "task"] = "zone",
@@ -70,6 +72,8 @@ class Registry(ABC):
         `timeout` seconds. A failed attempt is repeated up to `retries` times, after about `backoff` seconds, doubled
         each time up to `max_backoff`. One worker process runs at most `concurrency` jobs of this task at once.
         `retries=None` sets no limit. No attempt starts later than `expires` seconds after the job was due.
+
+        After `soft_timeout` seconds, a plain function gets SoftTimeout and an async one is cancelled. It may clean up.
 
         A key is shared by all tasks of a zone, unless `key_scope` is "task". An enqueue is a duplicate of a job with
         its key that has not finished or, if `key_until` says so, has not started.
@@ -88,6 +92,7 @@ class Registry(ABC):
                 backoff,
                 max_backoff,
                 timeout,
+                soft_timeout,
                 concurrency,
                 expires,
                 key_scope,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import signal
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -15,7 +15,10 @@ from cqs.consumer.handler import Body, Handler
 from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import CURRENT, Failure, Job, PermanentError, Snooze
 from cqs.consumer.outcomes import GIVEN_BACK, Outcome, judge
-from cqs.consumer.threads import Threads
+from cqs.consumer.soft_timeout import SoftLimit
+from cqs.consumer.threads import Calls, Threads
+
+_NO_LIMIT = nullcontext()
 
 
 @dataclass(slots=True, eq=False)
@@ -48,9 +51,9 @@ class Runner(Protocol):
 
 
 class LocalRunner:
-    def __init__(self, hooks: Hooks) -> None:
+    def __init__(self, hooks: Hooks, served: Calls | None = None) -> None:
         self._hooks = hooks
-        self._threads = Threads()
+        self._threads = Threads(served)
         self._cancellable: dict[Attempt, asyncio.Task[Any] | None] = {}
 
     async def start(self, on_capacity: object = None) -> None:
@@ -78,13 +81,14 @@ class LocalRunner:
 
     async def _run_handler(self, attempt: Attempt) -> Outcome:
         handler, job, failure = attempt.handler, attempt.job, None
+        limit = None if handler.soft_timeout is None else SoftLimit(handler.soft_timeout, handler.is_async)
         for _ in range(1 + handler.inline_retries):
-            if job.is_cancelled or isinstance(failure, (PermanentError, Snooze)):
+            if job.is_cancelled or isinstance(failure, (PermanentError, Snooze)) or (limit and limit.has_passed):
                 break
             begin_call()
             try:
                 with traces.start_span(handler.name, job, attempt.trace):
-                    await self._call(attempt)
+                    await self._call(attempt, limit or _NO_LIMIT)
                 return judge(handler, job, None)
             except BaseException as error:
                 if handler.is_async and _may_be_ctrl_c(error):
@@ -111,17 +115,17 @@ class LocalRunner:
                 await self._hooks.report(attempt.job, failure)
         self._cancellable.pop(attempt, None)
 
-    async def _call(self, attempt: Attempt) -> None:
+    async def _call(self, attempt: Attempt, limit: AbstractContextManager[None]) -> None:
         if attempt.handler.is_async:
             self._cancellable[attempt] = asyncio.current_task()
             try:
-                attempt.value = await attempt.handler.call_async(attempt.job, attempt.arguments)
+                attempt.value = await attempt.handler.call_async(attempt.job, attempt.arguments, limit)
             finally:
                 self._cancellable.pop(attempt, None)
         else:
 
             def call() -> None:
-                attempt.value = attempt.handler.call(attempt.job, attempt.arguments)
+                attempt.value = attempt.handler.call(attempt.job, attempt.arguments, limit)
 
             returned = self._threads.start(call)
             if (error := await returned) is not None:

@@ -10,6 +10,7 @@ import queue
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from typing import ParamSpec, TypeVar
 
 from cqs.consumer.forks import ForkBoundary
@@ -19,7 +20,8 @@ ABANDONED_MAX = 100
 """Threads that go on after their job was interrupted."""
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
-_Call = tuple[asyncio.Future[BaseException | None], contextvars.Context, Callable[[], object]]
+Calls = queue.SimpleQueue[Callable[[], object] | None]
+"""For threads to `serve`; None ends one."""
 
 
 class Executor(ThreadPoolExecutor):
@@ -45,22 +47,28 @@ class Executor(ThreadPoolExecutor):
         return super().submit(call, CURRENT.get(None))
 
 
+def serve(calls: Calls) -> None:
+    for call in iter(calls.get, None):
+        call()
+
+
 class Threads:
     """As many as there have been calls at once. Used from one event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, served: Calls | None = None) -> None:
+        """`served`: calls that one thread serves already."""
         self._loop = asyncio.get_running_loop()
-        self._calls: queue.SimpleQueue[_Call | None] = queue.SimpleQueue()
-        self._count = self._busy = 0
+        self._calls: Calls = served or Calls()
+        self._count, self._busy = int(served is not None), 0
 
     def start(self, function: Callable[[], object]) -> asyncio.Future[BaseException | None]:
         """Calls it with the caller's context variables. The future gives what it raised."""
         if self._busy == self._count:
-            threading.Thread(target=self._serve, name=f"cqs-worker-{self._count}", daemon=True).start()
+            threading.Thread(target=serve, args=[self._calls], name=f"cqs-worker-{self._count}", daemon=True).start()
             self._count += 1
         self._busy += 1
         returned = self._loop.create_future()
-        self._calls.put((returned, contextvars.copy_context(), function))
+        self._calls.put(partial(self._call, returned, contextvars.copy_context(), function))
         return returned
 
     def close(self) -> None:
@@ -68,15 +76,19 @@ class Threads:
         for _ in range(self._count):
             self._calls.put(None)
 
-    def _serve(self) -> None:
-        for returned, context, function in iter(self._calls.get, None):
-            raised = None
-            try:
-                context.run(function)
-            except BaseException as error:
-                raised = error
-            with contextlib.suppress(RuntimeError):  # the loop has ended
-                self._loop.call_soon_threadsafe(self._finish, returned, raised)
+    def _call(
+        self,
+        returned: asyncio.Future[BaseException | None],
+        context: contextvars.Context,
+        function: Callable[[], object],
+    ) -> None:
+        raised = None
+        try:
+            context.run(function)
+        except BaseException as error:
+            raised = error
+        with contextlib.suppress(RuntimeError):  # the loop has ended
+            self._loop.call_soon_threadsafe(self._finish, returned, raised)
 
     def _finish(self, returned: asyncio.Future[BaseException | None], raised: BaseException | None) -> None:
         self._busy -= 1

@@ -295,3 +295,46 @@ async def test_django_is_set_up_before_the_app_is_imported(site, mode):
 
     assert site.run(mode, env=os.environ | {"DJANGO_SETTINGS_MODULE": "settings"}) == 0
     assert len(site.read("healthy")) == 1
+
+
+@extended
+async def test_a_soft_timeout_ends_a_blocking_call_in_a_child(site, client):
+    site.add_code(
+        "@app.task(retries=0, soft_timeout=1)\ndef nap():\n try: time.sleep(600)\n finally: record('cleaned')"
+    )
+    await jobs.log_in.enqueue()
+    client.send_message(client.queue_url("jobs"), '{"task": "nap"}')
+    await jobs.healthy.enqueue()
+
+    assert site.run("--processes=1") == 0
+
+    assert site.read("cleaned") == site.read("healthy") == site.read("on_start") == site.read("on_stop")
+    assert (site.read("user"), read_reasons(client)) == (["nobody"], ["SoftTimeout: not done within 1 s"])
+
+
+@extended
+async def test_the_failure_hook_hears_of_killed_children_and_may_crash_its_own(site, client):
+    site.add_code("app.on_failure(lambda job, failure: record('failed', job.task) or os._exit(1))")
+    site.add_code("app.handlers['hang'].retries = 0")
+    for task in (jobs.segfault, jobs.hang, jobs.healthy):
+        await task.enqueue()
+
+    site.start("--processes=1")
+
+    await until(lambda: count_messages(client) == (0, 0, 0))
+    assert sorted(site.read("failed")) == ["hang", "segfault"]
+    assert [reason[:11] for reason in read_reasons(client)] == ["ProcessDied", "TimeoutErro"]
+    assert len(site.read("healthy")) == 1
+
+
+@extended
+async def test_a_failure_hook_that_crashes_workers_is_skipped_in_the_end(site, client, cqs_server):
+    site.add_code("import cqs.consumer.manager as m; m.CRASHES_MAX, m.HOOK_CRASHES_MAX = 0, 1")
+    site.add_code("app.on_failure(lambda job, failure: record('failed') or os._exit(7))")
+    await jobs.interrupt.enqueue()
+
+    for status in (7, 7, 0):
+        assert site.run() == status
+        cqs_server.advance(60)
+
+    assert len(site.read("failed")) == 2 and len(read_reasons(client)) == 1

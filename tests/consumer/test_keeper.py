@@ -87,9 +87,11 @@ async def test_a_keeper_that_dies_is_replaced(site):
     await until(lambda: site.read("healthy"))
     (keeper,) = [pid for pid, one in descendants.read_processes().items() if one.parent == worker.pid]
 
+    os.kill(keeper, signal.SIGTERM)
+    await asyncio.sleep(0.1)
     os.kill(keeper, signal.SIGKILL)
 
-    await until(lambda: "keeper_failed" in site.log)
+    await until(lambda: "keeper_failed" in site.log and "code -9" in site.log)
     await jobs.hold_until_released.enqueue()
     await until(lambda: "worker_blocked" in site.log)
 
@@ -162,7 +164,9 @@ async def test_the_processes_of_a_job_end_with_the_worker_unless_they_have_their
             os.kill(int(pid), signal.SIGKILL)
 
 
-@pytest.mark.parametrize("has_proc", [True, pytest.param(False, marks=pytest.mark.needs("ps"))])
+@pytest.mark.parametrize(
+    "has_proc", [True, pytest.param(False, marks=pytest.mark.skipif(not os.path.exists("/bin/ps"), reason="no ps"))]
+)
 def test_only_processes_that_started_later_are_killed_with_or_without_proc(monkeypatch, has_proc):
     monkeypatch.setattr(descendants, "_HAS_PROC", has_proc and sys.platform == "linux")
     script = "sleep 600 & echo $!; read go; env -i sleep 600 & echo $!; read go"
