@@ -103,3 +103,14 @@ async def test_misspelt_tag_is_pointed_out(desk, jobs):
     await jobs.call("TagQueue", Tags={"cqs:tenant-rates": "1"})
 
     assert "did you mean cqs:tenant-rate?" in (await desk.get(JOBS)).words
+
+
+async def test_job_is_found_by_its_id_after_a_retry_and_an_edit(desk, jobs):
+    job_id = await fail(jobs, "mail", "Timeout")
+    await post_redrive(desk, "matching", shape="task mail")
+    await job_ended(desk)
+
+    await desk.post(f"{JOBS}/messages/{job_id}/edit", body='{"task":"edited"}', is_original_deleted="on")
+
+    assert f"Task edited Job {job_id}" in (await desk.get(f"{JOBS}/messages/{job_id}")).words
+    assert "edited" in (await desk.get(f"{JOBS}/messages?id={job_id}")).words

@@ -23,6 +23,8 @@ class Committed(TransactionTestCase):
     def test_jobs_run(self):
         with transaction.atomic():
             note.enqueue_sync("runs")
+            cancelled = note.enqueue_sync("cancelled")
+        assert app.cancel_sync(cancelled) == "cancelled"
         assert asyncio.run(app.run_until_idle()) == {"completed": 1}
         assert Note.objects.get().text == "runs"
 
