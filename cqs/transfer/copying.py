@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 import msgspec
 
-from cqs import limits
+from cqs import digests, ids, limits
 from cqs.client import Client
 from cqs.job_id import JOB_ID, needs_job_id
+from cqs.message import Attribute
 from cqs.shapes.extensions import ImportEntry, PeekedMessage, PeekMessagesResult
 from cqs.shapes.messages import MessageAttributeValue
 from cqs.shapes.transfer import EXPIRED
@@ -32,7 +33,7 @@ def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportE
     use in another queue. A job keeps its id if it comes from a pool or is a dead letter. Raises ValueError if a number
     in its attributes is invalid."""
     system, attributes = message.attributes, message.message_attributes
-    if (is_pool or "DeadLetterQueueSourceArn" in system) and needs_job_id(message.body, attributes):
+    if _gets_job_id(message, is_pool):
         attributes = attributes | {JOB_ID: MessageAttributeValue(data_type="String", string_value=message.message_id)}
     entry = {
         "MessageBody": message.body,
@@ -47,3 +48,28 @@ def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportE
         "Expired": message.state == EXPIRED,
     }
     return msgspec.convert(entry, ImportEntry, strict=False)
+
+
+def to_exported(message: PeekedMessage, *, is_pool: bool) -> PeekedMessage:
+    """The inverse of what `to_import_entry` does for a job: its first id becomes the message's id again, as a dead
+    letter has it. So an export has the attributes that the sender gave, however often the job has been imported."""
+    attributes = dict(message.message_attributes)
+    added = attributes.pop(JOB_ID, None)
+    if added is None or added.data_type != "String" or ids.parse(job_id := added.string_value or "") is None:
+        return message
+    plain = msgspec.structs.replace(message, message_id=job_id, message_attributes=attributes)
+    if not _gets_job_id(plain, is_pool):
+        return message
+    return msgspec.structs.replace(plain, md5_of_message_attributes=digest_attributes(plain) if attributes else "")
+
+
+def digest_attributes(message: PeekedMessage) -> str:
+    return digests.of_attributes(
+        Attribute(name, one.data_type, one.binary_value or (one.string_value or "").encode())
+        for name, one in message.message_attributes.items()
+    )
+
+
+def _gets_job_id(message: PeekedMessage, is_pool: bool) -> bool:
+    may_be_job = is_pool or "DeadLetterQueueSourceArn" in message.attributes
+    return may_be_job and needs_job_id(message.body, message.message_attributes)

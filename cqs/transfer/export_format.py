@@ -57,6 +57,10 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
     tags: dict[str, str] = {}
     tenants: dict[str, OwnLimits] | UnsetType = UNSET
 
+    @property
+    def is_pool(self) -> bool:
+        return self.tags.get("cqs:pool") == "true"
+
 
 class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
     """`endpoint` is a queue's ARN, unless it has a `protocol`. SNS does not tell the attributes of a pending one."""

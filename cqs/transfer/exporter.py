@@ -17,6 +17,7 @@ from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.topic import WEBHOOK_PROTOCOLS, is_masked
 from cqs.transfer import Notify
+from cqs.transfer.copying import to_exported
 from cqs.transfer.export_format import (
     CopyLine,
     End,
@@ -111,7 +112,7 @@ class Exporter:
         dead = {json.loads(policy).get("deadLetterTargetArn") for policy in attributes}
         for url, queue in sorted(plan.queues.items(), key=lambda item: item[1].arn in dead):
             for message in self._build_lister(f"queue {queue.name}").list_queue(url):
-                yield MessageLine(queue.name, message)
+                yield MessageLine(queue.name, to_exported(message, is_pool=queue.is_pool))
         for arn, (topic, endpoint) in plan.undelivered.items():
             for message in self._build_lister(f"topic {topic}, {endpoint}").list_stored(SubscriptionArn=arn):
                 yield CopyLine(topic, endpoint, message)

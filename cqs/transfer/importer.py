@@ -120,7 +120,7 @@ class Importer:
         if was_stored or first.earlier.startswith(FINISHED):
             self._earlier += 1
             return
-        is_pool = isinstance(line, MessageLine) and self._targets[line.queue].line.tags.get("cqs:pool") == "true"
+        is_pool = isinstance(line, MessageLine) and self._targets[line.queue].line.is_pool
         entry = to_import_entry(line.message, is_pool=is_pool)
         if isinstance(line, MessageLine) and (source := entry.dead_letter_queue_source_arn):
             source = translate_arns(source, self._targets[line.queue], self._targets)

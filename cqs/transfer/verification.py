@@ -8,10 +8,9 @@ from hashlib import sha256
 
 from cqs import digests
 from cqs.limits import QUEUE_NAME
-from cqs.message import Attribute
 from cqs.shapes.extensions import PeekedMessage
 from cqs.transfer import Notify
-from cqs.transfer.copying import to_import_entry
+from cqs.transfer.copying import digest_attributes, to_import_entry
 from cqs.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine, identify
 
 _IF_EDITED = "If it was edited on purpose, say --no-verify"
@@ -57,11 +56,5 @@ def _find_change(message: PeekedMessage) -> str:
     """Exports of CQS 0.3.0 have no checksum of attributes."""
     if digests.raw_of_body(message.body).hex() != message.md5_of_body:
         return "body"
-    attributes = (
-        Attribute(name, one.data_type, one.binary_value or (one.string_value or "").encode())
-        for name, one in message.message_attributes.items()
-    )
-    is_same = not message.md5_of_message_attributes or message.md5_of_message_attributes == digests.of_attributes(
-        attributes
-    )
+    is_same = not message.md5_of_message_attributes or message.md5_of_message_attributes == digest_attributes(message)
     return "" if is_same else "attributes"
