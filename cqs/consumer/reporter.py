@@ -19,7 +19,6 @@ from cqs.job_body import TASK_LENGTH_MAX
 from cqs.worker_report import INTERVAL_S, JOBS_MAX, QUEUE, VALID_S, Report, RunningJob
 
 _RETENTION = {"MessageRetentionPeriod": "1800"}
-"""Time for a dead worker's successor to delete its report, whose expiry would raise an alert."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -48,7 +47,7 @@ class Reporter:
             self._is_failing = False
         except CallFailed as error:
             if not self._is_failing:
-                hint = f"`cqs workers` may not show this worker; let it use the queue {QUEUE}, or pass --no-report"
+                hint = f"`cqs workers` may not show this worker; let it use the queue {QUEUE}"
                 _log.warning("worker_report_failed", reason=str(error), hint=hint)
             self._url, self._is_failing = "", True
         return INTERVAL_S

@@ -246,7 +246,7 @@ groups:
           runbook: docs/guides/alerts.md#cqsoldestmessagenearretention
       - alert: CqsMessagesExpired
         expr: >-
-          sum by (account, queue) (increase(cqs_messages_expired_total[15m])) > 0
+          sum by (account, queue) (increase(cqs_messages_expired_total{queue!="cqs-workers"}[15m])) > 0
         for: 0m
         labels:
           severity: warning

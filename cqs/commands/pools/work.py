@@ -57,7 +57,7 @@ _log = structlog.get_logger("cqs.consumer")
 )
 @click.option("--until-idle", is_flag=True, help="Exit when no job is running or ready.")
 @click.option("--no-zero-hop", is_flag=True, help="Call only the endpoint, not the nodes of its cluster.")
-@click.option("--no-report", is_flag=True, help="Send no reports for `cqs workers`.")
+@click.option("--report", is_flag=True, help="Show this worker and its running jobs in `cqs workers` and the console.")
 @click.option("--metrics-port", type=click.IntRange(0, 65_535), help="Serve Prometheus metrics on this port.")
 @click.option("--metrics-host", default="127.0.0.1", help="And on this address.")
 def command(
@@ -72,7 +72,7 @@ def command(
     grace: int,
     until_idle: bool,
     no_zero_hop: bool,
-    no_report: bool,
+    report: bool,
     metrics_port: int | None,
     metrics_host: str,
 ) -> None:
@@ -96,7 +96,7 @@ def command(
         consumer = app.build_consumer(pools=pools, endpoint=endpoint, concurrency=concurrency, lease=lease)
     except TypeError as error:
         raise ConfigError(str(error)) from error
-    consumer.is_reporting = not no_report
+    consumer.is_reporting = report
     if processes:
         limits = max_jobs or math.inf, (max_memory or math.inf) * 2**20
         consumer.runner = Processes(Options(directory, target, endpoint, processes, *limits))

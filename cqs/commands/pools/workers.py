@@ -13,13 +13,16 @@ from cqs.commands.server_command import Session, server_command, table
 from cqs.transfer.pool_calls import PAGE
 from cqs.worker_report import QUEUE, read_reports
 
+_NONE = "No worker reports. Start them with `cqs work --report`."
+
 
 @server_command
 @click.argument("pool", required=False)
 def command(session: Session, pool: str | None) -> None:
     """Show the workers of POOL, or of all pools, and the jobs that they run.
 
-    Workers report every 5 seconds. One that has died is shown for up to 20 seconds.
+    Only workers started with `cqs work --report` are shown. They report every 5 seconds; one that
+    has died is shown for up to 20 seconds.
     """
     name = None if pool is None else session.client.queue_url(pool).rpartition("/")[2]
     reports = read_reports(_list_bodies(session.client), name)
@@ -29,7 +32,7 @@ def command(session: Session, pool: str | None) -> None:
         for one in reports
         for job in one.jobs
     ]
-    text = table(["worker", "pools", "running", "concurrency"], workers)
+    text = table(["worker", "pools", "running", "concurrency"], workers) if workers else _NONE
     if jobs:
         text += "\n\n" + table(["worker", "pool", "task", "job", "tenant", "attempt", "age"], jobs)
     session.report(msgspec.to_builtins(reports), text)
