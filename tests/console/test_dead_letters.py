@@ -312,7 +312,7 @@ async def test_a_job_stops_when_its_user_is_disabled_or_may_only_read(
 
 
 async def test_redrive_does_not_search_again_for_a_letter_that_it_has_found(desk, dead, monkeypatch):
-    monkeypatch.setattr("cqs.service.peek._first", None)
+    monkeypatch.setattr("cqs.service.peek.search", None)
 
     await post_redrive(desk, "matching", text="bounced")
 
