@@ -14,7 +14,7 @@ from functools import partial
 from time import monotonic, sleep
 from typing import NamedTuple
 
-from cqs.consumer.outbox.relay import CLAIM_MS, Database, ask_in_thread
+from cqs.consumer.outbox.relay import CLAIM_MS, Database, ask_in_thread, find_first
 from cqs.consumer.outbox.tables import Tables, get_pool, read_clock_ms
 from cqs.consumer.pools import NotAPool
 
@@ -32,24 +32,21 @@ class _Found(NamedTuple):
 def cancel(databases: Iterable[Database], job_id: str, cancel_in_pool: Callable[[str | None], str]) -> str:
     """As `App.cancel`. `cancel_in_pool` gets the row's pool, if there was a row. If the job is found nowhere and a
     database has not answered, raises its error or TimeoutError."""
-    failure = None
-    for database in databases:
-        try:
-            found = ask_in_thread(database, partial(_delete_row, job_id)).result(ANSWER_S_MAX)
-        except Exception as error:
-            error.add_note(f"the job {job_id} could not be cancelled in {database.name}")
-            failure = error
-            continue
-        if found is None:
-            continue
-        try:
-            outcome = "not_found" if found.pool is None else cancel_in_pool(found.pool)
-        except NotAPool:
-            outcome = "not_found"
-        return found.outcome if outcome == "not_found" else outcome
-    if (outcome := cancel_in_pool(None)) == "not_found" and failure is not None:
-        raise failure
-    return outcome
+    asked = {ask_in_thread(database, partial(_delete_row, job_id)): database for database in databases}
+    try:
+        found = find_first(asked, ANSWER_S_MAX)
+    except Exception as error:
+        if (outcome := cancel_in_pool(None)) != "not_found":
+            return outcome
+        error.add_note(f"the job {job_id} could not be cancelled")
+        raise
+    if found is None:
+        return cancel_in_pool(None)
+    try:
+        outcome = "not_found" if found.pool is None else cancel_in_pool(found.pool)
+    except NotAPool:
+        outcome = "not_found"
+    return found.outcome if outcome == "not_found" else outcome
 
 
 def _delete_row(job_id: str, tables: Tables) -> _Found | None:

@@ -80,6 +80,25 @@ def ask_in_thread(database: Database, question: Callable[[Tables], _T]) -> futur
     return answer
 
 
+def find_first(answers: Mapping[futures.Future[_T | None], Database], timeout_s: float) -> _T | None:
+    """The first answer that is not None, so that no database is waited for once another has found what is sought. If
+    there is none and a database has not answered, raises its error or TimeoutError."""
+    failure: BaseException | None = None
+    try:
+        for answer in futures.as_completed(answers, timeout_s):
+            if error := answer.exception():
+                error.add_note(f"The outbox is in {answers[answer].name}.")
+                failure = error
+            elif (found := answer.result()) is not None:
+                return found
+    except TimeoutError:
+        silent = ", ".join(database.name for answer, database in answers.items() if not answer.done())
+        failure = TimeoutError(f"the outbox in {silent} has not answered for {timeout_s} s")
+    if failure is not None:
+        raise failure
+    return None
+
+
 class Relay:
     """A `Service`, which also prunes the records of completed jobs. `relays` are all those of its outbox."""
 

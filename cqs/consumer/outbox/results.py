@@ -26,6 +26,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
@@ -33,7 +34,7 @@ import msgspec
 from cqs.consumer.app import App
 from cqs.consumer.job import Failure, Job, JobError, JobResult, PreparedJob
 from cqs.consumer.log import log_failure
-from cqs.consumer.outbox.relay import PRUNE_S, Database
+from cqs.consumer.outbox.relay import PRUNE_S, Database, find_first
 from cqs.consumer.outbox.tables import PRUNE_ROWS, Tables, read_clock_ms
 from cqs.errors import ConfigError
 from cqs.limits import RETENTION_S_MAX
@@ -84,7 +85,9 @@ class StoredResults:
         self._keep_ms = keep // timedelta(milliseconds=1)
         self._table = table
         self._list_transactions = list_transactions
-        self._threads = _Threads(databases)
+        self._threads = _Threads(databases[0])
+        self._readers = {database: _Threads(database) for database in databases}
+        """For the outboxes. One that hangs takes no thread from the others, or from the results."""
 
     def install(self, app: App) -> None:
         app.hooks.results = self
@@ -108,9 +111,14 @@ class StoredResults:
         if "\0" in job_id:
             return None
         for tables in self._list_transactions():
-            if unsent := _find_unsent(tables, job_id):
-                return unsent
-        return self._ask(lambda: self._find(job_id))
+            if job := _read_unsent(tables, job_id):
+                return _describe_unsent(job_id, job)
+        if found := self._ask(lambda: self._read(job_id)):
+            return found
+        if job := self._find_unsent(job_id):
+            return _describe_unsent(job_id, job)
+        # A relay writes here before it deletes a job's row, so this finds a job that has just left.
+        return self._ask(lambda: self._read(job_id))
 
     def add(self, jobs: Sequence[PreparedJob]) -> None:
         self._ask(lambda: self._insert([job for job in jobs if job.id]))
@@ -125,7 +133,8 @@ class StoredResults:
         wait([written], ENQUEUE_WAIT_S)
 
     def add_unsent(self, job_id: str) -> None:
-        self.add(self._ask(lambda: [job for one in self._databases for job in _read_unsent(one.open(), job_id)]))
+        if self._ask(lambda: self._read(job_id)) is None and (job := self._find_unsent(job_id)):
+            self.add([job])
 
     def record_cancelled(self, job_id: str | None, pool: str, zone: str | None, key: str | None) -> None:
         if key is None:
@@ -223,14 +232,16 @@ class StoredResults:
     def _compute_expiry_ms(self, from_ms: int, is_finished: bool) -> int:
         return from_ms + self._keep_ms + (0 if is_finished else RETENTION_S_MAX * 1_000)
 
-    def _find(self, job_id: str) -> JobResult | None:
-        """A relay writes here before it deletes a job's row, so the last look finds a job that has just left."""
-        if found := self._read(job_id):
-            return found
-        for database in self._databases:
-            if unsent := _find_unsent(database.open(), job_id):
-                return unsent
-        return self._read(job_id)
+    def _find_unsent(self, job_id: str) -> PreparedJob | None:
+        def read(database: Database) -> PreparedJob | None:
+            return _read_unsent(database.open(), job_id)
+
+        asked = {threads.submit(partial(read, database)): database for database, threads in self._readers.items()}
+        try:
+            return find_first(asked, ANSWER_S_MAX)
+        finally:
+            for answer in asked:
+                answer.cancel()
 
     def _read(self, job_id: str) -> JobResult | None:
         for row in self._run(f"SELECT {_COLUMNS} FROM {self._table} WHERE id = :id", id=job_id):
@@ -271,8 +282,8 @@ class StoredResults:
 class _Threads:
     """Make calls on connections that the application has not used. Both exist only while there are calls."""
 
-    def __init__(self, databases: Sequence[Database]) -> None:
-        self._databases = databases
+    def __init__(self, database: Database) -> None:
+        self._database = database
         self._reset()
         os.register_at_fork(after_in_child=self._reset)
 
@@ -291,7 +302,7 @@ class _Threads:
                 self._calls.append((function, answer))
                 self._changed.notify()
             else:
-                answer.set_exception(TimeoutError(f"{CALLS_MAX} calls are waiting for {self._databases[0].name}"))
+                answer.set_exception(TimeoutError(f"{CALLS_MAX} calls are waiting for {self._database.name}"))
         return answer
 
     def _serve(self) -> None:
@@ -302,8 +313,7 @@ class _Threads:
                     answer.set_result(function())
                 except Exception as error:
                     answer.set_exception(error)
-        for database in self._databases:
-            database.close()
+        self._database.close()
 
     def _take(self) -> tuple[Callable[[], Any], Future[Any]] | None:
         with self._changed:
@@ -316,15 +326,13 @@ class _Threads:
             return None
 
 
-def _read_unsent(tables: Tables, job_id: str) -> list[PreparedJob]:
+def _read_unsent(tables: Tables, job_id: str) -> PreparedJob | None:
     found = tables.execute(f"SELECT job FROM {tables.outbox} WHERE id = :id", {"id": job_id})
-    return [msgspec.json.decode(job, type=PreparedJob) for (job,) in found]
+    return msgspec.json.decode(found[0][0], type=PreparedJob) if found else None
 
 
-def _find_unsent(tables: Tables, job_id: str) -> JobResult | None:
-    for job in _read_unsent(tables, job_id):
-        return JobResult(job_id, job.task, job.zone or "", msgspec.json.decode(job.args), "waiting")
-    return None
+def _describe_unsent(job_id: str, job: PreparedJob) -> JobResult:
+    return JobResult(job_id, job.task, job.zone or "", msgspec.json.decode(job.args), "waiting")
 
 
 def _hash_key(pool: str, zone: str | None, key: str) -> str:

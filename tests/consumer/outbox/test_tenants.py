@@ -1,6 +1,7 @@
 """Tenants in the outbox: their turns, databases and schemas, through SQLAlchemy."""
 
 import asyncio
+from datetime import timedelta
 
 import pytest
 import sqlalchemy as sa
@@ -9,7 +10,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 from cqs.consumer import App
 from cqs.consumer.outbox import relay as relaying
 from cqs.consumer.outbox.tables import read_clock_ms
-from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_tables
+from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_results_table, define_tables
 from cqs.errors import ConfigError
 from tests.consumer.helpers import until
 from tests.needs import needs
@@ -190,6 +191,36 @@ async def test_async_engines_with_several_databases_and_schemas(engine, second, 
         await one.dispose()
 
     assert sorted(seen) == ["0 acme", "0 public", "1 acme", "1 public"]
+
+
+@on_postgresql
+@pytest.mark.extended
+async def test_cancel_complete_and_results_reach_past_a_hanging_schema(engine, second, build):
+    create_tables(engine, "acme")
+    create_tables(second, "acme")
+    define_results_table(sa.MetaData()).create(engine)
+    app, note, _ = build([engine, second], schemas=[None, "acme"], keep_results=timedelta(days=1))
+    in_acme, completions = "SET LOCAL search_path = acme", []
+
+    @app.task(inline_retries=1)
+    def pay(text):
+        with second.begin() as connection:
+            connection.exec_driver_sql(in_acme)
+            completions.append(app.hooks.outbox.complete(connection))
+        assert len(completions) == 2, "fails once, after its commit"
+        return text
+
+    paid, cancelled = commit(second, pay, "paid", in_acme), commit(second, note, "cancelled", in_acme)
+    with engine.begin() as locking:
+        locking.exec_driver_sql("LOCK TABLE acme.cqs_outbox")
+        for _ in range(6):  # more than a database has threads
+            assert (await app.get_result(paid)).status == "waiting"
+        assert await app.cancel(cancelled) == "cancelled"
+
+    assert await app.run_until_idle() == {"completed": 1}
+    assert completions == [True, False]
+    assert [(await app.get_result(one)).status for one in (paid, cancelled)] == ["succeeded", "cancelled"]
+    assert (await app.get_result("unknown"), await app.cancel(paid)) == (None, "not_found")
 
 
 def test_mistaken_lists_are_named(tmp_path):
