@@ -19,6 +19,7 @@ from cqs.util import descendants
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, receive, until
 from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
+from tests.needs import needs
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.slow
@@ -164,9 +165,7 @@ async def test_the_processes_of_a_job_end_with_the_worker_unless_they_have_their
             os.kill(int(pid), signal.SIGKILL)
 
 
-@pytest.mark.parametrize(
-    "has_proc", [True, pytest.param(False, marks=pytest.mark.skipif(not os.path.exists("/bin/ps"), reason="no ps"))]
-)
+@pytest.mark.parametrize("has_proc", [True, pytest.param(False, marks=[extended, needs("ps")])])
 def test_only_processes_that_started_later_are_killed_with_or_without_proc(monkeypatch, has_proc):
     monkeypatch.setattr(descendants, "_HAS_PROC", has_proc and sys.platform == "linux")
     script = "sleep 600 & echo $!; read go; env -i sleep 600 & echo $!; read go"
