@@ -16,6 +16,7 @@ from cqs.consumer.log import log_failure
 _T = TypeVar("_T")
 _CALLED: ContextVar[str] = ContextVar("called", default="")
 """The task that the current job is calling as a plain function."""
+_HOOK = "a failure hook"
 _RECORDED: ContextVar[set[str]] = ContextVar("recorded")
 """Has the job's id once this call of the handler has recorded it. Shared with the threads and tasks that it starts."""
 
@@ -26,11 +27,18 @@ def begin_call() -> None:
     _RECORDED.set(set())
 
 
+def begin_hooks() -> None:
+    """Before the failure hooks, in their context. A record of theirs would make a retry of the job do nothing."""
+    _CALLED.set(_HOOK)
+
+
 def record_completion(insert: Callable[[str], bool]) -> bool:
-    """Returns what `insert` does for the current job's id: whether its record is new. Raises LookupError outside a job
-    and in a task that a job calls as a function, and LeaseLost."""
+    """Returns what `insert` does for the current job's id: whether its record is new. Raises LookupError outside a job,
+    in a failure hook and in a task that a job calls as a function, and LeaseLost."""
     job, recorded = get_current_job(), _RECORDED.get(set())
-    if called := _CALLED.get():
+    if (called := _CALLED.get()) is _HOOK:
+        raise LookupError(f"the job {job.id} has failed, so a failure hook can't complete it")
+    if called:
         raise LookupError(
             f"{called} was called as a plain function, so it has no job to complete; enqueue it, or call complete() "
             f"once in {job.task} and leave it out of the code that both share"

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from cqs.consumer import traces
-from cqs.consumer.completion import begin_call
+from cqs.consumer.completion import begin_call, begin_hooks
 from cqs.consumer.handler import Body, Handler
 from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import CURRENT, Failure, Job, PermanentError, Snooze
@@ -105,6 +105,7 @@ class LocalRunner:
         await self._hooks.stop()
 
     async def _report(self, attempt: Attempt, failed: Outcome) -> None:
+        begin_hooks()
         arguments = {}
         with suppress(Exception):
             arguments = attempt.handler.decode(attempt.body.args)  # anew: the handler may have changed its own

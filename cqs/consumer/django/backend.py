@@ -19,6 +19,7 @@ import traceback
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from types import ModuleType
 from typing import Any
 from urllib.parse import quote, unquote
@@ -30,6 +31,7 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from cqs.consumer.app import App
+from cqs.consumer.completion import call_plainly
 from cqs.consumer.job import JobResult, Snooze, get_current_job
 from cqs.consumer.task import Task
 from cqs.limits import GROUP_OR_DEDUP_ID
@@ -40,6 +42,7 @@ _framework = importlib.import_module(f"{_PACKAGE}.base")
 _signals = importlib.import_module(f"{_PACKAGE}.signals")
 _exceptions = importlib.import_module(f"{_PACKAGE}.exceptions")
 _Base: Any = import_string(f"{_PACKAGE}.backends.base.BaseTaskBackend")
+_BaseTask: Any = _framework.Task
 _InvalidTask = getattr(_exceptions, "InvalidTask", None) or _exceptions.InvalidTaskError
 _CHOICES = "cqs.django"
 """The header with what the caller has changed by `using`."""
@@ -51,9 +54,22 @@ _defined: dict[tuple[App, str], Any] = {}
 _registering = threading.Lock()
 
 
+class DjangoTask(_BaseTask):
+    """When a job calls it as a function, it can't complete that job."""
+
+    __slots__ = ()
+
+    def call(self, /, *args: Any, **kwargs: Any) -> Any:
+        return call_plainly(self.module_path, partial(super().call, *args, **kwargs))
+
+    async def acall(self, /, *args: Any, **kwargs: Any) -> Any:
+        return await call_plainly(self.module_path, partial(super().acall, *args, **kwargs))
+
+
 class Backend(_Base):
     """The option `app` is the dotted path of an `App`; the others are those of `App.task`. A queue is a zone."""
 
+    task_class = DjangoTask
     supports_defer = supports_async_task = supports_priority = True
 
     @property
@@ -178,7 +194,7 @@ class Backend(_Base):
         _signals.task_started.send(type(self), task_result=result)
         context = [_framework.TaskContext(task_result=result)] if result.task.takes_context else []
         try:
-            value = result.task.call(*context, *result.args, **result.kwargs)
+            value = _BaseTask.call(result.task, *context, *result.args, **result.kwargs)
         except Snooze:
             raise
         except BaseException as error:

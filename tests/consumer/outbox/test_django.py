@@ -62,4 +62,4 @@ def test_example(cqs_server, tmp_path):
 @pytest.mark.extended
 def test_a_project_can_test_its_jobs(cqs_server, start, capfd):
     assert start("django test bank.tests").wait() == 0
-    assert "Ran 4 tests" in capfd.readouterr().err
+    assert "Ran 5 tests" in capfd.readouterr().err

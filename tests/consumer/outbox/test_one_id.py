@@ -35,6 +35,21 @@ async def test_a_job_that_died_after_its_commit_does_nothing_when_an_operator_re
 
 
 @on_sqlite
+async def test_a_failure_hook_can_not_complete_its_job(shop):
+    refused = []
+
+    @shop.app.on_failure
+    def refund(job, failure):
+        with pytest.raises(LookupError, match="a failure hook can't complete"):
+            complete(shop)
+        refused.append(job.id)
+
+    job_id = await shop.app.task(name="charge", retries=0)(lambda: 1 / 0).enqueue()
+
+    assert (await shop.app.run_until_idle(), refused) == ({"dead": 1}, [job_id])
+
+
+@on_sqlite
 async def test_a_task_that_a_job_calls_as_a_function_can_not_complete_that_job(shop):
     book = shop.app.task(name="book")(lambda: complete(shop))
 

@@ -1,7 +1,11 @@
 import os
 
 import django
+import pytest
+from asgiref.sync import async_to_sync
+from django.db import transaction
 
+from bank.jobs import outbox
 from bank.models import Note
 from cqs.consumer import get_current_job
 
@@ -22,6 +26,21 @@ def fail_once(context, *words, **named):
 @task
 async def echo(text):
     return text
+
+
+@task
+def book():
+    with transaction.atomic():
+        return outbox.complete()
+
+
+@task
+def book_plainly():
+    for call in (book.call, async_to_sync(book.acall)):
+        with pytest.raises(LookupError, match="book was called as a plain function"):
+            call()
+    with transaction.atomic():
+        return f"completed: {outbox.complete()}"
 
 
 @task

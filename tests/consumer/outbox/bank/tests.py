@@ -8,6 +8,7 @@ from django.test import TestCase, TransactionTestCase
 
 from bank.jobs import app, note
 from bank.models import Note
+from bank.tasks import book_plainly
 from cqs.consumer import App
 from cqs.consumer.django import DjangoOutbox, install
 from cqs.consumer.django.models import OutboxJob
@@ -27,6 +28,11 @@ class Committed(TransactionTestCase):
         assert app.cancel_sync(cancelled) == "cancelled"
         assert asyncio.run(app.run_until_idle()) == {"completed": 1}
         assert Note.objects.get().text == "runs"
+
+    def test_task_that_is_called_can_not_complete_its_caller(self):
+        book_plainly.enqueue()
+        assert asyncio.run(app.run_until_idle()) == {"completed": 1}
+        assert Note.objects.get().text == "completed: True"
 
     @mock.patch("cqs.consumer.outbox.sender.Sender.wake", mock.Mock())  # it would win the race now and then
     def test_jobs_of_jobs_run_and_hooks_leave_no_connection(self):
