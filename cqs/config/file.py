@@ -20,13 +20,7 @@ _ELASTICMQ = re.compile(rf'^[ \t{{]*(include[ \t]+[\w(]*"|"?{_ELASTICMQ_SECTION}
 
 def read_file(path: str, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
     """The settings and tables, as our TOML has them, and warnings of what is not taken over. Raises ConfigError."""
-    try:
-        text = normalize_line_ends(read_text(with_home(path)))
-    except UnreadableText as error:
-        raise ConfigError(f"config: file {error}") from error
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"config: file {path} can't be read: {reason}") from error
+    text = read_config_text(path)
     is_yaml = path.lower().endswith((".yaml", ".yml"))
     is_hocon = not path.lower().endswith(".toml") and _ELASTICMQ.search(text) is not None
     try:
@@ -46,3 +40,14 @@ def read_file(path: str, environ: Mapping[str, str]) -> tuple[dict[str, Any], li
         return elasticmq.translate(text, with_home(path), {name: stray.strip(one) for name, one in environ.items()})
     except (ValueError, UnreadableText) as error:
         raise ConfigError(f"config: file {path}, read as {'goaws' if is_yaml else 'ElasticMQ'}'s: {error}") from error
+
+
+def read_config_text(path: str) -> str:
+    """Raises ConfigError."""
+    try:
+        return normalize_line_ends(read_text(with_home(path)))
+    except UnreadableText as error:
+        raise ConfigError(f"config: file {error}") from error
+    except (OSError, ValueError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise ConfigError(f"config: file {path} can't be read: {reason}") from error

@@ -1,0 +1,140 @@
+"""A template's event source mappings: which queue calls which function, and how."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypeVar
+
+from cqs.config.cloudformation import sam, syntax
+from cqs.config.cloudformation.template import (
+    FUNCTIONS,
+    Resource,
+    Stack,
+    Template,
+    Unresolved,
+    Value,
+    parse_function_name,
+)
+from cqs.config.file import read_config_text
+from cqs.config.values import with_home
+from cqs.errors import ConfigError
+from cqs.queue import name_of_arn
+
+T = TypeVar("T")
+_TIMEOUT_DEFAULT = 3
+_BATCH_SIZE_DEFAULT = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Function:
+    """A function. Of one that the template does not declare, only `name` is known. Whatever can't be resolved is
+    empty or None; `unresolved` has the reason for each variable that `environment` lacks."""
+
+    name: str
+    logical_id: str = ""
+    handler: str = ""
+    runtime: str = ""
+    code_directory: Path | None = None
+    timeout_seconds: int | None = None
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+    unresolved: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class EventSourceMapping:
+    """`queue` is a name. `filters` are the patterns of FilterCriteria, as JSON."""
+
+    logical_id: str
+    queue: str
+    function: Function
+    batch_size: int
+    window_seconds: int
+    concurrency_max: int | None
+    reports_item_failures: bool
+    is_enabled: bool
+    filters: tuple[str, ...]
+
+
+def read_mappings(path: str | Path, stack: Stack) -> list[EventSourceMapping]:
+    """Those whose source is a queue, disabled ones too. Raises ConfigError."""
+    text = read_config_text(str(path))
+    try:
+        template = Template(syntax.parse(text), stack)
+        sam.expand(template)
+        folder = with_home(str(path)).absolute().parent
+        return [_read(one, queue, folder) for one in template.find(sam.MAPPING) if (queue := _find_queue(one))]
+    except (ValueError, RecursionError) as error:
+        raise ConfigError(f"template {path}: {error}") from error
+
+
+def _find_queue(mapping: Resource) -> str:
+    """Empty for a stream or a broker, which their properties tell apart even if the source can't be resolved."""
+    if {"StartingPosition", "Topics", "Queues"} & mapping.properties.members().keys():
+        return ""
+    source = mapping.properties["EventSourceArn"]
+    arn = source.text()
+    if queue := name_of_arn(arn):
+        return queue.name
+    if not arn.startswith("arn:") or ":sqs:" in arn:
+        raise source.refuse(f"must be the ARN of a queue, not {arn!r}")
+    return ""
+
+
+def _read(mapping: Resource, queue: str, folder: Path) -> EventSourceMapping:
+    properties = mapping.properties
+    return EventSourceMapping(
+        mapping.id,
+        queue,
+        _read_function(properties["FunctionName"], folder),
+        properties["BatchSize"].number(_BATCH_SIZE_DEFAULT),
+        properties["MaximumBatchingWindowInSeconds"].number(0),
+        properties["ScalingConfig"]["MaximumConcurrency"].number(0) or None,
+        any(one.text() == "ReportBatchItemFailures" for one in properties["FunctionResponseTypes"].elements()),
+        properties["Enabled"].switch(default=True),
+        tuple(one["Pattern"].document() for one in properties["FilterCriteria"]["Filters"].elements()),
+    )
+
+
+def _read_function(reference: Value, folder: Path) -> Function:
+    name = parse_function_name(reference.text())
+    functions = (one for one in reference.template.resources.values() if one.type in FUNCTIONS)
+    function = next((one for one in functions if _try(one.name) == name and _try(one.exists)), None)
+    if function is None:
+        return Function(name)
+    properties, environment, unresolved = function.properties, {}, {}
+    for variable, value in (_try(lambda: properties["Environment"]["Variables"].members()) or {}).items():
+        try:
+            if value.is_present():
+                environment[variable] = value.text()
+        except Unresolved as error:
+            unresolved[variable] = str(error)
+    return Function(
+        name,
+        function.id,
+        _try(lambda: properties["Handler"].text("")) or "",
+        _try(lambda: properties["Runtime"].text("")) or "",
+        _try(lambda: _find_code(function, folder)),
+        _try(lambda: properties["Timeout"].number(_TIMEOUT_DEFAULT)),
+        environment,
+        unresolved,
+    )
+
+
+def _find_code(function: Resource, folder: Path) -> Path | None:
+    """None for code that is inline, in an image or only in a bucket."""
+    properties = function.properties
+    for place in (function.definition["Metadata"]["aws:asset:path"], properties["CodeUri"], properties["Code"]):
+        if isinstance(written := place.choose().written, str) and "://" not in written:
+            return folder / written
+    if folder.name == ".serverless":
+        return folder.parent
+    return None if {"CodeUri", "Code", "InlineCode", "ImageUri"} & properties.members().keys() else folder
+
+
+def _try(read: Callable[[], T]) -> T | None:
+    with suppress(Unresolved):
+        return read()
+    return None

@@ -1,0 +1,357 @@
+"""A template's values. Each is resolved only when it is asked for, so what can't be known without AWS is an error only
+where it is needed. Every error is a ValueError that starts with the value's place, such as
+`Resources.Orders.Properties.QueueName`."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+QUEUE, TOPIC = "AWS::SQS::Queue", "AWS::SNS::Topic"
+SAM_FUNCTION = "AWS::Serverless::Function"
+FUNCTIONS = ("AWS::Lambda::Function", SAM_FUNCTION)
+_NAMES = {QUEUE: "QueueName", TOPIC: "TopicName"} | dict.fromkeys(FUNCTIONS, "FunctionName")
+_QUEUE_NAME_MAX = 80
+_HASH_LENGTH = 8
+"""The CDK ends a logical id with a hash, which keeps a shortened one distinct."""
+
+
+class Unresolved(ValueError):
+    """The template is right, but does not hold this value."""
+
+
+class OtherService(Unresolved):
+    """The value comes from a resource that is not created here, such as a bucket."""
+
+
+@dataclass(frozen=True, slots=True)
+class Stack:
+    """Where a template is deployed. `endpoint` starts its queues' URLs."""
+
+    parameters: Mapping[str, str] = field(default_factory=dict)
+    region: str = "us-east-1"
+    account: str = "000000000000"
+    endpoint: str = "http://127.0.0.1:9324"
+
+
+def parse_parameters(parts: Sequence[str]) -> dict[str, str]:
+    """From `NAME=VALUE`. A part without `=` continues a list whose commas were taken as separators."""
+    pairs: list[list[str]] = []
+    for part in parts:
+        if "=" in part:
+            pairs.append(part.split("=", 1))
+        elif pairs:
+            pairs[-1][1] += f",{part}"
+        else:
+            raise ValueError(f"expected a parameter as NAME=VALUE, not {part!r}")
+    return {name.strip(): value.strip() for name, value in pairs}
+
+
+@dataclass(frozen=True, slots=True)
+class Value:
+    """A part of a template as written, and its place. One that is absent, null or `AWS::NoValue` resolves to None."""
+
+    template: Template = field(repr=False)
+    written: Any
+    place: str
+
+    def __getitem__(self, key: str) -> Value:
+        return self.members().get(key) or Value(self.template, None, f"{self.place}.{key}".lstrip("."))
+
+    def members(self) -> dict[str, Value]:
+        """The members of a mapping, which are not resolved."""
+        chosen = self.choose()
+        if not isinstance(chosen.written, dict | None):
+            raise self.refuse("must hold names and values")
+        members = (chosen.written or {}).items()
+        return {key: Value(self.template, one, f"{chosen.place}.{key}".lstrip(".")) for key, one in members}
+
+    def elements(self) -> list[Value]:
+        """The elements of a list that are present, which are not resolved."""
+        return [one for one in self._list() if one.is_present()]
+
+    def arguments(self, *counts: int) -> list[Value]:
+        found = self._list()
+        if len(found) not in counts:
+            raise self.refuse(f"must be a list of {counts[0]} values")
+        return found
+
+    def is_present(self) -> bool:
+        return self.choose().written is not None
+
+    def choose(self) -> Value:
+        """With its outermost functions applied."""
+        if not (isinstance(self.written, dict) and len(self.written) == 1):
+            return self
+        ((name, argument),) = self.written.items()
+        if name != "Ref" and not name.startswith("Fn::"):
+            return self
+        result = self.template.call(name, Value(self.template, argument, self.place))
+        return result.choose() if isinstance(result, Value) else Value(self.template, result, self.place)
+
+    def resolve(self) -> Any:
+        """With all functions applied, as plain JSON."""
+        chosen = self.choose()
+        if isinstance(chosen.written, dict):
+            members = chosen.members().items()
+            return {key: one.resolve() for key, one in members if one.written is None or one.is_present()}
+        if isinstance(chosen.written, list):
+            return [one.resolve() for one in chosen._list() if one.written is None or one.is_present()]
+        if isinstance(chosen.written, str):
+            return re.sub(r"\{\{(resolve:[^{}]*)\}\}", lambda at: self.template.get_given(at[1], self), chosen.written)
+        return chosen.written
+
+    def text(self, default: str | None = None) -> str:
+        """Without a default, it is required."""
+        value = self.resolve()
+        if isinstance(value, dict | list):
+            raise self.refuse("must be a single value")
+        if value is not None:
+            return str(value).lower() if isinstance(value, bool) else str(value)
+        if default is None:
+            raise self.refuse("is required")
+        return default
+
+    def document(self) -> str:
+        """A single value as text, and anything else as JSON."""
+        value = self.resolve()
+        return json.dumps(value, ensure_ascii=False) if isinstance(value, dict | list) else self.text("")
+
+    def number(self, default: int) -> int:
+        if not re.fullmatch(r"[0-9]{1,18}", text := self.text(str(default))):
+            raise self.refuse(f"must be a whole number, not {text!r}")
+        return int(text)
+
+    def switch(self, *, default: bool = False) -> bool:
+        if (text := self.text(str(default))).lower() not in ("true", "false"):
+            raise self.refuse(f"must be true or false, not {text!r}")
+        return text.lower() == "true"
+
+    def refuse(self, reason: str, kind: type[ValueError] = ValueError) -> ValueError:
+        return kind(f"{self.place or 'the file'}: {reason}")
+
+    def _list(self) -> list[Value]:
+        chosen = self.choose()
+        if not isinstance(chosen.written, list | None):
+            raise self.refuse("must be a list")
+        return [Value(self.template, one, f"{chosen.place}[{at}]") for at, one in enumerate(chosen.written or [])]
+
+
+@dataclass(frozen=True, slots=True)
+class Resource:
+    """`definition` has the condition and the metadata; for a resource that SAM implies, it is that of its owner."""
+
+    id: str
+    type: str
+    properties: Value
+    definition: Value
+
+    def exists(self) -> bool:
+        """Whether its condition holds."""
+        condition = self.definition["Condition"]
+        return not condition.is_present() or self.definition.template.holds(condition)
+
+    def name(self) -> str:
+        """Of a queue, topic or function. Without one of its own, it has its logical id."""
+        if own := self.properties[_NAMES[self.type]].text(""):
+            return own
+        suffix = ".fifo" if self.properties["FifoQueue" if self.type == QUEUE else "FifoTopic"].switch() else ""
+        room = _QUEUE_NAME_MAX - len(suffix)
+        if self.type == QUEUE and len(self.id) > room:
+            return self.id[: room - _HASH_LENGTH] + self.id[-_HASH_LENGTH:] + suffix
+        return self.id + suffix
+
+
+class Template:
+    """A parsed template in a stack. A given value also stands in for what only AWS knows: `Bucket`, `Bucket.Arn`,
+    `AWS::StackName`, `import:NAME` or `resolve:ssm:NAME`."""
+
+    def __init__(self, content: object, stack: Stack) -> None:
+        self.stack = stack
+        self.root = Value(self, content, "")
+        self.resources: dict[str, Resource] = {}
+        self._parameters = self.root["Parameters"].members()
+        self._conditions: dict[str, bool] = {}
+        self._pending: set[str] = set()
+        if not self.root["Resources"].members():
+            raise self.root["Resources"].refuse("is required")
+        for name, one in self.root["Resources"].members().items():
+            if name.startswith("Fn::"):
+                raise one.refuse("is not supported; write its resources out")
+            self.resources[name] = Resource(name, one["Type"].text(), one["Properties"], one)
+        for name in stack.parameters:
+            if name not in self._parameters and name.partition(".")[0] not in self.resources and ":" not in name:
+                raise ValueError(f"it has no parameter {name}; it has {', '.join(self._parameters) or 'none'}")
+
+    def find(self, *types: str) -> Iterator[Resource]:
+        """The resources of these types whose conditions hold."""
+        return (one for one in list(self.resources.values()) if one.type in types and one.exists())
+
+    def build_arn(self, service: str, name: str) -> str:
+        return f"arn:aws:{service}:{self.stack.region}:{self.stack.account}:{name}"
+
+    def get_given(self, name: str, user: Value, kind: type[Unresolved] = Unresolved) -> str:
+        """A value that only the user can supply."""
+        if name not in self.stack.parameters:
+            raise user.refuse(f"the value of {name} is not known; give it as the template parameter {name}=VALUE", kind)
+        return self.stack.parameters[name]
+
+    def holds(self, condition: Value) -> bool:
+        """Evaluates the condition of this name."""
+        name = condition.text()
+        if name not in self._conditions:
+            definition = self.root["Conditions"][name]
+            if definition.written is None:
+                raise condition.refuse(f"there is no condition {name}")
+            self._conditions[name] = self._follow(definition.place, condition, lambda: self._test(definition))
+        return self._conditions[name]
+
+    def call(self, function: str, argument: Value) -> object:
+        """Applies an intrinsic function. The result is plain JSON, or a Value if it is another part of the template."""
+        match function.removeprefix("Fn::"):
+            case "Ref":
+                return self._refer(argument.text(), argument)
+            case "GetAtt":
+                parts = [argument] if isinstance(argument.written, str) else argument.elements()
+                return self._refer(".".join(one.text() for one in parts), argument)
+            case "Sub":
+                return self._substitute(argument)
+            case "If":
+                condition, if_so, if_not = argument.arguments(3)
+                return if_so if self.holds(condition) else if_not
+            case "Join":
+                separator, values = argument.arguments(2)
+                return separator.text().join(one.text() for one in values.elements())
+            case "Split":
+                separator, text = argument.arguments(2)
+                return text.text().split(separator.text()) if separator.text() else [text.text()]
+            case "Select":
+                index, values = argument.arguments(2)
+                if index.number(0) >= len(values.elements()):
+                    raise index.refuse(f"the list has no element {index.text()}")
+                return values.elements()[index.number(0)]
+            case "FindInMap":
+                return self._look_up(argument)
+            case "Equals":
+                one, other = argument.arguments(2)
+                return one.document() == other.document()
+            case "Not":
+                return not self._test(argument.arguments(1)[0])
+            case "And" | "Or":
+                return (all if function == "Fn::And" else any)(map(self._test, argument.elements()))
+            case "ToJsonString":
+                return json.dumps(argument.resolve(), ensure_ascii=False, separators=(",", ":"))
+            case "Length":
+                return len(argument.elements())
+            case "Base64":
+                return base64.b64encode(argument.text().encode()).decode()
+            case "ImportValue":
+                return self.get_given(f"import:{argument.text()}", argument)
+        raise argument.refuse(f"{function} is not supported", Unresolved)
+
+    def _test(self, condition: Value) -> bool:
+        is_named = isinstance(condition.written, dict) and "Condition" in condition.written
+        return self.holds(condition["Condition"]) if is_named else condition.switch()
+
+    def _substitute(self, argument: Value) -> str:
+        text, *rest = argument.arguments(2, 1) if isinstance(argument.written, list) else [argument]
+        variables = rest[0].members() if rest else {}
+
+        def replace(found: re.Match[str]) -> str:
+            if found[1].startswith("!"):
+                return f"${{{found[1][1:]}}}"
+            name = found[1].strip()
+            return (variables.get(name) or Value(self, {"Ref": name}, argument.place)).text("")
+
+        written = text.written if isinstance(text.written, str) else text.text()
+        return re.sub(r"\$\{([^}]*)\}", replace, written)
+
+    def _look_up(self, argument: Value) -> Value:
+        name, first, second, *options = argument.arguments(3, 4)
+        found = self.root["Mappings"][name.text()][first.text()][second.text()]
+        if found.written is None and not options:
+            raise argument.refuse(f"there is no {found.place}", Unresolved)
+        return options[0]["DefaultValue"] if found.written is None else found
+
+    def _refer(self, name: str, user: Value) -> object:
+        """`name` is that of a parameter or a resource, or `resource.attribute`."""
+        if name in self._parameters:
+            return self._follow(name, user, lambda: self._read_parameter(name, user))
+        if name.startswith("AWS::"):
+            return self._read_pseudo_parameter(name, user)
+        logical_id, _, attribute = name.partition(".")
+        resource = self.resources.get(logical_id)
+        if resource is None:  # it may be one of SAM's making, such as a function's role
+            if name in self.stack.parameters:
+                return self.stack.parameters[name]
+            raise user.refuse(f"there is no parameter or resource {logical_id}", Unresolved)
+        if not resource.exists():
+            raise user.refuse(f"{logical_id} is not created, because its condition is false", Unresolved)
+        known = self._follow(logical_id, user, lambda: self._describe(resource))
+        if attribute not in known and resource.type in (QUEUE, TOPIC):
+            raise user.refuse(f"{logical_id} has no attribute {attribute}")
+        if attribute in known and name in self.stack.parameters:
+            raise user.refuse(f"{name} is set by the template, and can't be given as a parameter")
+        return known.get(attribute) or self.get_given(name, user, OtherService)
+
+    def _describe(self, resource: Resource) -> dict[str, str]:
+        """Its attributes; "" is what `Ref` gives."""
+        if resource.type in ("AWS::Lambda::Alias", "AWS::Lambda::Version"):
+            function = parse_function_name(resource.properties["FunctionName"].text())
+            arn = self.build_arn("lambda", f"function:{function}:{resource.properties['Name'].text('1')}")
+            return {"": arn, "AliasArn": arn, "FunctionArn": arn}
+        if resource.type not in _NAMES:
+            return {}
+        name = resource.name()
+        if resource.type == QUEUE:
+            url = f"{self.stack.endpoint.rstrip('/')}/{self.stack.account}/{name}"
+            return {"": url, "QueueUrl": url, "QueueName": name, "Arn": self.build_arn("sqs", name)}
+        if resource.type == TOPIC:
+            return {"": self.build_arn("sns", name), "TopicArn": self.build_arn("sns", name), "TopicName": name}
+        arn = self.build_arn("lambda", f"function:{name}")
+        return {"": name, "Arn": arn, "Alias": arn, "Version": arn}
+
+    def _read_parameter(self, name: str, user: Value) -> str | list[str]:
+        declared = self._parameters[name]
+        kind = declared["Type"].text("String")
+        is_default_a_key = kind.startswith("AWS::SSM::Parameter::Value")
+        if name in self.stack.parameters or is_default_a_key or not declared["Default"].is_present():
+            text = self.get_given(name, user)
+        else:
+            text = declared["Default"].text()
+        values = [one.strip() for one in text.split(",")] if "List" in kind else [text]
+        allowed = [one.text() for one in declared["AllowedValues"].elements()]
+        if allowed and not is_default_a_key and not set(values) <= set(allowed):
+            raise declared.refuse(f"must be one of {', '.join(allowed)}")
+        return values if "List" in kind else text
+
+    def _read_pseudo_parameter(self, name: str, user: Value) -> str | None:
+        stack_name = self.stack.parameters.get("AWS::StackName", "local")
+        known = {
+            "AWS::NoValue": None,
+            "AWS::Region": self.stack.region,
+            "AWS::AccountId": self.stack.account,
+            "AWS::Partition": "aws",
+            "AWS::URLSuffix": "amazonaws.com",
+            "AWS::StackName": stack_name,
+            "AWS::StackId": self.build_arn("cloudformation", f"stack/{stack_name}/00000000-0000-0000-0000-{0:012}"),
+        }
+        return known[name] if name in known and name not in self.stack.parameters else self.get_given(name, user)
+
+    def _follow(self, name: str, user: Value, read: Callable[[], Any]) -> Any:
+        if name in self._pending:
+            raise user.refuse(f"{name} depends on itself")
+        self._pending.add(name)
+        try:
+            return read()
+        finally:
+            self._pending.remove(name)
+
+
+def parse_function_name(reference: str) -> str:
+    """From a name or an ARN, with or without an alias."""
+    return reference.rpartition(":function:")[2].partition(":")[0]

@@ -1,0 +1,25 @@
+"""The event source mappings of CloudFormation templates."""
+
+from pathlib import Path
+
+from cqs.config.cloudformation.mappings import read_mappings
+from cqs.config.cloudformation.template import Stack
+
+TEMPLATES = Path(__file__).with_name("templates")
+
+
+def test_sams_events_are_mappings_with_their_function_and_its_globals():
+    order, large, paid, everything = read_mappings(
+        TEMPLATES / "sam.yaml", Stack({"Stage": "prod"}, endpoint="http://q")
+    )
+    assert (order.queue, order.batch_size, order.window_seconds, order.concurrency_max) == ("orders-prod", 25, 2, 3)
+    assert order.reports_item_failures
+    assert order.filters == ('{"body": {"kind": ["tea"]}}',)
+    function = order.function
+    assert (function.name, function.handler, function.timeout_seconds) == ("Work", "app.handle", 20)
+    assert function.code_directory == TEMPLATES / "src"
+    assert function.environment == {"STAGE": "prod", "QUEUE": "http://q/000000000000/orders-prod"}
+    assert list(function.unresolved) == ["TABLE", "SECRET"]
+    assert (large.queue, large.batch_size, large.is_enabled) == ("WorkLargeQueue", 10, True)
+    assert paid.queue == "WorkPaidQueue.fifo"
+    assert (everything.queue, everything.batch_size, everything.is_enabled) == ("orders-prod", 5, False)
