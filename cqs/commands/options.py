@@ -13,7 +13,10 @@ from cqs.config.schema import Setting, sections
 from cqs.config.settings import Config, settings
 
 C = TypeVar("C", bound=Callable[..., Any])
-_FILE_HELP = "TOML file with settings, queues and topics, elasticmq.conf or goaws.yaml; also CQS_CONFIG."
+_FILE_HELP = (
+    "TOML file with settings, queues and topics, a CloudFormation template, elasticmq.conf or goaws.yaml; also "
+    "CQS_CONFIG."
+)
 
 
 class SettingsCommand(click.Command):

@@ -1,10 +1,10 @@
-"""Reads the file that `--config` names: ours (TOML, under any name), ElasticMQ's or goaws's. The parsers of the other
-two are imported only for such a file."""
+"""Reads the file that `--config` names: ours (TOML, under any name), ElasticMQ's, goaws's, or a CloudFormation
+template. The parsers of the others are imported only for such a file."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from cqs.config import stray
@@ -16,11 +16,17 @@ from cqs.util.toml import parse_toml
 _ELASTICMQ_SECTION = r"(queues|aws|node-address|rest-sqs|rest-stats|(queues|messages)-storage|auto-create-queues)"
 _ELASTICMQ = re.compile(rf'^[ \t{{]*(include[ \t]+[\w(]*"|"?{_ELASTICMQ_SECTION}"?(\.|\s*[=:]?\s*\{{))', re.MULTILINE)
 """Its files are known by their content, since TOML with a mistake is often valid HOCON, and would be ignored."""
+_TEMPLATE = re.compile(r"""(^[ \t]*|[{,]\s*)["']?(Resources|AWSTemplateFormatVersion)["']?\s*:""", re.MULTILINE)
 
 
-def read_file(path: str, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
-    """The settings and tables, as our TOML has them, and warnings of what is not taken over. Raises ConfigError."""
+def read_file(
+    path: str, environ: Mapping[str, str], get_setting: Callable[[str], Any]
+) -> tuple[dict[str, Any], list[str]]:
+    """The settings and tables, as our TOML has them, and warnings of what is not taken over. `get_setting` returns a
+    setting's value without this file. Raises ConfigError."""
     text = read_config_text(path)
+    if _is_template(path, text):
+        return _read_template(path, text, get_setting)
     is_yaml = path.lower().endswith((".yaml", ".yml"))
     is_hocon = not path.lower().endswith(".toml") and _ELASTICMQ.search(text) is not None
     try:
@@ -40,6 +46,22 @@ def read_file(path: str, environ: Mapping[str, str]) -> tuple[dict[str, Any], li
         return elasticmq.translate(text, with_home(path), {name: stray.strip(one) for name, one in environ.items()})
     except (ValueError, UnreadableText) as error:
         raise ConfigError(f"config: file {path}, read as {'goaws' if is_yaml else 'ElasticMQ'}'s: {error}") from error
+
+
+def _is_template(path: str, text: str) -> bool:
+    if path.lower().endswith(".toml") or not _TEMPLATE.search(text):
+        return False
+    return "AWS::" in text or path.lower().endswith((".yaml", ".yml", ".json", ".template"))
+
+
+def _read_template(path: str, text: str, get_setting: Callable[[str], Any]) -> tuple[dict[str, Any], list[str]]:
+    from cqs.config.cloudformation import resources
+    from cqs.config.cloudformation.template import Stack
+
+    try:
+        return resources.translate(text, Stack({}, str(get_setting("region")), get_setting("account")))
+    except ValueError as error:
+        raise ConfigError(f"config: file {path}, read as a CloudFormation template: {error}") from error
 
 
 def read_config_text(path: str) -> str:

@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 
+from cqs.config.cloudformation.syntax import describe_mistake
 from cqs.config.foreign import Section, describe_ignored, to_dead_letter, to_table
 from cqs.config.topics import WEBHOOK_URL
 from cqs.errors import InvalidParameter
@@ -34,7 +35,7 @@ def translate(text: str) -> tuple[dict[str, Any], list[str]]:
     try:
         root = Section(yaml.load(text, _Loader))
     except (yaml.YAMLError, RecursionError) as error:
-        raise ValueError(" ".join(re.sub(r'in "<unicode string>",|:\n.*\n *\^', "", str(error)).split())) from error
+        raise ValueError(describe_mistake(error)) from error
     environment = _choose_environment(root)
     settings = {
         "port": environment.text("Port") or environment.text("SqsPort") or _PORT_DEFAULT,

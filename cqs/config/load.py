@@ -71,14 +71,19 @@ def load_schema(
     environ = {name.strip("\ufeff "): value for name, value in environ.items()}  # a .env file's byte order mark
     warnings: list[str] = []
     path = _clean("config", file or environ.get(_FILE_VARIABLE, ""), _FILE, warnings)
-    table, deviations = read_file(path, environ) if path else ({}, [])
+    outside = _from_environment(environ, known, warnings) | _from_flags(flags, known, warnings)
+    asked: set[str] = set()
+
+    def get_setting(name: str) -> object:
+        asked.add(name)
+        return _read(known[name], outside[name]) if name in outside else known[name].default
+
+    table, deviations = read_file(path, environ, get_setting) if path else ({}, [])
     warnings += [f"config: file {path}: {text}" for text in deviations]
     queue_tables, topic_tables = table.pop("queue", []), table.pop("topic", [])
-    given = (
-        _from_file(table, known, f"file {path}")
-        | _from_environment(environ, known, warnings)
-        | _from_flags(flags, known, warnings)
-    )
+    given = _from_file(table, known, f"file {path}") | outside
+    if "template_parameters" in given.keys() - asked and given["template_parameters"].value:
+        warnings.append("template_parameters: ignored, because config names no CloudFormation template")
     origins = {name: given[name].origin if name in given else "default" for name in known}
     parts: dict[str, dict[str, Any]] = {section: {} for section, _ in sections(schema)}
     for setting in known.values():

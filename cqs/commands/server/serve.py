@@ -15,6 +15,7 @@ Examples:
   cqs serve --in-memory --port 0               for tests: a free port, nothing stored
   cqs serve --data-dir /var/lib/cqs --config /etc/cqs.toml
   cqs serve --queues orders,payments.fifo      with these queues
+  cqs serve --config template.yaml             the queues and topics of a CloudFormation template
   cqs serve --config elasticmq.conf            or goaws.yaml: the queues and port of that server
   CQS_PORT=9400 CQS_LOG_LEVEL=debug cqs serve  every flag is also an environment variable
   cqs serve --host 0.0.0.0 --auth signed       for other machines; first `cqs user add`, `cqs key add`

@@ -13,7 +13,7 @@ MAPPING, SUBSCRIPTION, QUEUE_POLICY = (
     "AWS::SNS::Subscription",
     "AWS::SQS::QueuePolicy",
 )
-_CONNECTOR = "AWS::Serverless::Connector"
+CONNECTOR = "AWS::Serverless::Connector"
 
 
 def expand(template: Template) -> None:
@@ -21,8 +21,10 @@ def expand(template: Template) -> None:
     for resource in list(template.resources.values()):
         if resource.type == SAM_FUNCTION:
             _expand_function(template, resource)
-        elif resource.type == _CONNECTOR:
+        elif resource.type == CONNECTOR:
             _connect(resource, resource.id, resource.properties["Source"]["Id"].text(""), resource.properties)
+        if resource.type in (SAM_FUNCTION, "AWS::Serverless::StateMachine"):
+            _add_dead_letter_queues(resource)
         for name, connector in resource.definition["Connectors"].members().items():
             _connect(resource, resource.id + name, resource.id, connector["Properties"])
 
@@ -38,13 +40,16 @@ def _expand_function(template: Template, function: Resource) -> None:
             _add(function, function.id + name, MAPPING, source, mapping)
         elif kind == "SNS":
             _subscribe(function, function.id + name, source)
-        elif kind in ("Schedule", "ScheduleV2", "EventBridgeRule") and source["DeadLetterConfig"]["Type"].written:
-            config = source["DeadLetterConfig"]
-            _add(function, config["QueueLogicalId"].text(f"{function.id}{name}Queue"), QUEUE, config, {})
     for outcome, target in properties["EventInvokeConfig"]["DestinationConfig"].members().items():
         if (kind := target["Type"].text("")) in ("SQS", "SNS") and target["Destination"].written is None:
             made = QUEUE if kind == "SQS" else TOPIC
             _add(function, f"{function.id}EventInvokeConfig{outcome}{made.rpartition(':')[2]}", made, target, {})
+
+
+def _add_dead_letter_queues(owner: Resource) -> None:
+    for name, event in owner.properties["Events"].members().items():
+        if (config := event["Properties"]["DeadLetterConfig"])["Type"].written == "SQS":
+            _add(owner, config["QueueLogicalId"].text(f"{owner.id}{name}Queue"), QUEUE, config, {})
 
 
 def _merge(shared: Any, own: Any) -> Any:
@@ -61,7 +66,7 @@ def _is_function(key: str) -> bool:
 def _subscribe(function: Resource, prefix: str, source: Value) -> None:
     option, topic = source["SqsSubscription"], source["Topic"].written
     subscription = _copy(source, "FilterPolicy", "FilterPolicyScope", "RedrivePolicy") | {"TopicArn": topic}
-    if not option.written:
+    if not (isinstance(option.written, dict) or option.switch()):
         _add(function, prefix, SUBSCRIPTION, source, subscription | {"Protocol": "lambda"})
         return
     if isinstance(option.written, dict):
@@ -80,8 +85,8 @@ def _subscribe(function: Resource, prefix: str, source: Value) -> None:
 
 def _connect(owner: Resource, prefix: str, source: str, connector: Value) -> None:
     """Of all connectors, only one from a topic to a queue sets a policy that matters here."""
-    resources, written = connector.template.resources, connector["Destination"]
-    for number, target in enumerate(written.elements() if isinstance(written.written, list) else [written]):
+    resources = connector.template.resources
+    for number, target in enumerate(connector["Destination"].one_or_more()):
         queue = target["Id"].text("")
         if [resources[one].type for one in (source, queue) if one in resources] == [TOPIC, QUEUE]:
             arn, sns = {"Fn::GetAtt": f"{queue}.Arn"}, {"Service": "sns.amazonaws.com"}

@@ -60,19 +60,21 @@ class Value:
     place: str
 
     def __getitem__(self, key: str) -> Value:
-        return self.members().get(key) or Value(self.template, None, f"{self.place}.{key}".lstrip("."))
+        chosen = self._choose_mapping()
+        return Value(self.template, (chosen.written or {}).get(key), f"{chosen.place}.{key}".lstrip("."))
 
     def members(self) -> dict[str, Value]:
         """The members of a mapping, which are not resolved."""
-        chosen = self.choose()
-        if not isinstance(chosen.written, dict | None):
-            raise self.refuse("must hold names and values")
-        members = (chosen.written or {}).items()
-        return {key: Value(self.template, one, f"{chosen.place}.{key}".lstrip(".")) for key, one in members}
+        chosen = self._choose_mapping()
+        return {key: chosen[key] for key in chosen.written or {}}
 
     def elements(self) -> list[Value]:
         """The elements of a list that are present, which are not resolved."""
         return [one for one in self._list() if one.is_present()]
+
+    def one_or_more(self) -> list[Value]:
+        """The elements of a list, or a single value in place of one."""
+        return self.elements() if isinstance(self.choose().written, list) else [self]
 
     def arguments(self, *counts: int) -> list[Value]:
         found = self._list()
@@ -99,7 +101,7 @@ class Value:
         if isinstance(chosen.written, dict):
             members = chosen.members().items()
             return {key: one.resolve() for key, one in members if one.written is None or one.is_present()}
-        if isinstance(chosen.written, list):
+        if isinstance(chosen.written, list):  # a filter may match null, so only AWS::NoValue is dropped
             return [one.resolve() for one in chosen._list() if one.written is None or one.is_present()]
         if isinstance(chosen.written, str):
             return re.sub(r"\{\{(resolve:[^{}]*)\}\}", lambda at: self.template.get_given(at[1], self), chosen.written)
@@ -133,6 +135,12 @@ class Value:
 
     def refuse(self, reason: str, kind: type[ValueError] = ValueError) -> ValueError:
         return kind(f"{self.place or 'the file'}: {reason}")
+
+    def _choose_mapping(self) -> Value:
+        chosen = self.choose()
+        if not isinstance(chosen.written, dict | None):
+            raise self.refuse("must hold names and values")
+        return chosen
 
     def _list(self) -> list[Value]:
         chosen = self.choose()
@@ -178,13 +186,19 @@ class Template:
         self._conditions: dict[str, bool] = {}
         self._pending: set[str] = set()
         if not self.root["Resources"].members():
-            raise self.root["Resources"].refuse("is required")
+            is_serverless = "provider" in self.root.members()
+            advice = "; run `serverless package`, and name .serverless/cloudformation-template-update-stack.json"
+            raise self.root["Resources"].refuse(f"is required{advice if is_serverless else ''}")
         for name, one in self.root["Resources"].members().items():
-            if name.startswith("Fn::"):
+            if not name.startswith("Fn::"):
+                self.resources[name] = Resource(name, one["Type"].text(), one["Properties"], one)
+            elif re.search("SQS|SNS|EventSourceMapping", str(one.written)):
                 raise one.refuse("is not supported; write its resources out")
-            self.resources[name] = Resource(name, one["Type"].text(), one["Properties"], one)
+            else:
+                self.resources[name] = Resource(name, "macro", *[Value(self, None, one.place)] * 2)
         for name in stack.parameters:
-            if name not in self._parameters and name.partition(".")[0] not in self.resources and ":" not in name:
+            owner = name.partition(".")[0]
+            if not (name in self._parameters or ":" in name or owner in self.resources or self._may_be_implied(owner)):
                 raise ValueError(f"it has no parameter {name}; it has {', '.join(self._parameters) or 'none'}")
 
     def find(self, *types: str) -> Iterator[Resource]:
@@ -285,9 +299,9 @@ class Template:
             return self._read_pseudo_parameter(name, user)
         logical_id, _, attribute = name.partition(".")
         resource = self.resources.get(logical_id)
-        if resource is None:  # it may be one of SAM's making, such as a function's role
-            if name in self.stack.parameters:
-                return self.stack.parameters[name]
+        if resource is None:
+            if self._may_be_implied(logical_id):
+                return self.get_given(name, user, OtherService)
             raise user.refuse(f"there is no parameter or resource {logical_id}", Unresolved)
         if not resource.exists():
             raise user.refuse(f"{logical_id} is not created, because its condition is false", Unresolved)
@@ -297,6 +311,11 @@ class Template:
         if attribute in known and name in self.stack.parameters:
             raise user.refuse(f"{name} is set by the template, and can't be given as a parameter")
         return known.get(attribute) or self.get_given(name, user, OtherService)
+
+    def _may_be_implied(self, logical_id: str) -> bool:
+        """SAM names what it adds, such as a function's role, after its owner."""
+        owners = [one.id for one in self.resources.values() if one.type.startswith("AWS::Serverless::")]
+        return bool(owners) and logical_id.startswith((*owners, "Serverless"))
 
     def _describe(self, resource: Resource) -> dict[str, str]:
         """Its attributes; "" is what `Ref` gives."""

@@ -1,6 +1,9 @@
 """The event source mappings of CloudFormation templates."""
 
+from dataclasses import replace
 from pathlib import Path
+
+import pytest
 
 from cqs.config.cloudformation.mappings import read_mappings
 from cqs.config.cloudformation.template import Stack
@@ -23,3 +26,21 @@ def test_sams_events_are_mappings_with_their_function_and_its_globals():
     assert (large.queue, large.batch_size, large.is_enabled) == ("WorkLargeQueue", 10, True)
     assert paid.queue == "WorkPaidQueue.fifo"
     assert (everything.queue, everything.batch_size, everything.is_enabled) == ("orders-prod", 5, False)
+
+
+@pytest.mark.parametrize(
+    ("name", "function"), [("cdk.json", "WorkBF636A8B"), ("serverless.json", "shop-dev-work")], ids=["alias", "arn"]
+)
+def test_mapping_finds_its_function(name, function):
+    (mapping,) = read_mappings(TEMPLATES / name, Stack())
+    assert (mapping.queue, mapping.batch_size, mapping.reports_item_failures) == ("orders-dev", 5, True)
+    assert mapping.function.name == function
+    assert mapping.function.handler.endswith("app.handle")
+
+
+def test_sams_mappings_are_those_of_its_translator():
+    def read(name):
+        found = read_mappings(TEMPLATES / name, Stack())
+        return {one.logical_id: replace(one, function=replace(one.function, code_directory=None)) for one in found}
+
+    assert read("sam.yaml") == read("sam-translated.json")

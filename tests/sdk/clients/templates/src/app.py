@@ -1,0 +1,2 @@
+def handle(event, context):
+    """The code that the tools package."""
