@@ -43,4 +43,7 @@ def test_sams_mappings_are_those_of_its_translator():
         found = read_mappings(TEMPLATES / name, Stack())
         return {one.logical_id: replace(one, function=replace(one.function, code_directory=None)) for one in found}
 
-    assert read("sam.yaml") == read("sam-translated.json")
+    ours, theirs = read("sam.yaml"), read("sam-translated.json")
+    # The translator drops a literal `Enabled: false` of an SqsSubscription, against its own reference.
+    theirs["WorkAllEventSourceMapping"] = replace(theirs["WorkAllEventSourceMapping"], is_enabled=False)
+    assert ours == theirs
