@@ -50,7 +50,7 @@ from cqs.consumer.outcomes import (
 from cqs.consumer.overflow import Overflow
 from cqs.consumer.runner import Attempt
 from cqs.consumer.schedule import PERIODIC_ZONE
-from cqs.consumer.source import Change, Source
+from cqs.consumer.source import Source, extend_due
 from cqs.job_id import JOB_ID
 from cqs.limits import RECEIVE_COUNT_MAX
 from cqs.receipt import read_received_ms
@@ -195,7 +195,6 @@ class Manager:
     async def keep_leases(self, sources: Sequence[Source], is_giving_back: bool) -> None:
         """Runs until cancelled."""
         self._loop, self._sources, self._is_giving_back = asyncio.get_running_loop(), sources, is_giving_back
-        extension = Change("extend", self._lease_s)
         while True:
             await asyncio.sleep(TICK_S)
             now_s = self._read_clock()
@@ -203,10 +202,7 @@ class Manager:
                 self._give_back(now_s - WAIT_S)
             if self._suspects or self._alone:
                 self.on_progress()
-            for lease in self._leases.values():
-                if lease.extend_at_s <= now_s:
-                    lease.extend_at_s = now_s + self._lease_s / 3
-                    lease.source.change(lease.handle, extension)
+            extend_due(self._leases.values(), self._lease_s, now_s)
 
     def lose(self, handle: str) -> None:
         with self._lock:

@@ -10,8 +10,8 @@ import asyncio
 import itertools
 import random
 import time
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple, Protocol
 
 import structlog
 
@@ -33,7 +33,6 @@ CHANGES_MAX = 100
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
 KEPT_DELAY_S = 300
 """How long a job waits whose dead-letter queue is missing."""
-_SYSTEM_ATTRIBUTES = ("ApproximateReceiveCount", "ApproximateFirstReceiveTimestamp", "MessageGroupId")
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -70,6 +69,12 @@ class Source:
     """Called with a handle whose extension the server refused."""
     on_changed: Callable[[], None]
     """Called after each answered call of changes."""
+    _system_attributes: tuple[str, ...] = (
+        "ApproximateReceiveCount",
+        "ApproximateFirstReceiveTimestamp",
+        "MessageGroupId",
+    )
+    _message_attributes: tuple[str, ...] = (*traces.ATTRIBUTES, JOB_ID)
 
     def __init__(
         self, location: Location, lease_s: int, metrics: Metrics, is_retrying: bool, keeper: Keeper | None = None
@@ -97,7 +102,7 @@ class Source:
 
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
         """Raises NotAPool or CallFailed."""
-        self._url = self._url or await open_pool(self.client, self.location, needs_leases=True)
+        self._url = self._url or await self._open()
         try:
             answer = await self.client.call(
                 "ReceiveMessage",
@@ -106,12 +111,12 @@ class Source:
                 MaxNumberOfMessages=count,
                 WaitTimeSeconds=wait_s,
                 VisibilityTimeout=self._lease_s,
-                MessageSystemAttributeNames=_SYSTEM_ATTRIBUTES,
-                MessageAttributeNames=(*traces.ATTRIBUTES, JOB_ID, REQUIRE_LEASE),
+                MessageSystemAttributeNames=self._system_attributes,
+                MessageAttributeNames=(*self._message_attributes, REQUIRE_LEASE),
             )
         except CallFailed as error:
             if error.is_not_found:
-                self._url = await open_pool(self.client, self.location, needs_leases=True)
+                self._url = await self._open()
             raise
         self._pause_s = 0.0
         messages: list[dict[str, Any]] = answer.get("Messages", [])
@@ -160,14 +165,13 @@ class Source:
             if not self._changes:
                 self._has_changes.clear()
             self._sending = len(batch)
-            entries = [change.as_entry(number, handle) for number, (handle, change) in enumerate(batch)]
             if self.keeper and (requeued := [handle for handle, change in batch if change.kind == "requeue"]):
                 self.keeper.remove(requeued)
                 await self.keeper.wait_for_extensions(self.location)
             sent_s = time.monotonic()
             try:
                 async with asyncio.timeout(max(self._lease_s / 3, 3)):
-                    answer = await self.client.call("ChangeLeases", QueueUrl=self._url, Entries=entries)
+                    answer = await self._send(batch)
             except TimeoutError:
                 await self._retry(batch, CallFailed(f"no answer from {self.client.endpoint} in time"))
             except CallFailed as error:
@@ -190,6 +194,14 @@ class Source:
         self._pause_s = min(max(2 * self._pause_s, PAUSE_S_MIN), PAUSE_S_MAX, self._lease_s / 3)
         _log.warning("pool_call_failed", pool=self.location.name, reason=str(error))
         await asyncio.sleep(self._pause_s * random.uniform(0.5, 1))
+
+    async def _open(self) -> str:
+        return await open_pool(self.client, self.location, needs_leases=True)
+
+    async def _send(self, batch: list[tuple[str, Change]]) -> dict[str, Any]:
+        """Answers as SQS's batch actions do; an entry's id is its index."""
+        entries = [change.as_entry(number, handle) for number, (handle, change) in enumerate(batch)]
+        return await self.client.call("ChangeLeases", QueueUrl=self._url, Entries=entries)
 
     async def _read(self, batch: list[tuple[str, Change]], answer: dict[str, Any], sent_s: float) -> None:
         ended = []
@@ -232,3 +244,19 @@ class Source:
         self._changes = dict(batch) | self._changes
         self._has_changes.set()
         await self.pause(error)
+
+
+class Extensible(Protocol):
+    handle: str
+    extend_at_s: float
+
+    @property
+    def source(self) -> Source: ...
+
+
+def extend_due(leases: Iterable[Extensible], lease_s: int, now_s: float) -> None:
+    """Extends each lease of which a third has passed."""
+    for lease in leases:
+        if lease.extend_at_s <= now_s:
+            lease.extend_at_s = now_s + lease_s / 3
+            lease.source.change(lease.handle, Change("extend", lease_s))

@@ -22,6 +22,7 @@ _COMPOSITION_ROOT = (
     "cqs.consumer",
     "cqs.client",
     "cqs.transfer",
+    "cqs.trigger",
 )
 OURS = sources("cqs", "admin", "spark_jobs")
 SERVER = [source for source in OURS if not source.module.startswith(("cqs.testing", "spark_jobs", *_COMPOSITION_ROOT))]

@@ -1,0 +1,217 @@
+"""The three kinds of function: a callable of this process, a handler in child processes, and a URL."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import json
+import os
+import re
+import signal
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Protocol
+from urllib.parse import urlsplit
+
+from cqs.errors import ConfigError, CqsError
+from cqs.trigger.events import PAYLOAD_BYTES_MAX, FunctionError
+from cqs.trigger.mapping import Mapping, is_url
+from cqs.trigger.runtime import OK, call_handler
+from cqs.util.child_process import Child
+
+IMPORT_S_MAX = 60
+INVOKE_PATH = "/2015-03-31/functions/{}/invocations"
+_INVOKE_PATH = re.compile(INVOKE_PATH.format("([^/]+)") + "$")
+
+
+class Unavailable(CqsError):
+    """The function was not called, through no fault of the batch."""
+
+
+class Function(Protocol):
+    name: str
+
+    async def start(self) -> None:
+        """Raises Unavailable."""
+
+    async def invoke(self, event: bytes) -> bytes:
+        """The response. Raises FunctionError or Unavailable."""
+
+    async def close(self) -> None: ...
+
+
+def build_function(mapping: Mapping, local_lock: asyncio.Lock) -> Function:
+    """Raises ConfigError."""
+    if callable(mapping.function):
+        return _Local(mapping, mapping.function, local_lock)
+    return (_Url if is_url(mapping.function) else _Processes)(mapping, mapping.function)
+
+
+def _time_out(mapping: Mapping) -> FunctionError:
+    return FunctionError(f"timed out after {mapping.timeout} s")
+
+
+class _Local:
+    """Such handlers run one at a time, since Lambda lets them keep a call's state in globals. A thread can't be
+    stopped, so one that exceeds its timeout fails when it returns."""
+
+    def __init__(self, mapping: Mapping, handler: Callable[[Any, Any], object], lock: asyncio.Lock) -> None:
+        self.name = mapping.name or str(getattr(handler, "__name__", "function"))
+        self._mapping, self._handler, self._lock = mapping, handler, lock
+
+    async def start(self) -> None:
+        pass
+
+    async def invoke(self, event: bytes) -> bytes:
+        async with self._lock:
+            started_s = time.monotonic()
+            response = await asyncio.to_thread(call_handler, self._handler, event, self.name, self._mapping.timeout)
+        if time.monotonic() - started_s > self._mapping.timeout:
+            raise _time_out(self._mapping)
+        return response
+
+    async def close(self) -> None:
+        pass
+
+
+class _Process:
+    def __init__(self) -> None:
+        self.has_ended = False
+        self._inbox: asyncio.Queue[bytes | int] = asyncio.Queue()
+        output = os.dup(1)
+        try:
+            self._child = Child(
+                "cqs.trigger.child", [str(output)], heard=self._inbox.put_nowait, ended=self._end, pass_fds=[output]
+            )
+        finally:
+            os.close(output)
+
+    async def ask(self, request: bytes, timeout_s: float) -> bytes:
+        """Raises FunctionError, or TimeoutError. Unless the process has answered, it is killed."""
+        self._child.send(request)
+        try:
+            answer = await asyncio.wait_for(self._inbox.get(), timeout_s)
+        except BaseException:
+            await self.kill()
+            raise
+        if isinstance(answer, int):
+            raise FunctionError(f"the process ended with {f'signal {-answer}' if answer < 0 else f'code {answer}'}")
+        if not answer.startswith(OK):
+            raise FunctionError(answer[1:].decode())
+        return answer[1:]
+
+    async def kill(self) -> None:
+        if not self.has_ended:
+            self._kill_group()
+            self._child.kill()  # it may not have its group yet
+            await self._child.close(IMPORT_S_MAX)
+
+    def _end(self, code: int) -> None:
+        self._kill_group()
+        self._inbox.put_nowait(code)
+
+    def _kill_group(self) -> None:
+        self.has_ended = True
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._child.pid, signal.SIGKILL)
+
+
+class _Processes:
+    """As on Lambda, a process runs one call at a time, is kept for later ones, and is killed at a timeout."""
+
+    def __init__(self, mapping: Mapping, target: str) -> None:
+        if not re.fullmatch(r"[\w.-]+:\w+", target):
+            raise ConfigError(f"{target!r} can't be used; expected a handler such as app:handler, or a URL")
+        self.name = mapping.name or target.partition(":")[2]
+        self._mapping, self._target = mapping, target
+        self._directory = os.path.abspath(mapping.directory)
+        self._idle: list[_Process] = []
+
+    async def start(self) -> None:
+        self._idle.append(await self._spawn())
+
+    async def invoke(self, event: bytes) -> bytes:
+        self._idle = [one for one in self._idle if not one.has_ended]
+        process = self._idle.pop() if self._idle else await self._spawn()
+        try:
+            return await process.ask(event, self._mapping.timeout)
+        except TimeoutError:
+            raise _time_out(self._mapping) from None
+        finally:
+            self._idle.append(process)
+
+    async def close(self) -> None:
+        while self._idle:
+            await self._idle.pop().kill()
+
+    async def _spawn(self) -> _Process:
+        settings = self._target, self.name, self._mapping.timeout, self._directory, self._mapping.environment
+        process = None
+        try:
+            process = _Process()
+            await process.ask(json.dumps(settings).encode(), IMPORT_S_MAX)
+        except (OSError, FunctionError) as error:
+            if process:
+                await process.kill()
+            reason = str(error) or f"not done within {IMPORT_S_MAX} s"
+            raise Unavailable(f"can't import {self._target} in {self._directory}: {reason}") from None
+        return process
+
+
+class _Url:
+    """Posts the event as Lambda's Invoke API takes it, unsigned."""
+
+    def __init__(self, mapping: Mapping, url: str) -> None:
+        try:
+            parts = urlsplit(url)
+            if not parts.hostname or parts.port == 0:
+                raise ValueError("it names no server")
+        except ValueError as error:
+            raise ConfigError(f"the URL of the function for {mapping.queue} can't be used: {error}") from None
+        invoked = _INVOKE_PATH.search(parts.path)
+        self.name = mapping.name or (invoked[1] if invoked else parts.netloc.rpartition("@")[2] + parts.path)
+        self._mapping, self._url = mapping, url
+        self._unavailable_statuses = (401, 403, 404, 429, 503) if invoked else (429, 503)
+
+    async def start(self) -> None:
+        import aiohttp  # slow to import, and a handler's process does not need it
+
+        self._session = aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(limit=0, force_close=True),  # a stale connection would fail a batch
+            timeout=aiohttp.ClientTimeout(connect=self._mapping.timeout / 2),
+            headers={"Content-Type": "application/json", "X-Amz-Invocation-Type": "RequestResponse"},
+            cookie_jar=aiohttp.DummyCookieJar(),
+        )
+
+    async def invoke(self, event: bytes) -> bytes:
+        import aiohttp
+
+        body, data = bytearray(), io.BytesIO(event)
+        try:
+            async with (
+                asyncio.timeout(self._mapping.timeout),
+                self._session.post(self._url, data=data, allow_redirects=False) as response,
+            ):
+                async for chunk in response.content.iter_any():
+                    body += chunk
+                    if len(body) > PAYLOAD_BYTES_MAX:
+                        raise FunctionError(f"the response has more than {PAYLOAD_BYTES_MAX} bytes")
+        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+            reason = str(error) if isinstance(error, aiohttp.ClientConnectorError) else "no connection in time"
+            raise Unavailable(f"can't reach the function {self.name}: {reason}") from None
+        except TimeoutError:
+            raise _time_out(self._mapping) from None
+        except aiohttp.ClientError as error:
+            raise FunctionError(f"no whole response: {type(error).__name__}") from None
+        text = body[:2_000].decode(errors="replace")
+        if response.status in self._unavailable_statuses:
+            raise Unavailable(f"the function {self.name} is not available: status {response.status}: {text}")
+        if kind := response.headers.get("X-Amz-Function-Error"):
+            raise FunctionError(f"{kind}: {text}")
+        if not 200 <= response.status < 300:
+            raise FunctionError(f"status {response.status}: {text}")
+        return bytes(body)
+
+    async def close(self) -> None:
+        await self._session.close()

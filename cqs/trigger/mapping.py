@@ -1,0 +1,60 @@
+"""Which queue calls which function, and how. The limits are Lambda's."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from typing import Any
+
+from cqs.errors import ConfigError
+from cqs.limits import RECEIVE_COUNT_MAX
+
+BATCH_SIZE, CONCURRENCY, TIMEOUT_S = 10, 5, 30
+_RANGES = {"batch_size": (1, 10_000), "window": (0, 300), "concurrency": (1, 1_000), "timeout": (1, 900)}
+
+
+@dataclass(frozen=True)
+class Mapping:
+    """An event source mapping. Raises ConfigError for numbers that Lambda would refuse."""
+
+    queue: str
+    """A name or URL."""
+    function: str | Callable[[Any, Any], object]
+    """`module:function`, a URL, or a handler to call in this process."""
+    _: KW_ONLY
+    batch_size: int = BATCH_SIZE
+    window: int = 0
+    """For how many seconds messages are gathered into a batch."""
+    concurrency: int = CONCURRENCY
+    timeout: int = TIMEOUT_S
+    """Seconds."""
+    report_batch_item_failures: bool = False
+    filters: Sequence[str | dict[str, Any]] = ()
+    """Patterns. If there are any, a message that matches none is deleted."""
+    name: str = ""
+    """Of the function, in its context and the log."""
+    directory: str = "."
+    """In which `module:function` is imported and run."""
+    environment: dict[str, str] = field(default_factory=dict, repr=False)
+    """Further variables for `module:function`."""
+
+    def __post_init__(self) -> None:
+        for name, (low, high) in _RANGES.items():
+            if type(value := getattr(self, name)) is not int or not low <= value <= high:
+                raise ConfigError(f"{self.queue}: the {name.replace('_', ' ')} is {value!r}; expected {low} to {high}")
+        if self.is_fifo and (self.window or self.batch_size > RECEIVE_COUNT_MAX):
+            raise ConfigError(
+                f"{self.queue}: a FIFO queue allows no window, and batches of {RECEIVE_COUNT_MAX} at most"
+            )
+        if self.batch_size > RECEIVE_COUNT_MAX and not self.window:
+            raise ConfigError(f"{self.queue}: a batch size over {RECEIVE_COUNT_MAX} needs a window of a second or more")
+        if (self.environment or self.directory != ".") and (callable(self.function) or is_url(self.function)):
+            raise ConfigError(f"{self.queue}: only a module:function can be given a directory or an environment")
+
+    @property
+    def is_fifo(self) -> bool:
+        return self.queue.endswith(".fifo")
+
+
+def is_url(function: str) -> bool:
+    return function.startswith(("http://", "https://"))

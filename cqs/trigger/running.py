@@ -1,0 +1,118 @@
+"""Starts the pollers of some mappings, and stops them."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import AsyncExitStack, suppress
+
+import structlog
+
+from cqs.consumer.consumer import ACKNOWLEDGE_S_MAX
+from cqs.errors import ConfigError, CqsError
+from cqs.trigger.functions import Unavailable, build_function
+from cqs.trigger.mapping import Mapping
+from cqs.trigger.poller import Poller
+
+_log = structlog.get_logger("cqs.trigger")
+
+
+def run_until_idle(*mappings: Mapping, endpoint: str | None = None) -> Counter[str]:
+    """For tests: calls the functions until none of the queues has a visible message, and tries each message once.
+    Returns how many messages had each outcome, such as {"completed": 3, "failed": 1, "filtered": 2}. Raises CqsError
+    if a mapping can't be used, or the server or a function can't be reached."""
+    return asyncio.run(run(mappings, endpoint, asyncio.Event(), 0, until_idle=True))
+
+
+async def run(
+    mappings: Sequence[Mapping], endpoint: str | None, stopping: asyncio.Event, grace_s: float, *, until_idle: bool
+) -> Counter[str]:
+    """Once `stopping` is set, the messages that were received have `grace_s` to succeed, and are then given back."""
+    lock = asyncio.Lock()
+    pollers = [Poller(one, build_function(one, lock), endpoint, stopping, until_idle) for one in mappings]
+    async with AsyncExitStack() as stack:
+        loops: list[asyncio.Task[None]] = []
+        for poller in pollers:
+            stack.push_async_callback(poller.source.client.close)
+            loops += [asyncio.create_task(poller.keep_leases()), asyncio.create_task(poller.source.send_changes())]
+        stack.push_async_callback(_cancel, loops)
+        starting = asyncio.create_task(_start(pollers, stack))
+        await _supervise(starting, loops, stopping, 0)
+        try:
+            if not stopping.is_set():
+                polling = asyncio.create_task(_poll(pollers, until_idle))
+                await _supervise(polling, loops, stopping, grace_s)
+        finally:
+            for poller in pollers:
+                poller.release()
+            is_confirmed = await _confirm(pollers, loops)
+        if not is_confirmed:
+            raise CqsError("the server did not confirm the last outcomes, so their messages may be delivered again")
+    return sum((poller.outcomes for poller in pollers), Counter())
+
+
+async def _start(pollers: Sequence[Poller], stack: AsyncExitStack) -> None:
+    for poller in pollers:
+        try:
+            await poller.function.start()
+        except Unavailable as error:
+            raise ConfigError(str(error)) from None
+        stack.push_async_callback(poller.function.close)
+        await poller.source.open()
+
+
+async def _poll(pollers: Sequence[Poller], until_idle: bool) -> None:
+    """A function may send to any queue, so all are idle only after a round in which none had a message."""
+    if not until_idle:
+        for poller in pollers:
+            _log.info("trigger_started", queue=poller.source.location.name, function=poller.function.name)
+    before = -1
+    while before < (before := sum(poller.outcomes.total() for poller in pollers)):
+        async with asyncio.TaskGroup() as group:
+            for poller in pollers:
+                group.create_task(poller.poll())
+        for poller in pollers:
+            await poller.wait_for_changes()
+
+
+async def _supervise(
+    work: asyncio.Task[None], loops: Sequence[asyncio.Task[None]], stopping: asyncio.Event, grace_s: float
+) -> None:
+    """Waits for the work, or cancels it after the grace period. Raises the first error of the work or the loops."""
+
+    async def wait_for_grace() -> None:
+        await stopping.wait()
+        _log.info("trigger_stopping", grace_s=grace_s)
+        await asyncio.sleep(grace_s)
+
+    limit = asyncio.create_task(wait_for_grace())
+    try:
+        done, _ = await asyncio.wait([work, limit, *loops], return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        await _cancel([work, limit])
+    for task in done:
+        error = task.exception()
+        while isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        if error:
+            raise error
+
+
+async def _confirm(pollers: Sequence[Poller], loops: Sequence[asyncio.Task[None]]) -> bool:
+    """Waits for the last changes for as long as the server keeps confirming some."""
+    before = math.inf
+    while 0 < (left := sum(one.source.unacknowledged for one in pollers)) < before and not any(x.done() for x in loops):
+        before = left
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ACKNOWLEDGE_S_MAX):
+                for poller in pollers:
+                    await poller.wait_for_changes()
+    return not left
+
+
+async def _cancel(tasks: Sequence[asyncio.Task[None]]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)

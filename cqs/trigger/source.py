@@ -1,0 +1,79 @@
+"""The consumer's `Source` for any queue. Only pools have ChangeLeases, so SQS's batch actions make the changes."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from typing import Any
+
+from cqs.client import CallFailed
+from cqs.consumer.consumer import LEASE_S
+from cqs.consumer.metrics import Metrics
+from cqs.consumer.pools import locate
+from cqs.consumer.source import Change, Source
+from cqs.errors import ConfigError
+from cqs.limits import BATCH_ENTRIES_MAX
+
+
+class QueueSource(Source):
+    """A lease lasts for the queue's visibility timeout, or LEASE_S if that is longer."""
+
+    arn: str
+    visibility_s: int
+    _system_attributes = _message_attributes = ("All",)
+
+    def __init__(self, queue: str, endpoint: str | None, is_retrying: bool) -> None:
+        """Raises ConfigError."""
+        standard = queue.removesuffix(".fifo")
+        try:
+            location = locate(standard, endpoint)
+        except ConfigError:
+            raise ConfigError(f"{queue!r} can't be used; expected the name or URL of a queue") from None
+        location = location._replace(name=location.name + queue.removeprefix(standard))
+        super().__init__(location, LEASE_S, Metrics(), is_retrying)
+
+    @property
+    def lease_s(self) -> int:
+        return self._lease_s
+
+    async def open(self) -> None:
+        """Raises CallFailed, or with `is_retrying` waits for a server that is down."""
+        while not self._url:
+            try:
+                self._url = await self._open()
+            except CallFailed as error:
+                if error.is_not_found:
+                    raise error.hinted(f"create the queue {self.location.name} first") from None
+                if error.status and not error.is_transient:
+                    raise
+                await self.pause(error)
+
+    async def _open(self) -> str:
+        name, account = self.location.name, self.location.account
+        url = str((await self.client.call("GetQueueUrl", QueueName=name, QueueOwnerAWSAccountId=account))["QueueUrl"])
+        attributes = await self.client.get_queue_attributes(url, ["QueueArn", "VisibilityTimeout"])
+        self.arn, self.visibility_s = attributes["QueueArn"], int(attributes["VisibilityTimeout"])
+        self._lease_s = max(self.visibility_s, LEASE_S)
+        return url
+
+    async def _send(self, batch: list[tuple[str, Change]]) -> dict[str, Any]:
+        deleted: list[dict[str, object]] = []
+        hidden: list[dict[str, object]] = []
+        for number, (handle, change) in enumerate(batch):
+            entry: dict[str, object] = {"Id": str(number), "ReceiptHandle": handle}
+            if change.seconds is None:
+                deleted.append(entry)
+            else:
+                hidden.append(entry | {"VisibilityTimeout": math.ceil(change.seconds)})
+        calls = [
+            self.client.call(action, QueueUrl=self._url, Entries=entries[start : start + BATCH_ENTRIES_MAX])
+            for action, entries in (("DeleteMessageBatch", deleted), ("ChangeMessageVisibilityBatch", hidden))
+            for start in range(0, len(entries), BATCH_ENTRIES_MAX)
+        ]
+        merged: dict[str, Any] = {"Successful": [], "Failed": []}
+        for answer in await asyncio.gather(*calls, return_exceptions=True):  # none may overtake a later change
+            if isinstance(answer, BaseException):
+                raise answer
+            for key, results in merged.items():
+                results.extend(answer.get(key, ()))
+        return merged

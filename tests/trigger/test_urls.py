@@ -1,0 +1,143 @@
+"""A function behind a URL, and what takes time: leases, windows, concurrency and a stop."""
+
+import asyncio
+import socket
+from contextlib import asynccontextmanager
+
+import pytest
+from aiohttp import web
+from structlog.testing import capture_logs
+
+from cqs.trigger import Mapping, running, source
+from cqs.trigger.functions import Unavailable
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def port():
+    """Bound, but it refuses connections until it is served."""
+    with socket.socket() as port:
+        port.bind(("127.0.0.1", 0))
+        yield port
+
+
+@asynccontextmanager
+async def serve(port, handler):
+    runner = web.ServerRunner(web.Server(handler), shutdown_timeout=0.01)
+    await runner.setup()
+    await web.SockSite(runner, port).start()
+    try:
+        yield
+    finally:
+        await runner.cleanup()
+
+
+def start(port, stopping=None, grace_s=60, **options):
+    mapping = Mapping("q", f"http://127.0.0.1:{port.getsockname()[1]}/f", **options)
+    run = running.run([mapping], None, stopping or asyncio.Event(), grace_s, until_idle=not stopping)
+    return asyncio.create_task(run)
+
+
+async def until(condition):
+    async with asyncio.timeout(60):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+
+
+@pytest.mark.parametrize(
+    ("response", "outcome"),
+    [
+        ({"status": 204}, "completed"),
+        ({"headers": {"X-Amz-Function-Error": "Unhandled"}, "text": "{}"}, "failed"),
+        ({"status": 500}, "failed"),
+        ({"status": 307, "headers": {"Location": "/f"}}, "failed"),
+        ({"text": " " * (6 * 2**20 + 1)}, "failed"),
+    ],
+)
+async def test_only_a_successful_response_deletes(create, port, response, outcome):
+    async def handler(request):
+        return web.Response(**response)
+
+    (queue := create("q")).send("a")
+    async with serve(port, handler):
+        assert await start(port) == {outcome: 1}
+    assert queue.count() == (0, outcome == "failed")
+
+
+async def test_a_run_until_idle_fails_if_the_url_is_down_and_gives_its_messages_back(create, port):
+    (queue := create("q")).send("a")
+    with pytest.raises(Unavailable, match="can't reach"):
+        await start(port)
+    assert queue.count() == (1, 0)
+
+
+@pytest.mark.extended
+async def test_a_url_that_is_down_or_throttles_uses_up_no_receives(create, port):
+    counts, stopping = [], asyncio.Event()
+
+    async def handler(request):
+        counts.extend(one["attributes"]["ApproximateReceiveCount"] for one in (await request.json())["Records"])
+        return web.Response(status=429 if len(counts) == 1 else 200)
+
+    (queue := create("q", VisibilityTimeout="0")).send("a", "b", "c")
+    with capture_logs() as logs:
+        run = start(port, stopping, batch_size=1, concurrency=1)
+        await until(lambda: sum(one["event"] == "function_unavailable" for one in logs) >= 2)
+    assert queue.count() == (2, 1)
+    async with serve(port, handler):
+        await until(lambda: queue.count() == (0, 0))
+        stopping.set()
+        assert await run == {"completed": 3}
+    assert counts == ["1"] * 4
+
+
+@pytest.mark.extended
+async def test_calls_are_limited_and_stay_hidden_until_a_stop_gives_them_back(create, port, monkeypatch):
+    calls, extended, stopping, send = [], [], asyncio.Event(), source.QueueSource._send
+
+    async def note_extensions(self, batch):
+        answer = await send(self, batch)
+        extended.extend(one for one in answer["Successful"] if batch[int(one["Id"])][1].kind == "extend")
+        return answer
+
+    async def handler(request):
+        calls.append(request)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(source.QueueSource, "_send", note_extensions)
+    monkeypatch.setattr(source, "LEASE_S", 6)
+    (queue := create("q", VisibilityTimeout="1")).send("a", "b", "c")
+    async with serve(port, handler):
+        run = start(port, stopping, grace_s=0, batch_size=1, concurrency=2, timeout=900)
+        await until(lambda: len(extended) >= 8)
+        assert (len(calls), queue.count()) == (2, (1, 2))
+        stopping.set()
+        assert await run == {"given_back": 2}
+    assert queue.count() == (3, 0)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("window", "bodies"), [(300, "ab"), (1, "a")])
+async def test_a_batch_waits_until_it_is_full_or_its_window_ends(create, port, window, bodies):
+    queue, calls, stopping = create("q"), [], asyncio.Event()
+
+    async def handler(request):
+        calls.append("".join(one["body"] for one in (await request.json())["Records"]))
+        stopping.set()
+        return web.Response()
+
+    async with serve(port, handler):
+        run = start(port, stopping, batch_size=2, window=window)
+        for body in bodies:
+            queue.send(body)
+            await until(lambda: queue.count()[0] == 0)
+        await run
+    assert calls == [bodies]
+
+
+@pytest.mark.extended
+async def test_a_call_fails_at_its_timeout(create, port):
+    create("q").send("a")
+    async with serve(port, lambda request: asyncio.Event().wait()):
+        assert await start(port, timeout=1) == {"failed": 1}
