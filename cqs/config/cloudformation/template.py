@@ -77,8 +77,9 @@ class Value:
         return self.elements() if isinstance(self.choose().written, list) else [self]
 
     def arguments(self, *counts: int) -> list[Value]:
+        """The elements of a list of one of these lengths, or of any. None is evaluated."""
         found = self._list()
-        if len(found) not in counts:
+        if counts and len(found) not in counts:
             raise self.refuse(f"must be a list of {counts[0]} values")
         return found
 
@@ -245,9 +246,9 @@ class Template:
                 return text.text().split(separator.text()) if separator.text() else [text.text()]
             case "Select":
                 index, values = argument.arguments(2)
-                if index.number(0) >= len(values.elements()):
+                if index.number(0) >= len(values.arguments()):
                     raise index.refuse(f"the list has no element {index.text()}")
-                return values.elements()[index.number(0)]
+                return values.arguments()[index.number(0)]
             case "FindInMap":
                 return self._look_up(argument)
             case "Equals":
@@ -256,7 +257,7 @@ class Template:
             case "Not":
                 return not self._test(argument.arguments(1)[0])
             case "And" | "Or":
-                return (all if function == "Fn::And" else any)(map(self._test, argument.elements()))
+                return (all if function == "Fn::And" else any)(map(self._test, argument.arguments()))
             case "ToJsonString":
                 return json.dumps(argument.resolve(), ensure_ascii=False, separators=(",", ":"))
             case "Length":
