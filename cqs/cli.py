@@ -47,6 +47,7 @@ _COMMANDS = {
     "topic": ("topics.topic", "Create topics, subscribe queues to them, and publish."),
     "export": ("transfer.export", "Write queues, topics and messages to a file."),
     "import": ("transfer.import_", "Create queues, topics and messages from such a file."),
+    "migrate": ("transfer.migrate", "Move queues and messages here from another SQS server."),
     "work": ("pools.work", "Run the jobs of an app."),
     "drain": ("cluster.drain", "Drain a node before it is stopped."),
     "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),

@@ -133,7 +133,8 @@ def decode_result(settings: Settings, response: Response, result: type[T]) -> T:
         if status in (502, 503, 504):
             text = f"{settings.endpoint} answered {status}, as a load balancer does while no server behind it is ready"
         raise CallFailed(text, status=status) from error
-    raise build_refusal(settings, str(refusal.get("message", f"status {status}")), code, response)
+    message = refusal.get("message", refusal.get("Message", f"status {status}"))  # ElasticMQ has the second
+    raise build_refusal(settings, str(message), code, response)
 
 
 def check_ready(settings: Settings, response: Response) -> None:

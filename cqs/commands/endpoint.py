@@ -30,3 +30,13 @@ def client_of(given: str | None, environ: Mapping[str, str] = os.environ, kind: 
     """A client for the server that flag and environment select. It creates no mistyped queue and looks for no other
     node. A plain `Client` repeats no call, so that a command fails at once. Raises ConfigError for unusable values."""
     return kind(endpoint_of(given, environ), attempts=1, auto_create=False, zero_hop=False, environ=environ)
+
+
+def read_target_environ() -> dict[str, str]:
+    """The environment for the second server of a command: a variable TO_AWS_… replaces AWS_…."""
+    environ = dict(os.environ)
+    if "TO_AWS_ACCESS_KEY_ID" in environ:
+        environ.pop("AWS_SESSION_TOKEN", None)
+    return environ | {
+        name.removeprefix("TO_"): value for name, value in os.environ.items() if name.startswith("TO_AWS_")
+    }

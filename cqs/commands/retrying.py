@@ -41,7 +41,7 @@ class RetryingClient(Client):
                 result = call()
             except CallFailed as error:
                 self._has_answered |= bool(error.status)
-                may_pass = self._has_answered and error.is_transient and error.status != HTTPStatus.NOT_IMPLEMENTED
+                may_pass = self._has_answered and error.is_transient and not _is_not_implemented(action, error)
                 if not may_pass or (error.is_in_doubt and not may_repeat) or monotonic() >= until_s:
                     raise
                 if pause_ms == PAUSE_MIN_MS:
@@ -51,3 +51,9 @@ class RetryingClient(Client):
                 return result
             sleep(pause_ms / 1_000)
             pause_ms = min(2 * pause_ms, PAUSE_MAX_MS)
+
+
+def _is_not_implemented(action: str, error: CallFailed) -> bool:
+    """moto answers an action that it lacks with a bare 500. Those of CQS have a code."""
+    is_bare = error.status == HTTPStatus.INTERNAL_SERVER_ERROR and not error.code
+    return error.status == HTTPStatus.NOT_IMPLEMENTED or (is_bare and action == "ExportMessages")

@@ -38,6 +38,7 @@ class BadLine(CqsError):
 
     def __init__(self, number: int, reason: str) -> None:
         super().__init__(f"line {number}: {reason}")
+        self.number, self.reason = number, reason
 
 
 class _Line(msgspec.Struct, frozen=True, rename="pascal", tag_field="Type"):

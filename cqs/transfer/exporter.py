@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
 from http import HTTPStatus
@@ -68,12 +69,13 @@ class Exporter:
         client = self.client
         described = _describe_all(client, [client.queue_url(queue) for queue in queues] or self._list_queues())
         topics = [] if queues else _describe_topics(client, self.warn, has_passwords=has_passwords)
-        undelivered = {
-            one.arn: (topic.name, one.endpoint)
-            for topic in (topics if has_messages else ())
-            for one in list_subscriptions(client, topic.arn)
-            if one.arn and self._has_copies(topic, one)
-        }
+        with _explaining_other_servers():
+            undelivered = {
+                one.arn: (topic.name, one.endpoint)
+                for topic in (topics if has_messages else ())
+                for one in list_subscriptions(client, topic.arn)
+                if one.arn and self._has_copies(topic, one)
+            }
         return ExportPlan(described, topics, undelivered, has_messages)
 
     def write(self, plan: ExportPlan, file: BinaryIO, show: Notify) -> End:
@@ -83,16 +85,12 @@ class Exporter:
         file.writelines(map(encode_line, plan.topics))
         counts: Counter[type] = Counter()
         digest = sha256()
-        try:
+        with _explaining_other_servers():
             for line in self._list_messages(plan) if plan.has_messages else ():
                 file.write(encode_line(line))
                 counts[type(line)] += 1
                 digest.update(identify(line.message))
                 show(f"exporting: {counted(counts.total(), 'message')}")
-        except CallFailed as error:
-            if error.is_unknown_action:
-                raise error.hinted("messages need a CQS without --strict; --no-messages leaves them out") from error
-            raise
         end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine])
         file.write(encode_line(replace(end, digest=digest.hexdigest() if counts else "")))
         return end
@@ -146,6 +144,22 @@ class Exporter:
             self.warn(f"{where}: {reason}")
 
         return Lister(self.client, lack, is_local=self.may_lack)
+
+
+@contextmanager
+def _explaining_other_servers() -> Iterator[None]:
+    """Around the calls that read messages, which each kind of server refuses in its own way."""
+    try:
+        yield
+    except CallFailed as error:
+        is_bare = not error.code and error.status in (HTTPStatus.NOT_FOUND, HTTPStatus.INTERNAL_SERVER_ERROR)
+        is_unknown = error.code.endswith("InvalidAction") or error.status == HTTPStatus.NOT_IMPLEMENTED
+        if not (error.is_unknown_action or is_unknown or is_bare):
+            raise
+        raise error.hinted(
+            "messages need a CQS without --strict; --no-messages leaves them out, and `cqs migrate` moves them from "
+            "any SQS server"
+        ) from error
 
 
 def _describe_topics(client: Client, warn: Notify, *, has_passwords: bool) -> list[TopicLine]:

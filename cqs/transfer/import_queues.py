@@ -7,6 +7,7 @@ UNFINISHED, by which the repeat of an interrupted import tells it from one that 
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -127,13 +128,22 @@ def _warn_of_differences(client: Client, target: Target, targets: Mapping[str, T
     different = [
         name
         for name, value in target.line.attributes.items()
-        if target.attributes.get(name) != (translate_arns(value, target, targets) if name in _LINKS else value)
+        if _normalize(target.attributes.get(name, ""))
+        != _normalize(translate_arns(value, target, targets) if name in _LINKS else value)
     ]
     different += [f"tag {name}" for name, value in target.line.tags.items() if tags.get(name) != value]
     if any(tenants.get(name) != own for name, own in (target.line.tenants or {}).items()):
         different.append("set of tenants' limits")
     if different:
         warn(f"{target.line.name} exists and keeps its settings; the export has another {', '.join(different)}")
+
+
+def _normalize(value: str) -> object:
+    """Servers differ in how they lay out JSON, and in whether they quote its numbers."""
+    try:
+        return json.loads(value, parse_int=str)
+    except (ValueError, RecursionError):
+        return value
 
 
 @contextmanager

@@ -28,6 +28,19 @@ from cqs.transfer.import_topics import (
 from cqs.util.plural import counted
 
 
+def create_definitions(
+    client: Client, queues: Mapping[int, QueueLine], topics: Mapping[int, TopicLine], warn: Notify
+) -> tuple[dict[str, Target], dict[str, TopicTarget]]:
+    """Creates the queues, topics and subscriptions that the server lacks. Takes them by their line numbers, and returns
+    them by name. Raises BadLine."""
+    topic_targets = create_topics(client, topics, warn)
+    translated = {number: translate_queue(queue, topic_targets) for number, queue in queues.items()}
+    targets = create_queues(client, translated, warn)
+    subscribe_queues(client, topic_targets, targets, warn)
+    warn_of_refusals(client, topic_targets, targets, warn)
+    return targets, topic_targets
+
+
 class _Waiting(NamedTuple):
     """A message that is not sent yet, with its line's number and the checkpoint after it."""
 
@@ -74,7 +87,7 @@ class Importer:
                     topics[number] = line
                     continue
                 if not self._seen:
-                    self._create(queues, topics)
+                    self._targets, self._topics = create_definitions(self.client, queues, topics, self.warn)
                 if isinstance(line, MessageLine | CopyLine):
                     with blaming(number):
                         self._add(number, line)
@@ -102,13 +115,6 @@ class Importer:
         else:
             resume = f"; --skip {done} continues from there{', and may repeat those' if doubt else ''}"
         return f"{counted(self._imported, 'message')} imported{doubt}{resume}."
-
-    def _create(self, queues: Mapping[int, QueueLine], topics: Mapping[int, TopicLine]) -> None:
-        self._topics = create_topics(self.client, topics, self.warn)
-        translated = {number: translate_queue(queue, self._topics) for number, queue in queues.items()}
-        self._targets = create_queues(self.client, translated, self.warn)
-        subscribe_queues(self.client, self._topics, self._targets, self.warn)
-        warn_of_refusals(self.client, self._topics, self._targets, self.warn)
 
     def _add(self, number: int, line: MessageLine | CopyLine) -> None:
         self._seen += 1

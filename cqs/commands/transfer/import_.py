@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Iterable, Iterator
 from io import UnsupportedOperation
 from typing import IO
 
@@ -12,9 +13,10 @@ import click
 from cqs.commands.parameters import STDIN, STDIN_NAME
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
+from cqs.commands.transfer.lockout import warn_of_lockout
 from cqs.errors import CqsError, UnreadableText
 from cqs.transfer import Notify
-from cqs.transfer.export_format import BadLine, decode_lines
+from cqs.transfer.export_format import BadLine, Line, QueueLine, TopicLine, decode_lines
 from cqs.transfer.importer import Importer
 from cqs.transfer.verification import check_lines
 from cqs.util.text import read_lines
@@ -38,7 +40,7 @@ def command(session: Session, path: str, skip: int, restart: bool, no_verify: bo
             _verify(file, name, show)
         importer = Importer(session.client, show, session.warn, skip, is_restart=restart)
         try:
-            lines = decode_lines(read_lines(file, name))
+            lines = _warning_of_lockouts(decode_lines(read_lines(file, name)), session)
             done = importer.run(check_lines(lines, warn=session.warn if no_verify else None))
         except (BadLine, UnreadableText) as error:
             raise _explain(error, name, importer.describe_state()) from error
@@ -46,6 +48,13 @@ def command(session: Session, path: str, skip: int, restart: bool, no_verify: bo
             session.warn(f"interrupted. {importer.describe_state()}")
             raise
     session.report(done.to_counts(), f"imported {done.describe()}")
+
+
+def _warning_of_lockouts(lines: Iterable[tuple[int, Line]], session: Session) -> Iterator[tuple[int, Line]]:
+    for number, line in lines:
+        if isinstance(line, QueueLine | TopicLine):
+            warn_of_lockout(line, session.client.endpoint, session.warn)
+        yield number, line
 
 
 def _is_regular(file: IO[bytes]) -> bool:

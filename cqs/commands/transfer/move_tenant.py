@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import closing
 from urllib.parse import urlsplit
 
@@ -10,7 +9,7 @@ import click
 
 from cqs.client import CallFailed, Client
 from cqs.client.options import widen_endpoint
-from cqs.commands.endpoint import client_of
+from cqs.commands.endpoint import client_of, read_target_environ
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
 from cqs.commands.server_command import Session, retrying_command
@@ -66,10 +65,7 @@ def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool)
 
 def _build_target_client(to: str, source_endpoint: str) -> Client:
     """For the server in the URL, or else the source's. A variable TO_AWS_… replaces AWS_…. Raises ConfigError."""
-    environ = dict(os.environ)
-    if "TO_AWS_ACCESS_KEY_ID" in environ:
-        environ.pop("AWS_SESSION_TOKEN", None)
-    environ |= {name.removeprefix("TO_"): value for name, value in os.environ.items() if name.startswith("TO_AWS_")}
+    environ = read_target_environ()
     if "://" not in to:
         return client_of(source_endpoint, environ, RetryingClient)
     try:

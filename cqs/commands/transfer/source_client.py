@@ -1,0 +1,87 @@
+"""The client for the server that `cqs migrate` empties. It finds its keys and region as AWS's SDKs do.
+
+Keys in the environment need nothing else. Profiles, single sign-on and roles come from botocore, which is optional.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from cqs.client import Keys
+from cqs.commands.retrying import RetryingClient
+from cqs.errors import ConfigError
+
+_AMAZON = re.compile(r"https://sqs(?:-fips)?\.([a-z0-9-]+)\.(?:[a-z.]*amazonaws\.com|api\.aws)\b")
+_ANY_KEYS = Keys("none", "none")
+"""For a local server, if there are no keys: moto tells the service by the signature."""
+
+
+class _RenewingClient(RetryingClient):
+    """Asks for the keys before each call, since temporary ones expire during a long migration."""
+
+    find_keys: Callable[[], Keys] | None = None
+
+    def call(self, /, action: str, **members: Any) -> dict[str, Any]:
+        if self.find_keys is not None:
+            self._settings.keys = self.find_keys()
+        return super().call(action, **members)
+
+
+def build_source_client(endpoint: str, profile: str | None, region: str | None) -> RetryingClient:
+    """Raises ConfigError, as do its calls if keys can't be renewed."""
+    amazon = _AMAZON.match(endpoint)
+    find_keys, profile_region = None, None
+    has_keys = os.environ.get("AWS_ACCESS_KEY_ID") and os.environ.get("AWS_SECRET_ACCESS_KEY")
+    if profile or not has_keys:
+        find_keys, profile_region = _ask_botocore(profile, is_needed=bool(amazon or os.environ.get("AWS_PROFILE")))
+    client = _RenewingClient(
+        endpoint,
+        region=region or (amazon[1] if amazon else os.environ.get("AWS_REGION") or profile_region),
+        keys=find_keys() if find_keys else None if has_keys else _ANY_KEYS,
+        attempts=1,
+        auto_create=False,
+        zero_hop=False,
+    )
+    client.find_keys = find_keys
+    return client
+
+
+def _ask_botocore(profile: str | None, *, is_needed: bool) -> tuple[Callable[[], Keys] | None, str | None]:
+    """A function that returns the current keys, and the region."""
+    try:
+        from botocore.session import Session
+    except ImportError as error:
+        if not (profile or is_needed):
+            return None, None
+        raise ConfigError(
+            "AWS profiles and roles need botocore: install cqs-server[aws], or set AWS_ACCESS_KEY_ID and "
+            "AWS_SECRET_ACCESS_KEY"
+        ) from error
+    with _explaining():
+        session = Session(profile=profile)
+        credentials, region = session.get_credentials(), session.get_config_variable("region")
+    if credentials is None:
+        if profile or is_needed:
+            raise ConfigError("the source's keys: none were found; name a --profile that has some")
+        return None, region
+
+    def find_keys() -> Keys:
+        with _explaining():
+            current = credentials.get_frozen_credentials()
+        return Keys(current.access_key, current.secret_key, current.token or "")
+
+    return find_keys, region
+
+
+@contextmanager
+def _explaining() -> Iterator[None]:
+    from botocore.exceptions import BotoCoreError, ClientError
+
+    try:
+        yield
+    except (BotoCoreError, ClientError, OSError, RuntimeError, ValueError) as error:
+        raise ConfigError(f"the source's keys: {error}") from error

@@ -1,0 +1,315 @@
+"""Moves queues and their messages from any SQS server to CQS.
+
+    ReceiveMessage at the source ─► ImportMessages at the target ─► DeleteMessageBatch at the source
+
+A message is deleted only once the target has stored it. So a failure at any point loses nothing: the batch becomes
+visible again at the source, and is at worst stored twice. A FIFO queue has one batch under way, and its source holds
+back the rest of a group until that batch is deleted, which keeps the order across a kill too.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from threading import Event, Lock
+from time import monotonic
+from typing import NamedTuple
+from uuid import uuid4
+
+import msgspec
+
+from cqs.client import CallFailed, Client
+from cqs.errors import CqsError
+from cqs.limits import BATCH_ENTRIES_MAX
+from cqs.shapes.extensions import ImportEntry, ImportMessagesResult, PeekedMessage
+from cqs.shapes.messages import Message, ReceiveMessageResult
+from cqs.transfer import Notify
+from cqs.transfer.copying import BATCH_BYTES, to_import_entry
+from cqs.transfer.export_format import BadLine, QueueLine, TopicLine
+from cqs.transfer.exporter import Exporter, ExportPlan
+from cqs.transfer.import_queues import Target, translate_arns
+from cqs.transfer.importer import create_definitions
+from cqs.util.plural import counted
+
+THREADS = 8
+TURN_BATCHES = 20
+"""A queue then lets the others have their turn."""
+IDLE_POLL_S = 1
+"""Only a long poll asks all of Amazon's servers."""
+_IMPORT_ATTEMPTS = 3
+_PROBE_TAG = "cqs-migrate"
+_COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible", "Delayed")]
+
+
+class SameQueue(CqsError):
+    """Messages would go round for ever."""
+
+
+class Counts(NamedTuple):
+    """The messages of a queue, as its server estimates them."""
+
+    visible: int = 0
+    in_flight: int = 0
+    delayed: int = 0
+
+
+@dataclass(eq=False)
+class QueueMove:
+    """The state of one queue. `url` is the source's, `refused` has the ids of messages that the target won't take."""
+
+    url: str
+    line: QueueLine
+    left: Counts = field(default_factory=Counts)
+    moved: int = 0
+    refused: set[str] = field(default_factory=set)
+    is_stopped: bool = False
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether waiting would move nothing more."""
+        return self.is_stopped or sum(self.left) <= len(self.refused)
+
+    @property
+    def is_complete(self) -> bool:
+        return not (self.is_stopped or self.refused or any(self.left))
+
+
+class Migration:
+    """Methods raise CqsError. `hide_s` is the visibility timeout of a batch under way."""
+
+    def __init__(self, source: Client, target: Client, warn: Notify, hide_s: int) -> None:
+        self.queues: list[QueueMove] = []
+        self.topics: list[TopicLine] = []
+        self._source, self._target, self._warn, self._hide_s = source, target, warn, hide_s
+        self._targets: dict[str, Target] = {}
+        self._stopping, self._counting = Event(), Lock()
+
+    @property
+    def moved(self) -> int:
+        return sum(queue.moved for queue in self.queues)
+
+    def plan(self, names: Sequence[str]) -> None:
+        """Reads the named queues and their dead-letter queues, or all queues and topics. Changes nothing."""
+        with _naming("the source"):
+            plan = self._read_definitions(names)
+        self.queues, self.topics = [QueueMove(url, line) for url, line in plan.queues.items()], plan.topics
+        for queue in self.queues:
+            self._count(queue)
+            if str(_read_redrive(queue.line).get("maxReceiveCount")) == "1":
+                self._warn(f"{queue.line.name} allows one receive: an interrupted batch goes to its dead-letter queue")
+            with _naming("the target"):
+                if self._target.find_queue(queue.line.name) == queue.url:
+                    raise SameQueue(f"{queue.url} is both the source and the target")
+
+    def prepare(self) -> None:
+        """Creates what the target lacks. Checks that it takes messages, before any uses up a receive at the source."""
+        lines: dict[int, QueueLine | TopicLine] = dict(enumerate([*(one.line for one in self.queues), *self.topics]))
+        queues = {number: line for number, line in lines.items() if isinstance(line, QueueLine)}
+        topics = {number: line for number, line in lines.items() if isinstance(line, TopicLine)}
+        try:
+            self._targets, _ = create_definitions(self._target, queues, topics, self._warn)
+        except BadLine as error:
+            raise CqsError(f"the target, {lines[error.number].name}: {error.reason}") from error
+        for queue in self.queues:
+            self._check_takes_messages(self._targets[queue.line.name])
+            self._check_distinct(queue, self._targets[queue.line.name])
+
+    def run(self, show: Notify, wait_s: float) -> None:
+        """Moves messages until the source is empty, or none has moved for `wait_s`. If that is infinite, it follows an
+        empty source too. The batches under way are finished before an exception leaves.
+
+        A receive may send a message to a dead-letter queue that was just found empty. So all queues are visited in
+        each round, and the last round is one that moves nothing between two counts that show nothing."""
+        is_idle, was_settled, moved_s = False, False, monotonic()
+        with ThreadPoolExecutor(THREADS, "cqs-migrate") as pool:
+            try:
+                while active := [queue for queue in self.queues if not queue.is_stopped]:
+                    show(self._describe_progress())
+                    before, poll_s = self.moved, IDLE_POLL_S if is_idle or was_settled else 0
+                    turns = [queue for queue in active for _ in range(_count_turns(queue))]
+                    list(pool.map(self._take_turn, turns, [poll_s] * len(turns)))
+                    list(pool.map(self._count, active))
+                    is_idle, is_settled = self.moved == before, all(queue.is_settled for queue in active)
+                    if not is_idle:
+                        moved_s = monotonic()
+                    elif (was_settled and wait_s != float("inf")) if is_settled else monotonic() - moved_s >= wait_s:
+                        return
+                    was_settled = is_settled
+            finally:
+                self._stopping.set()
+
+    def _read_definitions(self, names: Sequence[str]) -> ExportPlan:
+        exporter, wanted = Exporter(self._source, self._warn), list(names)
+        while True:
+            plan = exporter.plan(wanted, has_messages=False, has_passwords=False)
+            dead = {str(_read_redrive(line).get("deadLetterTargetArn", "")) for line in plan.queues.values()}
+            missing = sorted(dead - {"", *(line.arn for line in plan.queues.values())}) if names else []
+            urls = [url for arn in missing if (url := self._source.find_queue(arn)) and url not in wanted]
+            if not urls:
+                return plan
+            wanted += urls
+
+    def _check_takes_messages(self, target: Target) -> None:
+        """A call without entries is refused as invalid only after the permissions are checked."""
+        with _naming(f"the target, {target.line.name}"):
+            try:
+                self._target.call("ImportMessages", QueueUrl=target.url, Entries=[])
+            except CallFailed as error:
+                if error.is_unknown_action:
+                    raise error.hinted("messages need a CQS without --strict") from error
+                if error.code != "InvalidParameterValue":
+                    raise
+
+    def _check_distinct(self, queue: QueueMove, target: Target) -> None:
+        """One server may have many addresses, and two may have made a queue in the same second. A tag tells."""
+        with _naming("the source"):
+            created = self._source.get_queue_attributes(queue.url).get("CreatedTimestamp")
+        if (queue.line.arn, created) != (target.arn, target.attributes["CreatedTimestamp"]):
+            return
+        self._target.tag_queue(target.url, {_PROBE_TAG: (token := uuid4().hex)})
+        try:
+            if self._source.list_queue_tags(queue.url).get(_PROBE_TAG) == token:
+                raise SameQueue(f"{queue.url} is both the source and the target")
+        finally:
+            self._target.untag_queue(target.url, [_PROBE_TAG])
+
+    def _count(self, queue: QueueMove) -> None:
+        with _naming(f"the source, {queue.line.name}"):
+            attributes = self._source.get_queue_attributes(queue.url, _COUNTS)
+        queue.left = Counts(*(int(attributes.get(name, 0)) for name in _COUNTS))
+
+    def _describe_progress(self) -> str:
+        moved, left = self.moved, sum(sum(queue.left) for queue in self.queues)
+        hidden = sum(queue.left.in_flight + queue.left.delayed for queue in self.queues)
+        bar = "#" * (20 * moved // (moved + left) if left else 20)
+        return f"[{bar:.<20}] {moved} moved, {left} left" + (f" ({hidden} in flight or delayed)" if hidden else "")
+
+    def _take_turn(self, queue: QueueMove, poll_s: int) -> None:
+        try:
+            for _ in range(TURN_BATCHES):
+                if self._stopping.is_set() or queue.is_stopped or not (messages := self._receive(queue, poll_s)):
+                    return
+                self._delete(queue, self._store(queue, messages))
+                poll_s = 0
+        except BaseException:
+            self._stopping.set()
+            raise
+
+    def _receive(self, queue: QueueMove, poll_s: int) -> list[Message]:
+        with _naming(f"the source, {queue.line.name}"):
+            answer = self._source.call(
+                "ReceiveMessage",
+                QueueUrl=queue.url,
+                MaxNumberOfMessages=BATCH_ENTRIES_MAX,
+                VisibilityTimeout=self._hide_s,
+                WaitTimeSeconds=poll_s,
+                AttributeNames=["All"],
+                MessageAttributeNames=["All"],
+            )
+        try:
+            return msgspec.convert(answer, ReceiveMessageResult).messages
+        except msgspec.ValidationError as error:
+            raise CqsError(f"the source, {queue.line.name}: its messages can't be read: {error}") from error
+
+    def _store(self, queue: QueueMove, messages: Sequence[Message]) -> list[Message]:
+        """Returns those that the target has stored. A refusal stops a FIFO queue, so that nothing overtakes."""
+        target = self._targets[queue.line.name]
+        entries = [self._to_entry(message, target) for message in messages]
+        stored: list[Message] = []
+        start = 0
+        while start < len(messages) and not queue.is_stopped:
+            result = self._import(target, _take_fitting(entries[start:]))
+            stored += messages[start : start + len(result.message_ids)]
+            start += len(result.message_ids)
+            if result.failed is not None:
+                if (refused := messages[start].message_id) not in queue.refused:
+                    self._warn(f"{target.line.name}: the target refuses message {refused}: {result.failed.message}")
+                queue.refused.add(refused)
+                queue.is_stopped |= _is_fifo(queue)
+                start += 1
+        return stored
+
+    def _to_entry(self, message: Message, target: Target) -> ImportEntry:
+        """The migration's own receive is not part of the message's past."""
+        system = dict(message.attributes)
+        if (earlier := int(system.pop("ApproximateReceiveCount", 1)) - 1) > 0:
+            system["ApproximateReceiveCount"] = str(earlier)
+        else:
+            system.pop("ApproximateFirstReceiveTimestamp", None)
+        if origin := system.get("DeadLetterQueueSourceArn"):
+            system["DeadLetterQueueSourceArn"] = translate_arns(origin, target, self._targets)
+        peeked = PeekedMessage(
+            message_id=message.message_id,
+            address="",
+            state="in_flight",
+            md5_of_body=message.md5_of_body,
+            body=message.body,
+            size=0,
+            attributes=system,
+            message_attributes=message.message_attributes,
+        )
+        return to_import_entry(peeked, is_pool=target.line.is_pool)
+
+    def _import(self, target: Target, entries: Sequence[ImportEntry]) -> ImportMessagesResult:
+        """A call in doubt is repeated here, since another receive would count towards the source's redrive limit."""
+        attempts_left = _IMPORT_ATTEMPTS
+        with _naming(f"the target, {target.line.name}"):
+            while True:
+                try:
+                    answer = self._target.call("ImportMessages", QueueUrl=target.url, Entries=entries)
+                    return msgspec.convert(answer, ImportMessagesResult)
+                except CallFailed as error:
+                    attempts_left -= 1
+                    if not (error.is_in_doubt and attempts_left):
+                        raise
+                    self._warn(f"{target.line.name}: {counted(len(entries), 'message')} may arrive twice: {error}")
+
+    def _delete(self, queue: QueueMove, messages: Sequence[Message]) -> None:
+        """A failure stops the queue, whose messages would otherwise be copied again and again."""
+        if not messages:
+            return
+        with self._counting:
+            queue.moved += len(messages)
+        queue.refused.difference_update(message.message_id for message in messages)
+        entries = [{"Id": str(index), "ReceiptHandle": one.receipt_handle} for index, one in enumerate(messages)]
+        with _naming(f"the source, {queue.line.name}"):
+            failed = self._source.call("DeleteMessageBatch", QueueUrl=queue.url, Entries=entries).get("Failed")
+        if failed:
+            queue.is_stopped = True
+            reason = failed[0].get("Message") or failed[0].get("Code")
+            self._warn(f"{queue.line.name}: the source keeps {counted(len(failed), 'copied message')}: {reason}")
+
+
+def _is_fifo(queue: QueueMove) -> bool:
+    return queue.line.name.endswith(".fifo")
+
+
+def _count_turns(queue: QueueMove) -> int:
+    """How many threads move the queue in the next round."""
+    return 1 if _is_fifo(queue) else min(THREADS, 1 + queue.left.visible // (TURN_BATCHES * BATCH_ENTRIES_MAX))
+
+
+def _read_redrive(line: QueueLine) -> dict[str, object]:
+    return dict(json.loads(line.attributes.get("RedrivePolicy") or "{}"))
+
+
+def _take_fitting(entries: Sequence[ImportEntry]) -> Sequence[ImportEntry]:
+    """As many of the first as fit into one call; at least one."""
+    size = 0
+    for index, entry in enumerate(entries):
+        size += len(msgspec.json.encode(entry))
+        if index and size > BATCH_BYTES:
+            return entries[:index]
+    return entries
+
+
+@contextmanager
+def _naming(where: str) -> Iterator[None]:
+    try:
+        yield
+    except CallFailed as error:
+        error.args = (f"{where}: {error}",)
+        raise

@@ -1,0 +1,112 @@
+"""`cqs migrate` from the real moto and ElasticMQ, as a process that is killed in the middle."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from contextlib import closing
+
+import boto3
+import pytest
+
+from benchmarks.peers import PEERS
+from cqs.client import Client
+from cqs.testing import Server
+from cqs.transfer.copying import peek_pages
+from cqs.transfer.migration import THREADS
+
+pytestmark = pytest.mark.extended
+ATTRIBUTES = {
+    "blob": {"DataType": "Binary", "BinaryValue": bytes(range(256))},
+    "price": {"DataType": "Number.euro", "StringValue": "1.5"},
+}
+COUNT = 150
+
+
+def wait_until(condition):
+    deadline_s = time.monotonic() + 100
+    while not condition():
+        assert time.monotonic() < deadline_s
+        time.sleep(0.02)
+
+
+@pytest.fixture(params=["moto", pytest.param("elasticmq", marks=pytest.mark.needs("java", "mvn"))])
+def source(request, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    command = PEERS[request.param].command(port, tmp_path)
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as peer:
+        try:
+            wait_until(is_listening)
+            yield f"http://127.0.0.1:{port}"
+        finally:
+            peer.kill()
+
+
+def fill(sqs):
+    dead = sqs.create_queue(QueueName="dead")["QueueUrl"]
+    arn = sqs.get_queue_attributes(QueueUrl=dead, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+    redrive = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": 5})
+    jobs = sqs.create_queue(QueueName="jobs", Attributes={"RedrivePolicy": redrive}, tags={"team": "a"})["QueueUrl"]
+    steps = sqs.create_queue(QueueName="steps.fifo", Attributes={"FifoQueue": "true"})["QueueUrl"]
+    sqs.send_message(QueueUrl=dead, MessageBody="é" * 100_000, MessageAttributes=ATTRIBUTES)
+    for start in range(0, COUNT, 10):
+        entries = [{"Id": str(number), "MessageBody": str(number)} for number in range(start, start + 10)]
+        sqs.send_message_batch(QueueUrl=jobs, Entries=entries)
+    for number in range(COUNT):
+        group, body = str(number % 3), str(number)
+        sqs.send_message(QueueUrl=steps, MessageBody=body, MessageGroupId=group, MessageDeduplicationId=body)
+    sqs.send_message(QueueUrl=jobs, MessageBody=str(COUNT), DelaySeconds=3)
+
+
+def test_a_killed_migration_is_repeated_and_loses_nothing(source, tmp_path):
+    (tmp_path / "config").write_text("[profile old]\nregion=us-east-1\naws_access_key_id=a\naws_secret_access_key=b\n")
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "CQS_"))} | {
+        "AWS_CONFIG_FILE": str(tmp_path / "config"),
+        "AWS_SHARED_CREDENTIALS_FILE": str(tmp_path / "none"),
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }
+    keys = {"aws_access_key_id": "a", "aws_secret_access_key": "b"}
+    with closing(boto3.client("sqs", "us-east-1", endpoint_url=source, **keys)) as sqs:
+        fill(sqs)
+    cqs = [sys.executable, "-m", "cqs"]
+    signing = env | {name.upper(): value for name, value in keys.items()}
+    export = subprocess.run([*cqs, "export", "--endpoint", source], env=signing, capture_output=True, text=True)
+    assert export.returncode == 1 and "`cqs migrate`" in export.stderr, export.stderr
+
+    with Server() as server, Client(server.url, environ={}) as target:
+
+        def peek(name):
+            url = target.find_queue(name)
+            return [one for page in peek_pages(target, url, "ready") for one in page] if url else []
+
+        command = [*cqs, "migrate", "--from", source, "--endpoint", server.url]
+        following = [*command, "--profile", "old", "--follow", "--visibility-timeout", "5"]
+        with subprocess.Popen(following, env=env) as first:
+            try:
+                wait_until(lambda: peek("steps.fifo") or first.poll() is not None)
+            finally:
+                first.kill()
+        assert first.returncode == -signal.SIGKILL
+        subprocess.run(command, env=env, check=True)
+
+        jobs = [int(one.body) for one in peek("jobs")]
+        assert set(jobs) == set(range(COUNT + 1)) and len(jobs) <= COUNT + 1 + 10 * THREADS
+        steps = sorted(peek("steps.fifo"), key=lambda one: int(one.attributes["SequenceNumber"]))
+        assert len(steps) <= COUNT + 10
+        for group in range(3):
+            bodies = [int(one.body) for one in steps if one.attributes["MessageGroupId"] == str(group)]
+            assert list(dict.fromkeys(bodies)) == list(range(group, COUNT, 3))
+        letter = peek("dead")[0]
+        assert (letter.body, letter.message_attributes["blob"].binary_value) == ("é" * 100_000, bytes(range(256)))
+        assert letter.message_attributes["price"].data_type == "Number.euro"
+        assert target.queue_arn("dead") in target.get_queue_attributes(target.queue_url("jobs"))["RedrivePolicy"]
+        assert target.list_queue_tags(target.queue_url("jobs")) == {"team": "a"}
