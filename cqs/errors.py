@@ -120,7 +120,10 @@ class QueueDeletedRecently(SqsError):
 
 class PurgeQueueInProgress(SqsError):
     def __init__(self, queue: str) -> None:
-        super().__init__(f"Only one PurgeQueue operation on {queue} is allowed every 60 seconds.")
+        super().__init__(
+            f"Only one PurgeQueue operation on {queue} is allowed every 60 seconds. "
+            "The server's setting purge_wait = false allows more."
+        )
 
 
 class OverLimit(SqsError):

@@ -52,6 +52,8 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """Confirms a webhook."""
     is_pending: bool = False
     """It gets nothing until it is confirmed, which an e-mail address never is."""
+    is_cancelled: bool = False
+    """A webhook whose UnsubscribeURL was visited. It is pending, and kept only so that its token can restore it."""
     is_authenticated: bool = True
     """It needed no confirmation, or that was signed and asked for AuthenticateOnUnsubscribe."""
 

@@ -10,6 +10,7 @@ from cqs.auth.topics import authorize_endpoint
 from cqs.errors import AccessDenied, NotFound
 from cqs.identity import Mode
 from cqs.queue import QueueName, name_of_arn
+from cqs.service import permissions
 from cqs.service.descriptions import name_subscription
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics import rules, subscriptions, topics
@@ -68,7 +69,8 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def subscribe(context: RequestContext, form: Form) -> ActionResult:
-    """The field `queue` may have a webhook's URL. A subscriber that is subscribed already is an error."""
+    """The field `queue` may have a webhook's URL. A subscriber that is subscribed already is an error, unless
+    `is_allowing` asks to let the topic into the policies of its queues."""
     topic, engine = (await find_topic(context, "Subscribe")).topic, context.console.engine
     _check_json(form)
     attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
@@ -83,11 +85,18 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
         attributes["DeliveryPolicy"] = policy
     new = subscriptions.draft(engine, topic, build_caller(context, topic), endpoint, attributes, protocol)
     _authorize_queues(context, topic, "Subscribe", new)
-    if subscriptions.find_same(topic, new) is not None:
+    names = filter(None, map(name_of_arn, new.queue_arns)) if form.is_on("is_allowing") else ()
+    allowing = [context.queue_named(name, "SetQueueAttributes") for name in names]
+    existing = subscriptions.find_same(topic, new)
+    if existing is not None and not (existing.is_cancelled or allowing):
         raise BadInput(f"This {_name_kind(new)} is subscribed already.")
     stored = await subscriptions.subscribe(engine, topic, new)
+    for queue in allowing:
+        await permissions.allow_topic(engine, queue, topic.arn)
     await confirmation.request(engine, topic, stored, context.endpoint)
-    text = "The queue was subscribed." if stored.is_queue else "The webhook is pending until its receiver confirms."
+    text = f"The {_name_kind(stored)} was subscribed."
+    if stored.is_pending:
+        text = "The webhook is pending until its receiver confirms."
     return ActionResult(text, context.links.topic(topic), target=topic.arn)
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import hocon
 
-from cqs.config.foreign import FIFO, Section, describe_ignored, to_dead_letter, to_table
+from cqs.config.foreign import FIFO, LENIENCY, Section, describe_ignored, to_dead_letter, to_table
 from cqs.identity import ACCOUNT_ID
 from cqs.util.text import normalize_line_ends, read_text
 
@@ -50,7 +50,7 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
     for queue in queues.values():
         if target := queues.get(queue.get("dead_letter", "")):
             queue["dead_letter"] = target["name"]  # with the suffix that `fifo = true` adds
-    table, warnings = to_table(settings, list(queues.values()))
+    table, warnings = to_table(LENIENCY | settings, list(queues.values()))
     return table, [*describe_ignored([*ignored, *root.ignored()]), *warnings]
 
 

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 FIFO = ".fifo"
+LENIENCY = {"purge_wait": "false", "lenient_attributes": "true"}
+"""The settings that allow what ElasticMQ and goaws allow and AWS refuses. Programs written for those rely on it."""
 
 
 class Section:

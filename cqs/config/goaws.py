@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 from cqs.config.cloudformation.syntax import describe_mistake
-from cqs.config.foreign import Section, describe_ignored, to_dead_letter, to_table
+from cqs.config.foreign import LENIENCY, Section, describe_ignored, to_dead_letter, to_table
 from cqs.config.topics import WEBHOOK_URL
 from cqs.errors import InvalidParameter
 from cqs.filters import parser
@@ -63,7 +63,7 @@ def translate(text: str) -> tuple[dict[str, Any], list[str]]:
         if subscriptions is None:
             skipped.append(f"{topic.path} (no valid Name)")
     tables = [{"name": name, "subscription": list(by_queue.values())} for name, by_queue in topics.items()]
-    table, warnings = to_table(settings, queues)
+    table, warnings = to_table(LENIENCY | settings, queues)
     return table | {"topic": tables}, [*describe_ignored([*root.ignored(), *skipped]), *warnings]
 
 

@@ -173,6 +173,8 @@ and `cqs doctor` warn about all other entries. The address to listen on always c
 `QueueAttributeDefaults` and `RedrivePolicy`; `Topics` with the `Subscriptions` of queues and of webhooks \
 (`Protocol`, `EndPoint`; these are `optional`), `Raw` and `FilterPolicy` |
 
+Either file implies `purge_wait = false` and `lenient_attributes = true`, because those servers allow such calls.
+
 A queue that the file mentions only as a subscriber or a dead-letter queue is created too. ElasticMQ's HOCON file may
 include other files and substitute variables, but URLs are never fetched. If a goaws file has several environments, CQS
 reads `Local`. Unlike those servers, CQS keeps messages across restarts, unless `in_memory` is set.

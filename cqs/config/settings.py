@@ -299,6 +299,11 @@ class Behaviour:
     is_recreate_wait: bool = setting(
         False, values.switch(), "Refuse to create a queue within 60 s of deleting one with the same name, as AWS does."
     )
+    is_lenient_attributes: bool = setting(
+        False,
+        values.switch(),
+        "Let CreateQueue pass over the attributes that it does not know, and log them, where AWS refuses the call.",
+    )
     is_auto_create: bool = setting(
         False,
         values.switch(),

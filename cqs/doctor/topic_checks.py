@@ -43,6 +43,8 @@ def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: 
         problem = problems.find_problem(mode, topic, one, queues.get, now_ms)
         if not may_call(mode, topic, one):
             to_do = _TO_ALLOW[mode]
+        elif one.is_cancelled:
+            continue
         elif one.is_pending:
             to_do = "let the receiver visit the SubscribeURL; `cqs topic subscribe` asks it again"
         else:

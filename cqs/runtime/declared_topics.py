@@ -80,7 +80,7 @@ async def _declare_webhook(engine: Engine, topic: Topic, url: str, attributes: M
         found = current.find_subscription(subscription_id)
         if found is None:
             raise NotFound("Subscription")
-        confirmed = replace(found, password=new.password, is_pending=False, is_authenticated=True)
+        confirmed = replace(found, password=new.password, is_pending=False, is_cancelled=False, is_authenticated=True)
         return current.with_subscription(rules.change_subscription(current, confirmed, attributes))
 
     await topics.edit(engine, topic, change)

@@ -13,7 +13,7 @@ from aiohttp import web
 from cqs import __version__
 from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
 from cqs.api.http.body import open_body
-from cqs.api.http.certificate_page import build_certificate_app
+from cqs.api.http.certificate_page import build_certificate_apps
 from cqs.api.http.limits import DEFAULT_LIMITS
 from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.auth.accounts import Accounts
@@ -26,7 +26,6 @@ from cqs.runtime.backends import CacheServers
 from cqs.runtime.banner import Banner
 from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine
-from cqs.service.topics import signing
 from cqs.store.interface import Store
 
 if TYPE_CHECKING:  # static tools know the console only by the name of its folder
@@ -108,7 +107,7 @@ async def build_mounts(
     StoreUnavailable."""
     origins = wiring.build_origins(config)
     mounts = build_metrics_apps(engine, origins) if config.monitoring.is_metrics else {}
-    mounts[signing.PATH] = build_certificate_app(engine.signing_keys)
+    mounts |= build_certificate_apps(engine.signing_keys, engine.tuning.certificate_base_url)
     if lately:
         console = make_console(
             engine, accounts, await store.secret(), _about(engine, config, cache, troubles), recent_events=lately[0]

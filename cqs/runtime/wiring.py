@@ -228,6 +228,7 @@ def _build_tuning(config: Config, backend: Backend) -> Tuning:
         is_region_fixed=behaviour.region is not Unset.REGION or config.security.auth != Mode.OPEN,
         is_purge_wait_on=behaviour.is_purge_wait,
         is_recreate_wait_on=behaviour.is_recreate_wait,
+        is_lenient_attributes=behaviour.is_lenient_attributes,
         is_auto_create_on=behaviour.is_auto_create,
         window_size=config.storage.cache_window,
         is_leases_on=config.storage.is_leases,
@@ -264,7 +265,7 @@ def build_origins(config: Config) -> Origins:
     listening, unsigned = config.listening, Unsigned.NOWHERE
     if config.security.auth == "open":
         unsigned = Unsigned.ANYWHERE if listening.is_open_to_network else Unsigned.LOOPBACK
-    return Origins(listening.origins, unsigned)
+    return Origins(listening.origins, unsigned, [listening.public_url, config.clustering.node_url])
 
 
 def build_dispatcher(

@@ -70,6 +70,8 @@ def _compare_subscriptions(before: Subscription | None, after: Subscription | No
     else:
         if before.is_pending and not after.is_pending:
             yield "confirmed"
+        if before.is_cancelled != after.is_cancelled:
+            yield "unsubscribed by its URL" if after.is_cancelled else "subscribed again"
         if before.password != after.password:
             yield "new password"
     yield from compare(before.attributes if before else {}, after.attributes if after else {})

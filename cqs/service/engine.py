@@ -46,6 +46,8 @@ class Tuning:
     is_recreate_wait_on: bool = False
     """Creating a queue within 60 s of deleting one of the same name is refused, as on AWS. Off, because tests do
     that."""
+    is_lenient_attributes: bool = False
+    """CreateQueue passes over unknown attributes, as ElasticMQ and goaws do."""
     is_auto_create_on: bool = False
     """The API creates a missing queue at its first use."""
     in_flight_max: int = limits.IN_FLIGHT_MAX

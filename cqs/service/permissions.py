@@ -18,6 +18,7 @@ import msgspec
 from cqs import limits
 from cqs.auth.policy import parser
 from cqs.auth.policy.actions import OWNER_ONLY
+from cqs.auth.topics import SERVICE
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -84,6 +85,34 @@ async def remove(engine: Engine, queue: Queue, label: str) -> None:
     await edit(engine, queue, change)
 
 
+async def allow_topic(engine: Engine, queue: Queue, topic_arn: str) -> None:
+    """Lets the topic send to the queue. Idempotent. Raises as `add`."""
+
+    def change(current: Queue) -> Queue:
+        text = add_topic_statement(current.settings.policy, current.arn, topic_arn)
+        return msgspec.structs.replace(current, settings=msgspec.structs.replace(current.settings, policy=text))
+
+    await edit(engine, queue, change)
+
+
+def add_topic_statement(text: str, queue_arn: str, topic_arn: str) -> str:
+    """The policy, which may be "", with a statement that lets this topic send, unless it has that one. Raises
+    InvalidAttributeValue, OverLimit."""
+    statement = {
+        "Effect": "Allow",
+        "Principal": {"Service": SERVICE},
+        "Action": "SQS:SendMessage",
+        "Resource": queue_arn,
+        "Condition": {"ArnEquals": {"aws:SourceArn": topic_arn}},
+    }
+    policy = _read_policy(text, queue_arn)
+    if statement in _statements_of(policy):
+        return text
+    changed = msgspec.json.encode({**policy, "Statement": [*_statements_of(policy), statement]}).decode()
+    parser.read(changed)
+    return changed
+
+
 def _check_label(label: str) -> None:
     if not label:
         raise MissingParameter.named("Label")
@@ -118,11 +147,15 @@ def one_or_list(values: Sequence[str]) -> str | list[str]:
 
 
 def _policy_of(queue: Queue) -> dict[str, object]:
+    return _read_policy(queue.settings.policy, queue.arn)
+
+
+def _read_policy(text: str, queue_arn: str) -> dict[str, object]:
     """The queue's policy, or a new one without statements. Raises InvalidAttributeValue if it is not an object."""
-    if not queue.settings.policy:
-        return {"Version": POLICY_VERSION, "Id": f"{queue.arn}/SQSDefaultPolicy", "Statement": []}
+    if not text:
+        return {"Version": POLICY_VERSION, "Id": f"{queue_arn}/SQSDefaultPolicy", "Statement": []}
     try:
-        return msgspec.json.decode(queue.settings.policy, type=dict[str, object])
+        return msgspec.json.decode(text, type=dict[str, object])
     except (msgspec.DecodeError, RecursionError) as error:
         raise InvalidAttributeValue.of("Policy", "It is not a JSON object.") from error
 

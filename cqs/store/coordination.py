@@ -24,7 +24,8 @@ from cqs.sharding.server_list import ServerList
 
 POOLS, ACTIVITY_MARKS, LIVE_SERVERS = "pools", "activity marks", "live servers"
 SHARDS, SINGLE_DELIVERY, WINDOWS, WEBHOOKS = "shards", "single delivery", "windows", "webhooks"
-FEATURES = (POOLS, ACTIVITY_MARKS, LIVE_SERVERS, SHARDS, SINGLE_DELIVERY, WINDOWS, WEBHOOKS)
+CANCELLED_WEBHOOKS = "cancelled webhooks"
+FEATURES = (POOLS, ACTIVITY_MARKS, LIVE_SERVERS, SHARDS, SINGLE_DELIVERY, WINDOWS, WEBHOOKS, CANCELLED_WEBHOOKS)
 """What this version can do, and an older one would get wrong."""
 PERIOD_MS = 300_000
 """Activity marks are kept by period: the time divided by this. All versions must agree on it."""

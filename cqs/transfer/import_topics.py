@@ -5,6 +5,7 @@ Topics come before the queues, whose policies name them; subscriptions come afte
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping
 from contextlib import suppress
@@ -57,7 +58,8 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) 
             warn(f"{counted(len(lines), 'topic is', 'topics are')} not imported: {error}")
             return {}
     topics: dict[str, TopicTarget] = {}
-    for number, line in lines.items():
+    for number, written in lines.items():
+        line = _drop_unknown_members(written, warn)
         plain = {name: value for name, value in line.attributes.items() if name != "Policy"}
         with blaming(number):
             if arn := existing.get(line.name):
@@ -132,6 +134,27 @@ def find_subscription(client: Client, topic: TopicTarget, endpoint: str, queues:
             again = {"Protocol": listed.protocol, "Endpoint": one.endpoint, "ReturnSubscriptionArn": "true"}
             return str(client.call_sns("Subscribe", TopicArn=topic.arn, **again)["SubscriptionArn"])
     return ""
+
+
+def _drop_unknown_members(line: TopicLine, warn: Notify) -> TopicLine:
+    """Version 0.3.0 stored and exported members of these two policies that had no effect, and are refused today."""
+
+    def keep(attributes: dict[str, str], name: str, member: str) -> dict[str, str]:
+        try:
+            policy = json.loads(attributes.get(name, "{}"))
+        except (ValueError, RecursionError):
+            return attributes  # The server says what is wrong with it.
+        unknown = sorted(policy.keys() - {member}) if isinstance(policy, dict) else []
+        if not unknown:
+            return attributes
+        warn(f"topic {line.name}: a {name} is imported without {', '.join(unknown)}, which had no effect")
+        return attributes | {name: json.dumps({member: policy[member]}) if member in policy else ""}
+
+    subscriptions = [
+        replace(one, attributes=keep(one.attributes, "RedrivePolicy", "deadLetterTargetArn"))
+        for one in line.subscriptions
+    ]
+    return replace(line, attributes=keep(line.attributes, "DeliveryPolicy", "http"), subscriptions=subscriptions)
 
 
 def _subscribe_missing(

@@ -37,16 +37,19 @@ def normalize_line_ends(text: str) -> str:
 
 def read_lines(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
     """Yields each line, without its end, as soon as it has arrived. Every line before an unreadable one is yielded.
-    Only LF and CRLF end a line."""
+    LF and CRLF end a line. A lone CR is content, unless the text has no LF at all: then it ends lines, which are
+    yielded only at the text's end."""
     begun: list[str] = []
+    has_lf = False
     for text in _decode(source, name):
         *ended, rest = text.split("\n")
         for end in ended:
             yield "".join([*begun, end]).removesuffix("\r")
-            begun = []
+            begun, has_lf = [], True
         begun.append(rest)
     if last := "".join(begun):
-        yield last.removesuffix("\r")
+        last = last.removesuffix("\r")
+        yield from [last] if has_lf else last.split("\r")
 
 
 def _decode(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:

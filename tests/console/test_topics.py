@@ -226,3 +226,15 @@ async def test_the_overview_names_a_subscription_that_cannot_deliver_and_its_cop
     await queues.change_settings(engine, closed, {"policy": write_policy("Allow", "sqs:SendMessage")})
     assert "1 copy sent, 1 refused again" in (await desk.post(f"{EVENTS}/redrive{query}")).words
     assert await desk.bench.bodies(closed) == ["<b>tea</b>"]
+
+
+async def test_a_queue_that_refuses_the_topic_can_be_made_to_allow_it(open_desk):
+    desk = await open_desk("enforced")
+    await desk.bench.create("orders")
+    await make_topic(desk.bench.engine, "events", {})
+
+    page = await desk.post(EVENTS, queue="orders")
+    assert "refuses this topic" in page.words and "Allow the topic to send" in page.words
+
+    page = await desk.post(EVENTS, queue="orders", is_allowing="1")
+    assert "was subscribed" in page.words and "refuses this topic" not in page.words

@@ -3,14 +3,17 @@ DeleteQueue."""
 
 from __future__ import annotations
 
+import structlog
+
 from cqs.api import attributes, peer_names
 from cqs.api.actions import parameters
 from cqs.api.context import Context
 from cqs.cache.interface import Counts
-from cqs.errors import MissingParameter
+from cqs.errors import InvalidAttributeName, MissingParameter
 from cqs.queue import QueueName
 from cqs.service import counts as counting
 from cqs.service import queues
+from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.shapes.queues import (
     AttributeValue,
     CreateQueueRequest,
@@ -28,10 +31,14 @@ from cqs.shapes.queues import (
     SetQueueAttributesRequest,
 )
 
+_FIFO_SWITCHES = ("FifoQueue", "ContentBasedDeduplication")
+_LOGGED_MAX = 20
+_log = structlog.get_logger("cqs.api")
+
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
     key = QueueName(context.caller.account, request.queue_name)
-    changes = _parse_changes(context, request.attributes or {})
+    changes = _parse_changes(context, _select_known(context, request))
     queue = await queues.create(context.engine, key, changes, request.tags or {}, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))
 
@@ -86,6 +93,27 @@ async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
 
 async def delete_queue(context: Context, request: DeleteQueueRequest) -> None:
     await queues.delete(context.engine, await context.queue(request.queue_url))
+
+
+def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, AttributeValue]:
+    """Tools written for ElasticMQ pass all properties of a template's queue, such as QueueName and Tags. Raises
+    InvalidAttributeName for those, unless the server is lenient. To a standard queue, FIFO's switches are unknown even
+    if they are off."""
+    given, is_fifo = request.attributes or {}, request.queue_name.endswith(FIFO_SUFFIX)
+    unknown = [
+        name
+        for name, value in given.items()
+        if (value is not None and name not in attributes.SETTINGS)
+        or (name in _FIFO_SWITCHES and not is_fifo and str(value).lower() == "false")
+    ]
+    if not unknown:
+        return given
+    if not context.engine.tuning.is_lenient_attributes:
+        refusal = InvalidAttributeName.unknown(unknown[0])
+        raise InvalidAttributeName(f"{refusal} The server's setting lenient_attributes = true passes over it.")
+    names = [name[:100] for name in unknown[:_LOGGED_MAX]]
+    _log.warning("attributes_ignored", queue=request.queue_name[:100], attributes=names)
+    return {name: given[name] for name in given.keys() - unknown}
 
 
 def _parse_changes(context: Context, given: dict[str, AttributeValue]) -> dict[str, object]:

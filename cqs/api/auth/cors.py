@@ -18,6 +18,7 @@ import re
 from collections.abc import Sequence
 from enum import Enum
 from ipaddress import ip_address
+from urllib.parse import urlsplit
 
 from cqs.api.errors import OriginRefused
 from cqs.api.request import Head, Headers
@@ -39,9 +40,13 @@ class Unsigned(Enum):
 
 
 class Origins:
-    """The listed origins: `scheme://host[:port]`, `:*` for any port, `*` for all."""
+    """The listed origins: `scheme://host[:port]`, `:*` for any port, `*` for all. `own_urls` are those that the
+    operator gave the server; their names are no stranger's, but their pages are not thereby listed."""
 
-    def __init__(self, allowed: Sequence[str] = LOCAL, unsigned: Unsigned = Unsigned.NOWHERE) -> None:
+    def __init__(
+        self, allowed: Sequence[str] = LOCAL, unsigned: Unsigned = Unsigned.NOWHERE, own_urls: Sequence[str] = ()
+    ) -> None:
+        self._own_names = {(urlsplit(url).hostname or "").removesuffix(".").encode() for url in own_urls}
         self._unsigned = unsigned
         patterns = [
             re.escape(origin.removesuffix(_ANY_PORT)) + (r"(?::[0-9]{1,5})?" if origin.endswith(_ANY_PORT) else "")
@@ -79,7 +84,8 @@ class Origins:
             address = ip_address(name.strip(b"[]").decode("latin-1"))
         except ValueError:
             bare = name.removesuffix(b".")
-            return self._unsigned is not Unsigned.LOOPBACK or b"." not in bare or bare.endswith(b".localhost")
+            is_own = b"." not in bare or bare.endswith(b".localhost") or bare in self._own_names
+            return self._unsigned is not Unsigned.LOOPBACK or is_own
         return not address.is_unspecified and getattr(address, "ipv4_mapped", None) is None
 
     def cors_headers(self, head: Head) -> Headers:

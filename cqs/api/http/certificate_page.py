@@ -2,24 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from aiohttp import hdrs, web
 
 from cqs.api.http.responses import SERVER
 from cqs.errors import CqsError
-from cqs.service.topics.signing import SigningKeys
+from cqs.service.topics.signing import FILE_NAME, PATH, SigningKey, SigningKeys
 
 
-def build_certificate_app(keys: SigningKeys) -> web.Application:
-    """To be mounted at `cqs.service.topics.signing.PATH`."""
+def build_certificate_apps(keys: SigningKeys, stand_in_url: str) -> dict[str, web.Application]:
+    """By where they are mounted: at the server's own path, and at SNS's."""
+    return {
+        PATH: _build_app(keys, PATH, lambda key: key.certificate),
+        "/" + FILE_NAME.format("*"): _build_app(keys, "", lambda key: key.certify_as(stand_in_url)),
+    }
 
+
+def _build_app(keys: SigningKeys, folder: str, certify: Callable[[SigningKey], str]) -> web.Application:
     async def serve(request: web.Request) -> web.Response:
         try:
             key = await keys.find()
         except CqsError as error:
             raise web.HTTPServiceUnavailable from error
-        if key is None or request.path != key.path:
+        if key is None or request.path != f"{folder}/{key.file_name}":
             raise web.HTTPNotFound
-        return web.Response(text=key.certificate, content_type="application/x-pem-file", headers={hdrs.SERVER: SERVER})
+        return web.Response(text=certify(key), content_type="application/x-pem-file", headers={hdrs.SERVER: SERVER})
 
     application = web.Application()
     application.router.add_get("/{path:.*}", serve)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
 
 import msgspec
 from aiohttp import StreamReader, hdrs, web
@@ -147,7 +148,10 @@ class Router:
         return self._reject(error, Request(b"GET", b"/", []))
 
     def _find_mount(self, path: str) -> web.AppRunner | None:
+        """A mount has the paths below its prefix, or those that match it if it has a `*`."""
         for prefix, mount in self._mounts.items():
+            if "*" in prefix and fnmatchcase(path.partition("?")[0], prefix):
+                return mount
             if path.startswith(prefix) and path[len(prefix) : len(prefix) + 1] in ("", "/", "?"):
                 return mount
         return None

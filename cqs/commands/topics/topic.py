@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 
 import click
 import msgspec
 
-from cqs.client import CallFailed
+from cqs.auth.topics import REFUSING
+from cqs.client import CallFailed, Client
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.queues.create import find_or_create
 from cqs.commands.server_command import Session, confirmed, server_command, table
 from cqs.commands.topics.kept import kept, purge, redrive
 from cqs.commands.topics.subscribers import find_subscription, infer_protocol
 from cqs.config.topics import FILTER_SCOPES
+from cqs.service.permissions import add_topic_statement
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
 from cqs.transfer.export_format import SubscriptionEntry
 from cqs.transfer.topic_calls import create_topic, describe_topic, find_topic, list_topics
@@ -85,6 +88,12 @@ def delete(session: Session, topic: str, is_sure: bool) -> None:
 @click.option(
     "--webhook", "is_webhook", is_flag=True, help="SUBSCRIBER is a webhook, though it looks like a queue's URL."
 )
+@click.option(
+    "--allow-topic",
+    "is_allowing",
+    is_flag=True,
+    help="Let the topic send, in the policies of the queue and the dead-letter queue; for auth = enforced.",
+)
 def subscribe(
     session: Session,
     topic: str,
@@ -95,6 +104,7 @@ def subscribe(
     dead_letter: str | None,
     delivery_policy: str | None,
     is_webhook: bool,
+    is_allowing: bool,
 ) -> None:
     """Subscribe a queue, a webhook's URL or an e-mail address, and print the subscription's ARN.
 
@@ -111,6 +121,8 @@ def subscribe(
         raise click.UsageError("a webhook's URL begins with http:// or https://")
     if is_masked(subscriber):
         raise click.UsageError("the URL needs its password in place of the asterisks")
+    if is_allowing and protocol != SQS and dead_letter is None:
+        raise click.UsageError("--allow-topic needs a queue as SUBSCRIBER, or --dead-letter")
     attributes = {"RawMessageDelivery": "true"} if is_raw else {}
     if delivery_policy is not None:
         attributes["DeliveryPolicy"] = read_policy("DeliveryPolicy", delivery_policy)
@@ -141,6 +153,13 @@ def subscribe(
             raise error.hinted("change it in the console, or end it first with `cqs topic unsubscribe`") from error
         raise
     session.report(answer, answer["SubscriptionArn"])
+    if is_allowing:
+        for queue in filter(None, [subscriber if protocol == SQS else None, dead_letter]):
+            _allow_topic(client, queue, arn)
+    if protocol == SQS and _is_refused(client, answer["SubscriptionArn"]):
+        if is_allowing:
+            raise CallFailed(f"{subscriber} is subscribed, but a Deny in its policy refuses this topic")
+        session.warn(f"{subscriber} {REFUSING} and gets no copies; repeat the command with --allow-topic")
 
 
 @server_command
@@ -205,6 +224,22 @@ command = click.Group(
     TOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a subscription's ARN.
     """,
 )
+
+
+def _allow_topic(client: Client, queue: str, topic_arn: str) -> None:
+    url = client.queue_url(queue)
+    found = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["Policy", "QueueArn"])["Attributes"]
+    policy = add_topic_statement(found.get("Policy", ""), found["QueueArn"], topic_arn)
+    if policy != found.get("Policy"):
+        client.call("SetQueueAttributes", QueueUrl=url, Attributes={"Policy": policy})
+
+
+def _is_refused(client: Client, subscription_arn: str) -> bool:
+    """Whether the queue's policy keeps the topic out, as far as the server tells."""
+    with suppress(CallFailed):
+        problem: str = client.call("PeekKeptCopies", SubscriptionArn=subscription_arn, MaxResults=0)["Problem"]
+        return problem == REFUSING
+    return False
 
 
 def _to_row(subscription: SubscriptionEntry, account: str) -> list[str]:

@@ -24,6 +24,8 @@ def find_problem(
         return access.REFUSED_ACCOUNT
     queue = get_queue(backlog.name_queue(topic, subscription))
     failure = queue.tags.get(backlog.FAILURE_TAG, "") if queue else ""
+    if subscription.is_cancelled:
+        return "was unsubscribed by a visit to its UnsubscribeURL"
     if subscription.is_pending:
         return f"is not confirmed: {failure}" if failure else "is not confirmed"
     return f"fails: {failure}" if failure else ""

@@ -131,8 +131,8 @@ async def _fan_out(
     pairs = zip(envelopes, matches, strict=True)
     wrapped = dict.fromkeys(one.choose_version(each) for one, own in pairs for each in own if not each.is_raw)
     if wrapped and not topic.is_fifo:
-        base_url = engine.tuning.certificate_base_url or origin.base_url
-        signatures = await engine.signing_keys.sign(topic, [one.members for one in wrapped], base_url)
+        base_urls = origin.base_url, engine.tuning.certificate_base_url
+        signatures = await engine.signing_keys.sign(topic, [one.members for one in wrapped], *base_urls)
         for one, signature in zip(wrapped, signatures, strict=True):
             one.signature = signature
     fan_out = FanOut(engine=engine, compiled=compiled, mode=origin.mode, producer=origin.producer)

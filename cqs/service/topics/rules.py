@@ -221,6 +221,8 @@ def _check_redrive(_: str, value: str) -> str:
     if members and not (isinstance(arn, str) and limits.QUEUE_ARN.fullmatch(arn)):
         is_other_service = isinstance(arn, str) and re.match(r"arn:[^:]*:(?!sqs:)([^:]*:){3}", arn)
         raise ValueError(f"deadLetterTargetArn {'must be a SQS queue' if is_other_service else 'is an invalid arn'}")
+    for name in members.keys() - {"deadLetterTargetArn"}:
+        raise ValueError(f"unknown member {name[:100]}; a subscription's has only deadLetterTargetArn")
     return value if members else ""
 
 

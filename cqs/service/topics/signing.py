@@ -1,6 +1,9 @@
 """The RSA key that signs notifications, and its self-signed certificate.
 
 It is created at its first use and kept in the store, so any node serves the certificate for any message, however old.
+
+With `signing_cert_base_url` the server stands in for SNS's host, for validators that accept no other. These also demand
+SNS's path, and the name that its certificate has in their region. So that path serves a second certificate of the key.
 """
 
 from __future__ import annotations
@@ -9,12 +12,20 @@ import asyncio
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from hashlib import sha256
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from cqs.store.interface import TopicCatalog
 from cqs.topic import Topic
 
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+
 PATH = "/_aws/sns"
 """Below it the server has the certificate."""
+FILE_NAME = "SimpleNotificationService-{}.pem"
+_COMMON_NAME = "sns.amazonaws.com"
 KEY_BITS = 2_048
 _SIGNED = ("Message", "MessageId", "Subject", "SubscribeURL", "Timestamp", "Token", "TopicArn", "Type")
 _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
@@ -35,7 +46,14 @@ class SigningKey:
         self._hashes = {"1": hashes.SHA1(), "2": hashes.SHA256()}
         self.certificate = pem[pem.index(_CERTIFICATE) :]
         fingerprint = x509.load_pem_x509_certificate(self.certificate.encode()).fingerprint(hashes.SHA256())
-        self.path = f"{PATH}/SimpleNotificationService-{fingerprint.hex()[:32]}.pem"
+        self.file_name = FILE_NAME.format(fingerprint.hex()[:32])
+        self._stand_ins: dict[str, str] = {}
+
+    def certify_as(self, base_url: str) -> str:
+        """A certificate with the names that SNS's may have at this URL. It is the same on every node."""
+        if base_url not in self._stand_ins:
+            self._stand_ins[base_url] = _certify(self._key, _list_names(urlsplit(base_url).hostname or ""))
+        return self._stand_ins[base_url]
 
     async def sign(self, texts: Sequence[str], version: str) -> list[str]:
         """Their signatures in base64, computed off the event loop. `version` is a topic's SignatureVersion."""
@@ -61,12 +79,16 @@ class SigningKeys:
             self._key = await asyncio.to_thread(SigningKey, pem)
         return self._key
 
-    async def sign(self, topic: Topic, messages: Sequence[Mapping[str, str]], base_url: str) -> list[dict[str, str]]:
-        """For the members of each message, those that sign it. The certificate's URL begins with `base_url`."""
+    async def sign(
+        self, topic: Topic, messages: Sequence[Mapping[str, str]], base_url: str, stand_in_url: str = ""
+    ) -> list[dict[str, str]]:
+        """For the members of each message, those that sign it. The certificate is at the root of `stand_in_url`, or
+        without one below the server's `base_url`."""
         key, version = await self.find_or_create(), topic.attributes.get("SignatureVersion", "1")
         texts = ["".join(f"{name}\n{one[name]}\n" for name in _SIGNED if name in one) for one in messages]
+        url = f"{stand_in_url or base_url + PATH}/{key.file_name}"
         return [
-            {"SignatureVersion": version, "Signature": signature, "SigningCertURL": base_url + key.path}
+            {"SignatureVersion": version, "Signature": signature, "SigningCertURL": url}
             for signature in await key.sign(texts, version)
         ]
 
@@ -79,23 +101,40 @@ class SigningKeys:
             return key
 
 
+def _list_names(host: str) -> list[str]:
+    """Java's validators expect one of these, depending on the region of the host `sns.REGION.DOMAIN`."""
+    names = [_COMMON_NAME, "sns-us-gov-west-1.amazonaws.com"]
+    if host.startswith("sns.") and host.isascii():
+        place = host.removeprefix("sns.")
+        names += [host, f"sns-signing.{place}", f"sns-{place}"]
+    return names
+
+
 def _generate() -> str:
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import rsa
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     key = rsa.generate_private_key(65_537, KEY_BITS)
-    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "sns.amazonaws.com")])
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode() + _certify(key, [_COMMON_NAME])
+
+
+def _certify(key: RSAPrivateKey, names: Sequence[str]) -> str:
+    """Self-signed, and determined by its arguments."""
+    from cryptography import x509
+    from cryptography.hazmat.primitives import hashes
+    from cryptography.hazmat.primitives.serialization import Encoding
+
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, _COMMON_NAME)])
+    serial = sha256(f"{key.public_key().public_numbers().n} {names}".encode()).digest()[:16]
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
+        .add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names)), critical=False)
         .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
+        .serial_number(int.from_bytes(serial))
         .not_valid_before(datetime(2020, 1, 1, tzinfo=UTC))
         .not_valid_after(datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC))  # RFC 5280: it does not expire.
         .sign(key, hashes.SHA256())
     )
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    return (private + certificate.public_bytes(Encoding.PEM)).decode()
+    return certificate.public_bytes(Encoding.PEM).decode()

@@ -69,6 +69,8 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
             if len(current.subscriptions) >= rules.get_subscriptions_max(current):
                 raise SubscriptionLimitExceeded(rules.get_subscriptions_max(current))
             return current.with_subscription(new)
+        if existing.is_cancelled:
+            return current.with_subscription(replace(new, id=existing.id))
         if existing.is_pending and not existing.attributes:  # An export can't tell those of a pending one.
             return current.with_subscription(replace(existing, attributes=new.attributes))
         if not rules.is_same({**existing.attributes, **new.attributes}, existing.attributes):

@@ -1,7 +1,8 @@
 """SNS's DeliveryPolicy: how often, how fast and as what a webhook's copies are posted. Pure.
 
 A topic has defaults for its subscriptions. Policies are stored as they were given. Version 0.2.0 stored any JSON
-object, so one that can't be read counts as none.
+object, so one that can't be read counts as none; and 0.3.0 stored unknown members, so only new policies are refused
+for those.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from functools import lru_cache
-from typing import Annotated, TypeVar
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 from msgspec import Meta
@@ -88,11 +89,13 @@ class _TopicPolicy(msgspec.Struct, frozen=True):
 def check_topic_policy(text: str) -> None:
     """Raises ValueError with the reason."""
     _parse_defaults(text)
+    _check_members(msgspec.json.decode(text), _decode(text, _TopicPolicy))
 
 
 def check_subscription_policy(text: str) -> None:
     """Raises ValueError with the reason."""
-    _parse_policy(text)
+    policy = _parse_policy(text)
+    _check_members(msgspec.json.decode(text), policy)
 
 
 def find_effective(topic: Topic, subscription: Subscription | None = None) -> Policy:
@@ -198,6 +201,16 @@ def _check(policy: Policy) -> None:
     policy.find_delay_s(1)
     if not _CONTENT_TYPE.fullmatch(policy.content_type):
         raise ValueError("headerContentType must be a media type such as application/json")
+
+
+def _check_members(given: dict[str, Any], parsed: msgspec.Struct, path: str = "") -> None:
+    """Raises ValueError for a member that parsing has passed over. A null asks for nothing."""
+    known = {field.encode_name: getattr(parsed, field.name) for field in msgspec.structs.fields(parsed)}
+    for name, value in given.items():
+        if name not in known and value is not None:
+            raise ValueError(f"unknown member {path}{name[:100]}; known there are {', '.join(known)}")
+        if isinstance(value, dict):
+            _check_members(value, known[name], f"{path}{name}.")
 
 
 def _decode(text: str, kind: type[T]) -> T:

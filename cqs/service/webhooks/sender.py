@@ -37,7 +37,7 @@ from cqs.service.topics import kept
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.registry import CompiledTopic
-from cqs.service.webhooks import backlog, policy, urls
+from cqs.service.webhooks import backlog, confirmation, policy, urls
 from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
 from cqs.topic import WEBHOOK_ACCOUNT, Copy, Notification, Outcome, Subscription
 from cqs.util.fair_semaphore import FairSemaphore, Permit
@@ -266,7 +266,8 @@ class Sender:
     async def _attempt(self, queue: Queue, target: _Target, letter: _Letter) -> None:
         engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
         is_copy, delay_s, began_s = letter.heading.form is not Form.CONFIRMATION, None, engine.clock.monotonic_s()
-        failure = await self._call(target, letter) if is_copy or subscription.is_pending else None
+        is_due = is_copy or confirmation.is_due(subscription, letter.body)
+        failure = await self._call(target, letter) if is_due else None
         if is_copy:
             self._is_slow = engine.clock.monotonic_s() - began_s > PROMPT_S
             if not (failure or self._is_slow):
@@ -298,13 +299,16 @@ class Sender:
                 f"The message waited for more than {AGE_DAYS_MAX} days without being delivered to the receiver.",
                 may_pass=False,
             )
+        if subscription.is_cancelled and heading.form is not Form.CONFIRMATION:
+            return _Failure("The receiver has unsubscribed.", may_pass=False)
         url, headers = urls.split_login(subscription)
-        is_confirmation = heading.form is Form.CONFIRMATION
+        kind = confirmation.read_type(letter.body) if heading.form is Form.CONFIRMATION else "Notification"
+        is_first = kind == confirmation.SUBSCRIBED
         headers |= {
-            "x-amz-sns-message-type": "SubscriptionConfirmation" if is_confirmation else "Notification",
+            "x-amz-sns-message-type": kind,
             "x-amz-sns-message-id": heading.message_id,
             "x-amz-sns-topic-arn": topic.arn,
-            **({} if is_confirmation else {"x-amz-sns-subscription-arn": topic.build_arn(subscription)}),
+            **({} if is_first else {"x-amz-sns-subscription-arn": topic.build_arn(subscription)}),
             **({"x-amz-sns-rawdelivery": "true"} if heading.form is Form.RAW else {}),
             **({"X-Amzn-Trace-Id": message.trace_header} if message.trace_header else {}),
             "Content-Type": policy.find_effective(topic, subscription).content_type,

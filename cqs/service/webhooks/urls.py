@@ -47,7 +47,10 @@ def check_host(allowed: AllowedHosts, subscription: Subscription) -> None:
 
 
 def describe_refusal(host: str) -> str:
-    return f"This server may not call {host[:100]}. Its operator can allow that with the setting webhook_hosts."
+    return (
+        f"This server may not call {host[:100]}. Its operator can allow that with the setting webhook_hosts, which "
+        "needs both the name and the network of a private host, as in app,172.16.0.0/12."
+    )
 
 
 def _has_host(url: str) -> bool:

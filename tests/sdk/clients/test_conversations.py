@@ -100,7 +100,8 @@ ERRORS = {
     "purge": Error(
         "PurgeQueueInProgress",
         "AWS.SimpleQueueService.PurgeQueueInProgress",
-        "Only one PurgeQueue operation on {queue} is allowed every 60 seconds.",
+        "Only one PurgeQueue operation on {queue} is allowed every 60 seconds. "
+        "The server's setting purge_wait = false allows more.",
         403,
     ),
     "no such queue to move": Error(

@@ -52,7 +52,7 @@ async def test_purge_waits_sixty_seconds() -> None:
     bench.clock.advance_ms(59_999)
     with pytest.raises(PurgeQueueInProgress) as raised:
         await queues.purge(bench.engine, queue)
-    assert str(raised.value) == "Only one PurgeQueue operation on orders is allowed every 60 seconds."
+    assert str(raised.value).startswith("Only one PurgeQueue operation on orders is allowed every 60 seconds. ")
 
     bench.clock.advance_ms(1)
     await queues.purge(bench.engine, queue)

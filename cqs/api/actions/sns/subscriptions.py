@@ -7,9 +7,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 
 from cqs.api.actions.sns.lookup import find_topic, take_page
+from cqs.api.auth.access import read_key
 from cqs.api.context import Context
 from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
-from cqs.errors import InvalidParameter, NotFound
+from cqs.errors import AccessDenied, InvalidParameter, NotFound
 from cqs.identity import Mode, Role
 from cqs.service.topics import rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, policy
@@ -39,15 +40,21 @@ async def confirm_subscription(
     topic = await topics.find(context.engine, rules.parse_arn(request.topic_arn))
     if topic is None:
         raise NotFound if context.access.mode is Mode.OPEN else InvalidParameter(confirmation.BAD_TOKEN)
-    is_authenticated = request.authenticate_on_unsubscribe == "true" and bool(context.caller.account)
+    is_authenticated = request.authenticate_on_unsubscribe == "true" and not _is_visit(context)
     subscription = await confirmation.confirm(context.engine, topic, request.token, is_authenticated=is_authenticated)
     return shapes.ConfirmSubscriptionResponse(subscription_arn=topic.build_arn(subscription))
 
 
 async def unsubscribe(context: Context, request: shapes.UnsubscribeInput) -> None:
+    """Only in open mode does a visit to an UnsubscribeURL get here."""
     with suppress(NotFound):
-        topic, subscription = await _find(context, request.subscription_arn)
-        await subscriptions.unsubscribe(context.engine, topic, subscription.id)
+        topic, subscription = await _find(context, request.subscription_arn, may_be_cancelled=not _is_visit(context))
+        if not (_is_visit(context) and subscription.is_webhook) or subscription.is_pending:
+            await subscriptions.unsubscribe(context.engine, topic, subscription.id)
+        elif subscription.is_authenticated:
+            raise AccessDenied("This subscription can be ended only by a signed request.")
+        else:
+            await confirmation.cancel(context.engine, topic, subscription, context.base_urls.of(context.head))
 
 
 async def list_subscriptions(
@@ -97,14 +104,21 @@ async def set_subscription_attributes(context: Context, request: shapes.SetSubsc
     await subscriptions.set_attributes(context.engine, topic, subscription.id, changes)
 
 
-async def _find(context: Context, arn: str) -> tuple[Topic, Subscription]:
+def _is_visit(context: Context) -> bool:
+    """Whether it is an unsigned GET, as of a URL from a message."""
+    return not context.caller.account or (
+        context.request.method == b"GET" and not read_key(context.request, context.head)
+    )
+
+
+async def _find(context: Context, arn: str, *, may_be_cancelled: bool = False) -> tuple[Topic, Subscription]:
     """Raises as `find_topic`. Any account is told that a subscription is gone, so that its owner can repeat an
     Unsubscribe from another account's topic; the answer is the same whether or not the topic exists."""
     topic_arn, subscription_id = rules.parse_subscription_arn(arn)
     authorize_role(context.access.mode, context.caller, context.action, arn)
     topic = await topics.find(context.engine, rules.parse_arn(topic_arn))
     subscription = topic.find_subscription(subscription_id) if topic else None
-    if topic is None or subscription is None:
+    if topic is None or subscription is None or (subscription.is_cancelled and not may_be_cancelled):
         raise NotFound("Subscription")
     if subscription.owner != context.caller.account:
         authorize(context.access.mode, context.caller, context.action, topic_arn, topic)
@@ -117,7 +131,7 @@ def _authorize_queues(context: Context, subscription: Subscription) -> None:
 
 
 def _list(found: Iterable[tuple[Topic, Subscription]], token: str) -> shapes.ListSubscriptionsResponse:
-    page, token = take_page({topic.build_arn(one): (topic, one) for topic, one in found}, token)
+    page, token = take_page({topic.build_arn(one): (topic, one) for topic, one in found if not one.is_cancelled}, token)
     listed = [
         shapes.Subscription(
             subscription_arn="PendingConfirmation" if one.is_pending else topic.build_arn(one),

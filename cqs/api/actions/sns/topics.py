@@ -39,6 +39,7 @@ async def get_topic_attributes(
 ) -> shapes.GetTopicAttributesResponse:
     topic = (await find_topic(context, request.topic_arn)).topic
     pending = sum(one.is_pending for one in topic.subscriptions)
+    cancelled = sum(one.is_cancelled for one in topic.subscriptions)
     attributes = {
         "DisplayName": "",
         **({"ContentBasedDeduplication": "false"} if topic.is_fifo else {}),
@@ -48,8 +49,8 @@ async def get_topic_attributes(
         "Policy": permissions.read_policy(topic),
         **policy.describe_topic(topic),
         "SubscriptionsConfirmed": str(len(topic.subscriptions) - pending),
-        "SubscriptionsPending": str(pending),
-        "SubscriptionsDeleted": "0",
+        "SubscriptionsPending": str(pending - cancelled),
+        "SubscriptionsDeleted": str(cancelled),
     }
     return shapes.GetTopicAttributesResponse(attributes=attributes)
 
