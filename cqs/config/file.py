@@ -56,10 +56,11 @@ def _is_template(path: str, text: str) -> bool:
 
 def _read_template(path: str, text: str, get_setting: Callable[[str], Any]) -> tuple[dict[str, Any], list[str]]:
     from cqs.config.cloudformation import resources
-    from cqs.config.cloudformation.template import Stack
+    from cqs.config.cloudformation.template import Stack, parse_parameters
 
     try:
-        return resources.translate(text, Stack({}, str(get_setting("region")), get_setting("account")))
+        parameters = parse_parameters(get_setting("template_parameters"))
+        return resources.translate(text, Stack(parameters, str(get_setting("region")), get_setting("account")))
     except ValueError as error:
         raise ConfigError(f"config: file {path}, read as a CloudFormation template: {error}") from error
 

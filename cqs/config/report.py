@@ -91,7 +91,8 @@ explains terms such as store, cache and shard.
 You can give a setting such as `data_dir` as the flag `--data-dir`, as the variable `CQS_DATA_DIR`, or as a key in the
 TOML file named by `--config` or `CQS_CONFIG`. A flag overrides a variable, and a variable overrides the file.
 `cqs config` shows each value and its origin. The server does not start if a name is unknown or a value is invalid.
-`--config` also reads the files of [ElasticMQ and goaws](#files-of-other-servers).
+`--config` also reads the files of [ElasticMQ and goaws](#files-of-other-servers), and
+[CloudFormation templates](../guides/templates.md).
 
 - To turn a boolean setting off, put `no-` before its flag's name, as in `--no-console`.
 - Sizes take `kB`, `MB`, `GB` (powers of 1,000) or `KiB`, `MiB`, `GiB`; times take `ms`, `s`, `m` or `h`.

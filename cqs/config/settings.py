@@ -295,6 +295,11 @@ class Behaviour:
         values.listed(QUEUE_NAME.pattern, 'names of queues such as "orders" or "payments.fifo"'),
         "Queues to create at startup, besides those that the file declares.",
     )
+    template_parameters: tuple[str, ...] = setting(
+        (),
+        values.listed(r".+", 'values such as "Stage=dev"'),
+        "Parameters of the CloudFormation template that `--config` names.",
+    )
     is_purge_wait: bool = setting(True, values.switch(), "Refuse to purge a queue twice within 60 s, as AWS does.")
     is_recreate_wait: bool = setting(
         False, values.switch(), "Refuse to create a queue within 60 s of deleting one with the same name, as AWS does."

@@ -1,0 +1,253 @@
+"""A CloudFormation template declares queues and topics. The JSON files in `templates` are what the real tools wrote;
+tests/sdk/clients/test_templates.py runs those tools."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from cqs.config import load
+from cqs.errors import ConfigError
+from cqs.queue import QueueName
+from cqs.runtime import declared_queues, declared_topics
+from tests.engine import make_bench
+
+TEMPLATES = Path(__file__).with_name("templates")
+HEAD = """\
+Parameters:
+  Stage: { Type: String, Default: dev, AllowedValues: [dev, prod] }
+  Zones: { Type: CommaDelimitedList, Default: "a, b" }
+  Owner: { Type: String }
+  Stored: { Type: "AWS::SSM::Parameter::Value<String>", Default: /shop/name }
+Mappings:
+  Sizes: { dev: { 1: small } }
+Conditions:
+  IsDev: !Equals [!Ref Stage, dev]
+  IsProd: !And [!Not [!Condition IsDev], !Or [!Equals [1, "1"], !Equals [!Ref Owner, x]]]
+  Loop: !Not [!Condition Loop]
+Resources:
+  Bucket: { Type: AWS::S3::Bucket, Properties: { BucketName: !ImportValue unknown } }
+  Absent: { Type: AWS::SQS::Queue, Condition: IsProd, Properties: { QueueName: absent } }
+  Events: { Type: AWS::SNS::Topic }
+"""
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read(resources, **flags):
+        (tmp_path / "template.yaml").write_text(HEAD + resources)
+        return load(flags, {}, str(tmp_path / "template.yaml"))
+
+    return read
+
+
+def queue(properties, name="Q"):
+    return f"  {name}:\n    Type: AWS::SQS::Queue\n    Properties:\n      {properties}\n"
+
+
+def tagged(value):
+    return queue(f"Tags:\n        - Key: k\n          Value: {value}")
+
+
+def policy(*statements, name="P"):
+    document = f"{{ Version: 2012-10-17, Statement: [{', '.join(statements)}] }}"
+    return (
+        f"  {name}: {{ Type: AWS::SQS::QueuePolicy, Properties: {{ Queues: [!Ref Q], PolicyDocument: {document} }} }}\n"
+    )
+
+
+def summarize(loaded):
+    """What is declared, in no order."""
+
+    def parse(attributes):
+        return {name: json.loads(text) if name.endswith("Policy") else text for name, text in attributes.items()}
+
+    queues = {
+        one.name: (parse(one.attributes), one.tags, one.dead_letter, one.receive_count_max) for one in loaded.queues
+    }
+    return queues, {one.name: (parse(one.attributes), {s.label: s for s in one.subscriptions}) for one in loaded.topics}
+
+
+@pytest.mark.parametrize("name", ["sam.yaml", "sam-translated.json", "cdk.json", "serverless.json"])
+async def test_what_the_tools_write_is_created_at_each_start(name):
+    loaded, bench = load({"region": "eu-west-1"}, {}, str(TEMPLATES / name)), await make_bench()
+    for _ in range(2):
+        await declared_queues.declare(bench.engine, loaded.queues)
+        assert await declared_topics.declare(bench.engine, loaded.topics) == []
+
+    assert bench.engine.registry.find(QueueName("000000000000", "orders-dev")).settings.visibility_ms == 45_000
+    assert {topic.name for topic in await bench.store.list_topics()} & {"events", "events-dev"}
+    assert loaded.origins["port"] == "default"
+
+
+@pytest.mark.parametrize("stage", ["dev", "prod"])
+def test_sams_implied_resources_are_those_of_its_translator(stage):
+    flags = {"template_parameters": f"Stage={stage}"}
+    queues, topics = summarize(load(flags, {}, str(TEMPLATES / "sam.yaml")))
+
+    assert (queues, topics) == summarize(load(flags, {}, str(TEMPLATES / "sam-translated.json")))
+    assert ("Audit" in queues) == ("DelaySeconds" in queues[f"orders-{stage}"][0]) == (stage == "prod")
+    assert queues[f"orders-{stage}"][1:] == ({"version": "1.10"}, "Dead", 4)
+    large = topics[f"events-{stage}"][1]["WorkLargeQueue"]
+    assert json.loads(large.attributes["FilterPolicy"]) == {"total": [{"numeric": [">=", 99.5]}]}
+    assert list(topics["Payments.fifo"][1]) == ["WorkPaidQueue.fifo"]
+
+
+def test_cdks_subscription_is_whole_and_the_rest_is_listed_as_ignored():
+    loaded = load({}, {}, str(TEMPLATES / "cdk.json"))
+    queues, topics = summarize(loaded)
+
+    subscription = topics["events"][1]["orders-dev"]
+    assert (subscription.attributes["RawMessageDelivery"], subscription.dead_letter) == ("true", "UndeliveredF3CF66A9")
+    assert [one["Effect"] for one in queues["orders-dev"][0]["Policy"]["Statement"]] == ["Deny", "Allow"]
+    (warning,) = loaded.warnings
+    for ignored in ("AWS::KMS::Key (Key961B73FD)", "Properties.KmsMasterKeyId", "Statement[2] (it refers to"):
+        assert ignored in warning
+
+
+@pytest.mark.parametrize(
+    ("value", "given", "expected"),
+    [
+        ("1.10", "", "1.10"),
+        ("000011112222", "", "000011112222"),
+        ("2024-01-02", "", "2024-01-02"),
+        ("!Sub ${AWS::StackName}-${Stage}-${!Stage}-${Events.TopicName}", "", "local-dev-${Stage}-Events"),
+        ("!Sub ['${a}${AWS::StackName}', { a: !Ref Stage }]", "Stage=prod,AWS::StackName=shop", "prodshop"),
+        ("!Ref Events", "", "arn:aws:sns:eu-west-1:111122223333:Events"),
+        ("!GetAtt [Q, Arn]", "", "arn:aws:sqs:eu-west-1:111122223333:Q"),
+        ("!Join ['+', !Ref Zones]", "", "a+b"),
+        ("!Join ['+', !Ref Zones]", "Zones=x,y,z,Stage=dev", "x+y+z"),
+        ("!Join ['+', [a, !Ref AWS::NoValue, b]]", "", "a+b"),
+        ("!Select [1, !Split [/, a/b]]", "", "b"),
+        ("!Select [0, [a, !Ref Owner]]", "", "a"),
+        ("!FindInMap [Sizes, !Ref Stage, 1]", "", "small"),
+        ("!FindInMap [Sizes, prod, 1, { DefaultValue: any }]", "", "any"),
+        ("!If [IsProd, !ImportValue x, no-import]", "", "no-import"),
+        ("!ImportValue x", "import:x=a=b", "a=b"),
+        ("!GetAtt Bucket.Arn", "Bucket.Arn=arn", "arn"),
+        ("!Sub '{{resolve:ssm:/${Stage}}}'", "resolve:ssm:/dev=kept", "kept"),
+    ],
+)
+def test_values_are_resolved(read, value, given, expected):
+    loaded = read(tagged(value), template_parameters=given, region="eu-west-1", account="111122223333")
+    assert loaded.queues[-1].tags == {"k": expected}
+
+
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        ("!Ref Owner", "give it as the template parameter Owner=VALUE"),
+        ("!Ref Stored", "the value of Stored is not known"),
+        ("!ImportValue x", "import:x=VALUE"),
+        ("!Sub ${Bucket.Arn}", "Bucket.Arn=VALUE"),
+        ("'{{resolve:ssm:/a}}'", "resolve:ssm:/a=VALUE"),
+        ("!Ref Typo", "there is no parameter or resource Typo"),
+        ("!Ref Absent", "its condition is false"),
+        ("!GetAtt Events.Url", "Events has no attribute Url"),
+        ("!FindInMap [Sizes, prod, 1]", "there is no Mappings.Sizes.prod.1"),
+        ("!If [Typo, a, b]", "there is no condition Typo"),
+        ("!If [IsDev, a]", "must be a list of 3 values"),
+        ("!Select [2, [a]]", "the list has no element 2"),
+        ("!GetAZs ''", "Fn::GetAZs is not supported"),
+        ("[a]", "must be a single value"),
+    ],
+)
+def test_value_that_cannot_be_resolved_is_an_error_with_its_place(read, value, reason):
+    with pytest.raises(ConfigError, match=r"Resources\.Q\.Properties\.Tags\[0\]\.Value") as raised:
+        read(tagged(value))
+    assert reason in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("resources", "given", "error"),
+    [
+        (tagged("!If [Loop, a, b]"), "", "Conditions.Loop depends on itself"),
+        (queue("QueueName: !GetAtt Q.QueueName"), "", "Q depends on itself"),
+        (queue("QueueName: a b"), "", "Resources.Q.Properties.QueueName: 'a b' is not a valid name"),
+        (queue("QueueName: a") * 2, "", "Q is written twice"),
+        (queue("QueueName: a") + queue("QueueName: a", "R"), "", "another queue is named a"),
+        (queue("RedrivePolicy: { maxReceiveCount: 3 }"), "", "RedrivePolicy.deadLetterTargetArn: is required"),
+        (queue("QueueName: [a"), "", "line 19"),
+        (
+            "  Fn::ForEach::Queues: [Name, [a], { Q: { Type: AWS::SQS::Queue } }]",
+            "",
+            "Fn::ForEach::Queues: is not supported",
+        ),
+        ("", "Stage=test", "Parameters.Stage: must be one of dev, prod"),
+        ("", "Stgae=dev", "it has no parameter Stgae; it has Stage, Zones"),
+        ("", "dev", "expected a parameter as NAME=VALUE"),
+    ],
+)
+def test_mistakes_are_named(read, resources, given, error):
+    with pytest.raises(ConfigError, match="read as a CloudFormation template") as raised:
+        read(resources, template_parameters=given)
+    assert error in str(raised.value)
+
+
+def test_deny_is_never_left_out(read):
+    deny = "{ Effect: Deny, Principal: '*', Action: '*', Resource: !GetAtt Bucket.Arn }"
+    with pytest.raises(ConfigError, match=r"Statement\[0\]\.Resource: the value of Bucket\.Arn"):
+        read(queue("{}") + policy(deny))
+
+
+async def test_several_policies_of_a_queue_are_merged_with_a_warning(read):
+    allow = "{ Sid: same, Effect: Allow, Principal: { AWS: 000011112222 }, Action: 'sqs:%s', Resource: '*' }"
+    loaded = read(queue("{}") + policy(allow % "SendMessage") + policy(allow % "PurgeQueue", name="R"))
+
+    await declared_queues.declare((await make_bench()).engine, loaded.queues)
+
+    statements = json.loads(loaded.queues[0].attributes["Policy"])["Statement"]
+    assert [one["Action"] for one in statements] == ["sqs:SendMessage", "sqs:PurgeQueue"]
+    assert "AWS keeps only one" in loaded.warnings[-1]
+
+
+async def test_topic_of_another_stack_is_created_and_a_refused_webhook_is_a_warning(read):
+    loaded = read(
+        """\
+  Own:
+    Type: AWS::SNS::Topic
+    Properties:
+      Subscription:
+        - { Protocol: https, Endpoint: "https://hooks.invalid/a" }
+        - { Protocol: email, Endpoint: !Ref Owner }
+  Q: { Type: AWS::SQS::Queue, Properties: { Typo: 1 } }
+  S:
+    Type: AWS::SNS::Subscription
+    Properties:
+      TopicArn: arn:aws:sns:eu-west-1:111122223333:shared
+      Protocol: sqs
+      Endpoint: !GetAtt Q.Arn
+      FilterPolicyScope: MessageBody
+      FilterPolicy: { a: [null, { numeric: [=, 1] }] }
+"""
+    )
+    bench = await make_bench()
+    await declared_queues.declare(bench.engine, loaded.queues)
+    (refused,) = await declared_topics.declare(bench.engine, loaded.topics)
+
+    assert "hooks.invalid" in refused
+    (made,) = next(one for one in await bench.store.list_topics() if one.name == "shared").subscriptions
+    assert made.is_body_filtered
+    assert json.loads(made.filter_policy) == {"a": [None, {"numeric": ["=", 1]}]}
+    assert "Subscription[1] (a subscription by email), Resources.Q.Properties.Typo" in loaded.warnings[0]
+    assert "the topic shared is not declared, and is created" in loaded.warnings[1]
+
+
+def test_macros_that_declare_no_queue_are_ignored(read):
+    (warning,) = read("  Fn::ForEach::Buckets: [Name, [a], {}]\nTransform: [AWS::LanguageExtensions, Own]").warnings
+    assert warning.endswith("macro (Fn::ForEach::Buckets), Transform[1]")
+
+
+def test_long_logical_ids_give_distinct_valid_names(read):
+    loaded = read("".join(queue("FifoQueue: true", "Q" * 90 + end) for end in "12"))
+    assert [one.name for one in loaded.queues] == ["Q" * 74 + "1.fifo", "Q" * 74 + "2.fifo"]
+
+
+def test_serverless_yml_is_refused_with_the_command_to_run():
+    with pytest.raises(ConfigError, match="run `serverless package`"):
+        load({}, {}, str(TEMPLATES.parents[2] / "sdk/clients/templates/serverless.yml"))
+
+
+def test_parameters_without_a_template_are_reported():
+    (warning,) = load({"template_parameters": "Stage=dev"}, {}).warnings
+    assert warning.startswith("template_parameters: ignored")
