@@ -49,6 +49,7 @@ _COMMANDS = {
     "import": ("transfer.import_", "Create queues, topics and messages from such a file."),
     "migrate": ("transfer.migrate", "Move queues and messages here from another SQS server."),
     "work": ("pools.work", "Run the jobs of an app."),
+    "trigger": ("messages.trigger", "Call a function with the messages of a queue, as Lambda does."),
     "drain": ("cluster.drain", "Drain a node before it is stopped."),
     "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),
     "stats": ("server.stats", "Show statistics of a server or a queue."),

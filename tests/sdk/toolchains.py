@@ -1,6 +1,8 @@
 """AWS SDKs of other languages, downloaded once by their package managers, and the environment that names a server.
 
 npm         tests/sdk/clients/node/package-lock.json    build/node-clients
+            tests/sdk/clients/serverless/package.json   build/serverless
+pip         tests/sdk/clients/powertools                build/powertools
 mvn         examples/java/pom.xml                       build/java-sdk
 go          examples/go/go.mod, go.sum                  Go's own caches; also a newer Go if the installed one is too old
             tests/sdk/clients/gocloud/go.mod, go.sum
@@ -14,6 +16,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
@@ -60,6 +63,27 @@ def node_folder() -> Path:
         if is_missing:
             run(["npm", "ci", "--no-audit", "--no-fund"], folder)
     return folder
+
+
+@cache
+def serverless_folder() -> Path:
+    """Returns the folder of a service of the Serverless Framework, next to its installed modules."""
+    folder, sources = BUILD / "serverless", NODE.with_name("serverless")
+    with _fetching(folder, sources / "package.json") as is_missing:
+        shutil.copytree(sources, folder, dirs_exist_ok=True)
+        if is_missing:
+            run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
+    return folder
+
+
+@cache
+def powertools_folder() -> Path:
+    """Returns a folder for PYTHONPATH with Powertools for AWS Lambda."""
+    folder, pins = BUILD / "powertools", NODE.with_name("powertools") / "requirements.txt"
+    with _fetching(folder, pins) as is_missing:
+        if is_missing:
+            run([sys.executable, "-m", "pip", "install", "--upgrade", "--target", "lib", "-r", str(pins)], folder)
+    return folder / "lib"
 
 
 @cache

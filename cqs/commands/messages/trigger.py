@@ -1,0 +1,109 @@
+"""`cqs trigger`: queues call functions until SIGTERM or Ctrl-C."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import Counter
+from collections.abc import Collection, Sequence
+from typing import Any
+
+import click
+import structlog
+from click.core import ParameterSource
+
+from cqs.client import CallFailed
+from cqs.commands.endpoint import endpoint_of
+from cqs.commands.parameters import Seconds, pairs
+from cqs.commands.server_command import NOT_FOUND
+from cqs.consumer.consumer import GRACE_S
+from cqs.consumer.log import set_up_structlog
+from cqs.errors import CqsError
+from cqs.runtime.signals import Shutdown
+from cqs.trigger import Mapping, read_template
+from cqs.trigger.mapping import BATCH_SIZE, CONCURRENCY, TIMEOUT_S
+from cqs.trigger.running import run
+from cqs.util.plural import counted
+from cqs.util.terminal import escape_text
+
+
+@click.command(context_settings={"show_default": True})
+@click.argument("queue", required=False)
+@click.argument("function", required=False)
+@click.option("--batch-size", default=BATCH_SIZE, help="The most messages in one call.")
+@click.option("--window", type=Seconds(), default=0, help="How long to gather messages for a call.")
+@click.option("-c", "--concurrency", default=CONCURRENCY, help="Calls that run at once.")
+@click.option("--timeout", type=Seconds(), default=TIMEOUT_S, help="How long a call may take.")
+@click.option("--report-batch-item-failures", is_flag=True, help="Keep the messages in a response's batchItemFailures.")
+@click.option(
+    "--filter", "filters", multiple=True, metavar="JSON", help="Delete messages that match no filter; may be repeated."
+)
+@click.option("--template", metavar="FILE", help="Run the event source mappings of a CloudFormation template.")
+@click.option("--parameter", "parameters", multiple=True, metavar="NAME=VALUE", help="A parameter of the template.")
+@click.option("--lambda-endpoint", metavar="URL", help="Call the template's functions through this Invoke API.")
+@click.option(
+    "--function", "functions", multiple=True, metavar="NAME=FUNCTION", help="Call this for a function of the template."
+)
+@click.option("--region", help="The server's, for the template. [default: AWS_REGION, or us-east-1]")
+@click.option("--account", help="The server's, for the template. [default: 000000000000]")
+@click.option("--endpoint", metavar="URL", help="URL of the server; for a pair, URL,URL.")
+@click.option(
+    "--grace", type=Seconds(click.IntRange(min=0)), default=GRACE_S, help="How long calls may go on after SIGTERM."
+)
+@click.option("--until-idle", is_flag=True, help="Try each visible message once; exit with 1 if any has failed.")
+def command(
+    template: str | None,
+    parameters: Sequence[str],
+    lambda_endpoint: str | None,
+    functions: Sequence[str],
+    region: str | None,
+    account: str | None,
+    endpoint: str | None,
+    grace: int,
+    until_idle: bool,
+    **mapping: Any,
+) -> None:
+    """Call FUNCTION with the messages of QUEUE, as AWS Lambda does. FUNCTION is a Python handler such as app:handler,
+    imported from the current directory, or a URL. A message is deleted when its call has succeeded.
+
+    On SIGTERM or Ctrl-C, calls may finish within the grace period; a second signal ends the command at once.
+    """
+    set_up_structlog()
+    endpoint = endpoint_of(endpoint)
+    if template is not None:
+        _refuse(mapping, "can't be combined with --template, which describes the mappings")
+        mappings = read_template(
+            template,
+            parameters=pairs("--parameter", parameters),
+            functions={**pairs("--function", functions)},
+            lambda_endpoint=lambda_endpoint,
+            endpoint=endpoint,
+            region=region,
+            account=account,
+        )
+    elif mapping["function"] is None:
+        raise click.UsageError("give QUEUE and FUNCTION, or --template")
+    else:
+        _refuse(("parameters", "lambda_endpoint", "functions", "region", "account"), "needs --template")
+        mappings = [Mapping(**mapping)]
+
+    async def run_until_signal() -> Counter[str]:
+        return await run(mappings, endpoint, Shutdown().requested, grace, until_idle=until_idle)
+
+    try:
+        outcomes = asyncio.run(run_until_signal())
+    except CallFailed as error:
+        if not error.is_not_found:
+            raise
+        click.echo(f"cqs: {escape_text(str(error))}", err=True)
+        sys.exit(NOT_FOUND)
+    structlog.get_logger("cqs.trigger").info("trigger_stopped", **outcomes)
+    if until_idle and (left := outcomes["failed"] + outcomes["given_back"]):
+        raise CqsError(f"{counted(left, 'message')} did not succeed")
+
+
+def _refuse(names: Collection[str], reason: str) -> None:
+    context = click.get_current_context()
+    for parameter in context.command.params:
+        if parameter.name in names and context.get_parameter_source(parameter.name) is not ParameterSource.DEFAULT:
+            raise click.UsageError(f"{parameter.get_error_hint(context)} {reason}")
