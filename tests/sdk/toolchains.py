@@ -3,6 +3,7 @@
 npm         tests/sdk/clients/node/package-lock.json    build/node-clients
             tests/sdk/clients/serverless/package.json   build/serverless
 pip         tests/sdk/clients/powertools                build/powertools
+npm, pip    tests/sdk/clients/templates                 build/template-tools
 mvn         examples/java/pom.xml                       build/java-sdk
 go          examples/go/go.mod, go.sum                  Go's own caches; also a newer Go if the installed one is too old
             tests/sdk/clients/gocloud/go.mod, go.sum
@@ -84,6 +85,20 @@ def powertools_folder() -> Path:
         if is_missing:
             run([sys.executable, "-m", "pip", "install", "--upgrade", "--target", "lib", "-r", str(pins)], folder)
     return folder / "lib"
+
+
+@cache
+def template_tools_folder() -> Path:
+    """Returns the folder with the CDK and the Serverless Framework in node_modules, and SAM's translator in sam/lib."""
+    folder, sources = BUILD / "template-tools", NODE.with_name("templates")
+    with _fetching(folder, sources / "package.json") as is_missing:
+        if is_missing:
+            shutil.copy(sources / "package.json", folder)
+            run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
+    with _fetching(folder / "sam", pins := sources / "requirements.txt") as is_missing:
+        if is_missing:
+            run([sys.executable, "-m", "pip", "install", "--upgrade", "--target", "sam/lib", "-r", str(pins)], folder)
+    return folder
 
 
 @cache

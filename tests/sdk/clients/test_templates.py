@@ -25,18 +25,7 @@ NODE = ("node", "--require", str(SOURCES / "offline.js"))
 
 @pytest.fixture(scope="module")
 def tools():
-    folder = toolchains.BUILD / "template-tools"
-    with toolchains._fetching(folder, SOURCES / "package.json") as is_missing:
-        if is_missing:
-            shutil.copy(SOURCES / "package.json", folder)
-            toolchains.run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
-    with toolchains._fetching(folder / "sam", SOURCES / "requirements.txt") as is_missing:
-        if is_missing:
-            toolchains.run([sys.executable, "-m", "venv", "--clear", "sam/venv"], folder)
-            toolchains.run(
-                [str(folder / "sam/venv/bin/pip"), "install", "-r", str(SOURCES / "requirements.txt")], folder
-            )
-    return folder
+    return toolchains.template_tools_folder()
 
 
 @pytest.fixture
@@ -46,6 +35,7 @@ def run(tools, tmp_path):
         "PATH": os.environ["PATH"],
         "HOME": str(tmp_path),
         "NODE_PATH": str(tools / "node_modules"),
+        "PYTHONPATH": str(tools / "sam/lib"),
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
         "SLS_TELEMETRY_DISABLED": "1",
@@ -85,11 +75,9 @@ def test_cdks_topic_delivers_to_its_queue_through_the_filter(run, tmp_path):
     assert (mapping.function.code_directory / "app.py").exists()
 
 
-def test_sams_translator_implies_the_same_resources(run, tools, tmp_path):
+def test_sams_translator_implies_the_same_resources(run, tmp_path):
     source, path = TEMPLATES / "sam.yaml", tmp_path / "translated.json"
-    path.write_text(
-        run(tools / "sam/venv/bin/python", "transform.py", text=json.dumps(syntax.parse(source.read_text())))
-    )
+    path.write_text(run(sys.executable, "transform.py", text=json.dumps(syntax.parse(source.read_text()))))
 
     assert summarize(load({}, {}, str(path))) == summarize(load({}, {}, str(source)))
 
