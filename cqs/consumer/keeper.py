@@ -164,7 +164,7 @@ class Keeper:
 
 def _create_file(size: int) -> int:
     if hasattr(os, "memfd_create"):  # needs no writable directory
-        file = os.memfd_create("cqs-leases")
+        file: int = os.memfd_create("cqs-leases")
     else:
         with tempfile.TemporaryFile() as temporary:
             file = os.dup(temporary.fileno())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable, Sequence
-from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -17,6 +16,10 @@ PAYLOAD_BYTES_MAX = 6 * 2**20
 RECORDS_BYTES_MAX = PAYLOAD_BYTES_MAX - len(b'{"Records":[]}')
 """With a comma for each."""
 FILTERS_MAX = 10
+_MEMBERS = (
+    *("messageId", "receiptHandle", "body", "attributes", "messageAttributes", "md5OfMessageAttributes"),
+    *("md5OfBody", "eventSource", "eventSourceARN", "awsRegion"),
+)
 
 
 class FunctionError(Exception):
@@ -62,18 +65,25 @@ class Filters:
             except InvalidParameter as error:
                 reason = str(error).removeprefix("FilterPolicy: ")
                 raise ConfigError(f"the filter {text} can't be used: {reason}") from error
+            if unknown := {name.partition(".")[0] for name in json.loads(text or "{}")} - {*_MEMBERS, "$or"}:
+                reason = f'a record has no member {min(unknown)}; for one of the body, write {{"body": {text}}}'
+                raise ConfigError(f"the filter {text} would delete every message: {reason}")
 
     def accept(self, record: dict[str, Any]) -> bool:
-        """Also a record that is nested too deeply to be matched, since it would otherwise be deleted."""
+        """Also a record that can't be matched, since it would otherwise be deleted: one that is nested too deeply, or
+        whose body only a lenient reader takes for JSON."""
         if not self._patterns:
             return True
         body = record["body"]
-        with suppress(msgspec.DecodeError):
-            try:
-                msgspec.json.decode(body, type=dict[str, msgspec.Raw])
-            except RecursionError:
-                return True
-            body = msgspec.Raw(body)
+        try:
+            if isinstance(json.loads(body), dict):
+                if not documents.read_body(body) and json.loads(body):
+                    return True
+                body = msgspec.Raw(body)
+        except RecursionError:
+            return True
+        except ValueError:
+            pass
         document = documents.read_body(msgspec.json.encode(record | {"body": body}).decode())
         return not document or any(
             one is None or (one.matches(document) and not (isinstance(body, str) and "body" in one.children))

@@ -13,6 +13,7 @@ import faulthandler
 import importlib
 import inspect
 import json
+import logging
 import os
 import signal
 import socket
@@ -97,6 +98,7 @@ def _serve(frames: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
     try:
         os.environ.update({"AWS_LAMBDA_FUNCTION_NAME": name} | environment)
         os.chdir(directory)
+        logging.basicConfig()  # As on Lambda, a handler need only set the level.
         sys.path.insert(0, os.getcwd())
         if not callable(handler := getattr(importlib.import_module(module), attribute)):
             raise TypeError(f"{attribute} is no function")

@@ -50,7 +50,12 @@ def test_a_filter_reads_a_body_as_json_or_as_text(pattern, body, is_accepted):
     assert Filters([{"body": ["other"]}, pattern]).accept(record) is is_accepted
 
 
-@pytest.mark.parametrize("patterns", [["{"], [{"body": [{"near": 1}]}], {"body": ["a"]}])
+@pytest.mark.parametrize("value", [r'"\ud83d"', "NaN"])
+def test_a_body_that_only_lenient_readers_take_for_json_is_not_filtered_out(value):
+    assert Filters([{"body": {"kind": ["tea"]}}]).accept({"body": f'{{"kind": "tea", "note": {value}}}'})
+
+
+@pytest.mark.parametrize("patterns", [["{"], [{"body": [{"near": 1}]}], [{"kind": ["tea"]}], {"body": ["a"]}])
 def test_a_filter_that_cannot_be_used_is_refused(patterns):
     with pytest.raises(ConfigError, match="filter"):
         Filters(patterns)

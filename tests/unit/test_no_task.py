@@ -13,6 +13,7 @@ IN_TASKS = {
     "client/asynchronous.py",
     "cluster/worker_rpc.py",
     "consumer/consumer.py",
+    "consumer/keeper.py",
     "consumer/source.py",
     "cache/redis/connection.py",
     "runtime/admin_socket.py",
@@ -21,6 +22,8 @@ IN_TASKS = {
     "service/webhooks/assignment.py",
     "service/webhooks/sender.py",
     "node/statistics.py",
+    "trigger/poller.py",
+    "trigger/running.py",
 }
 """Where no request runs them but a task of their own."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 from collections import Counter
 from collections.abc import Collection, Sequence
@@ -69,6 +70,9 @@ def command(
     On SIGTERM or Ctrl-C, calls may finish within the grace period; a second signal ends the command at once.
     """
     set_up_structlog()
+    if endpoint is not None and "AWS_ENDPOINT_URL" not in os.environ:  # or the handlers' own clients would call AWS
+        for service in ("SQS", "SNS"):
+            os.environ.setdefault(f"AWS_ENDPOINT_URL_{service}", str(endpoint_of(endpoint)).partition(",")[0])
     endpoint = endpoint_of(endpoint)
     if template is not None:
         _refuse(mapping, "can't be combined with --template, which describes the mappings")
@@ -88,7 +92,11 @@ def command(
         mappings = [Mapping(**mapping)]
 
     async def run_until_signal() -> Counter[str]:
-        return await run(mappings, endpoint, Shutdown().requested, grace, until_idle=until_idle)
+        stopping = Shutdown().requested
+        outcomes = await run(mappings, endpoint, stopping, grace, until_idle=until_idle)
+        if until_idle and stopping.is_set():
+            raise CqsError("stopped before the queues were idle")
+        return outcomes
 
     try:
         outcomes = asyncio.run(run_until_signal())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import defaultdict
 from dataclasses import replace
 from typing import Any
@@ -32,6 +33,7 @@ _POLICIES = {
     "AWS::SNS::TopicPolicy": (TOPIC, "Topics"),
     "AWS::SNS::TopicInlinePolicy": (TOPIC, "TopicArn"),
 }
+_ARN = re.compile(r"arn:aws[\w-]*:(sqs|sns):([\w*-]+):([\d*]+):")
 _WORDS = {QUEUE: "queue", TOPIC: "topic"}
 _SCOPES = {theirs: ours for ours, theirs in FILTER_SCOPES.items()}
 
@@ -66,7 +68,8 @@ class _Translation:
             self._attach_policy(resource)
         others = defaultdict(list)
         for resource in template.resources.values():
-            if resource.type not in (QUEUE, TOPIC, sam.SUBSCRIPTION, sam.CONNECTOR, *_POLICIES):
+            is_connected = resource.type == sam.CONNECTOR and resource.properties["Source"]["Id"].is_present()
+            if resource.type not in (QUEUE, TOPIC, sam.SUBSCRIPTION, *_POLICIES) and not is_connected:
                 others[resource.type].append(resource.id)
         ignored = [*(f"{kind} ({', '.join(names)})" for kind, names in others.items()), *self._ignored]
         macros = template.root["Transform"].one_or_more()
@@ -150,15 +153,23 @@ class _Translation:
         document, targets = _open(resource.properties["PolicyDocument"]), resource.properties[name]
         policy = {key: one.resolve() for key, one in document.members().items() if key != "Statement"}
         statements = self._read_statements(document["Statement"])
-        for target in targets.one_or_more() if statements else []:
+        for target in targets.one_or_more():
             table = self._find(kind, target)
-            earlier = json.loads(table["attributes"].get("Policy", "{}")).get("Statement", [])
+            earlier = json.loads(table["attributes"].setdefault("Policy", "") or "{}").get("Statement", [])
+            if not statements:  # The empty policy replaces a stored one, which may allow more.
+                continue
             if earlier:
                 fact = f"the {_WORDS[kind]} {table['name']} has several policies"
                 self._warnings.append(f"{target.place}: {fact}; they are merged, but AWS keeps only one")
             merged = [{key: part for key, part in one.items() if key != "Sid"} for one in earlier] + statements
             text = json.dumps(policy | {"Statement": merged}, ensure_ascii=False, separators=(",", ":"))
-            table["attributes"]["Policy"] = text
+            table["attributes"]["Policy"] = _ARN.sub(self._localize, text)
+
+    def _localize(self, arn: re.Match[str]) -> str:
+        """Queues and topics are those of this server, so a statement must name them that way. Wildcards stay."""
+        stack, (service, region, account) = self._template.stack, arn.groups()
+        region, account = (region if "*" in region else stack.region), (account if "*" in account else stack.account)
+        return f"arn:aws:{service}:{region}:{account}:"
 
     def _read_statements(self, written: Value) -> list[Table]:
         """Without those that allow something to a resource which does not exist here. A Deny is never left out."""

@@ -60,7 +60,9 @@ def summarize(loaded):
     """What is declared, in no order."""
 
     def parse(attributes):
-        return {name: json.loads(text) if name.endswith("Policy") else text for name, text in attributes.items()}
+        return {
+            name: json.loads(text) if name.endswith("Policy") else text for name, text in attributes.items() if text
+        }
 
     queues = {
         one.name: (parse(one.attributes), one.tags, one.dead_letter, one.receive_count_max) for one in loaded.queues
@@ -188,6 +190,28 @@ def test_deny_is_never_left_out(read):
     deny = "{ Effect: Deny, Principal: '*', Action: '*', Resource: !GetAtt Bucket.Arn }"
     with pytest.raises(ConfigError, match=r"Statement\[0\]\.Resource: the value of Bucket\.Arn"):
         read(queue("{}") + policy(deny))
+
+
+def test_policy_names_queues_by_their_arns_on_this_server(read):
+    arns = ["arn:aws:sqs:eu-west-1:111122223333:Q", "arn:aws:sqs:*:*:R"]
+    deny = f"{{ Effect: Deny, Principal: '*', Action: '*', Resource: {arns} }}"
+
+    [statement] = json.loads(read(queue("{}") + policy(deny)).queues[0].attributes["Policy"])["Statement"]
+
+    assert statement["Resource"] == ["arn:aws:sqs:us-east-1:000000000000:Q", "arn:aws:sqs:*:*:R"]
+
+
+async def test_policy_of_which_nothing_applies_here_replaces_a_wider_one(read):
+    engine, allow = (await make_bench()).engine, "{ Effect: Allow, Principal: '*', Action: '*', Resource: %s }"
+    topic = "  T:\n    Type: AWS::SNS::TopicPolicy\n    Properties:\n      Topics: [!Ref Events]\n"
+    topic += f"      PolicyDocument: {{ Statement: [{allow}] }}\n"
+    for resource in ("'*'", "!GetAtt Bucket.Arn"):
+        loaded = read(queue("{}") + policy(allow % resource) + topic % resource)
+        await declared_queues.declare(engine, loaded.queues)
+        await declared_topics.declare(engine, loaded.topics)
+
+        stored = await engine.store.queues() + await engine.store.list_topics()
+        assert [repr(one).count("Allow") for one in stored] == [resource == "'*'"] * 2
 
 
 async def test_several_policies_of_a_queue_are_merged_with_a_warning(read):
