@@ -24,7 +24,7 @@ from spark_jobs.common.files import is_url, local_journal
 IS_SPARK_3 = pyspark.__version__.startswith("3.")
 DRIVER_MEMORY = "1g"
 """Shared by two concurrent tasks. The whole JVM takes about twice as much."""
-_TASKS_SHARE = "0.4"
+_TASKS_SHARE = "0.33"
 """Of the heap above 300 MB, for sorts, joins and sums; what does not fit goes to disk. With 1 GB, a task that has all
 of it stays below 512 MB together with its Python worker; with Spark's 0.6 it does not."""
 _CACHE = os.environ.get("XDG_CACHE_HOME", "")
