@@ -36,8 +36,6 @@ from spark_jobs.journal.integrity import Integrity
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.tables import QUEUE, STORED, select_steps, sent_at_ms
 
-__all__ = ["OUTPUT_TABLES", "ROWS_SHOWN", "Audit", "Rules", "audit", "choose_span"]
-
 OUTPUT_TABLES = (
     *(*GROUPS, *POOL_TABLES, *publishes.TABLES),
     *("spans", "latencies", "redeliveries", "lives", "findings", "bad_lines"),
@@ -181,7 +179,7 @@ def _find(
         checks.append(Rule(Kind.EARLIER, is_open, "sent_ms"))
     parts = [
         apply_rules(with_absence(messages, evidence), checks, "is_active"),
-        apply_rules(again, [deliveries.resurrected(skew_ms), deliveries.hidden_too_short(skew_ms)]),
+        deliveries.find_wrong_deliveries(again, skew_ms),
         deliveries.find_resends(messages),
     ]
     if has_fifo:

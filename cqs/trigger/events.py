@@ -76,14 +76,15 @@ class Filters:
             return True
         body = record["body"]
         try:
-            if isinstance(json.loads(body), dict):
-                if not documents.read_body(body) and json.loads(body):
-                    return True
-                body = msgspec.Raw(body)
+            decoded = json.loads(body)
         except RecursionError:
             return True
         except ValueError:
-            pass
+            decoded = None
+        if isinstance(decoded, dict):
+            if decoded and not documents.read_body(body):
+                return True
+            body = msgspec.Raw(body)
         document = documents.read_body(msgspec.json.encode(record | {"body": body}).decode())
         return not document or any(
             one is None or (one.matches(document) and not (isinstance(body, str) and "body" in one.children))

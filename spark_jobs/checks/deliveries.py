@@ -62,6 +62,11 @@ def resurrected(skew_ms: int = 0) -> Rule:
     return Rule(Kind.RESURRECTED, f"received_ms > deleted_before_ms + {skew_ms}", "received_ms", detail)
 
 
+def find_wrong_deliveries(deliveries: DataFrame, skew_ms: int, *kept: str) -> DataFrame:
+    """Findings: those that are resurrected, or were hidden too short."""
+    return apply_rules(deliveries, [resurrected(skew_ms), hidden_too_short(skew_ms)], *kept)
+
+
 def find_resends(messages: DataFrame) -> DataFrame:
     """Findings: messages that repeat an index of their run's sender, because the sender got no answer and retried. They
     are not the queue's duplicates."""

@@ -56,7 +56,7 @@ CORRUPTED = Rule(
     "concat('sent ', md5, ' received ', if(received_md5_min != md5, received_md5_min, received_md5_max))",
 )
 """Delivered, or moved to another queue, with a body whose MD5 is not that of the body sent."""
-_NEVER_MS = 1 << 62
+NEVER_MS = 1 << 62
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ def with_absence(messages: DataFrame, evidence: Evidence) -> DataFrame:
     )
     is_drained = evidence.is_drained and not evidence.has_store
     is_gone = f"is_unreceived AND {_is_due(skew_ms)}" if is_drained else "is_missing AND may_have_ended = ''"
-    kills = [gap.until_ms or _NEVER_MS for gap in evidence.gaps if gap.kind in (GapKind.NO_END, GapKind.NO_LAST)]
+    kills = [gap.until_ms or NEVER_MS for gap in evidence.gaps if gap.kind in (GapKind.NO_END, GapKind.NO_LAST)]
     pop_loss = f"""CASE WHEN is_unanswered THEN '{UNANSWERED}'
         WHEN NOT (has_pops AND deliveries = 0 AND {is_gone}) THEN NULL
         WHEN is_end_doubted THEN '{IN_DOUBT}'

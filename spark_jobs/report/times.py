@@ -7,7 +7,8 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any
 
-from spark_jobs.audit import ROWS_SHOWN, Audit
+from spark_jobs.audit import Audit
+from spark_jobs.checks.tables import ROWS_SHOWN
 from spark_jobs.report.html import Series, bars, lines, number
 from spark_jobs.report.sources import folder_of, view_section
 

@@ -22,8 +22,8 @@ from pyspark.sql import functions as F
 from cqs.events import EventName
 from spark_jobs.checks import deliveries, fifo
 from spark_jobs.checks.figures import HOUR_MS, LABELS, count_findings, count_messages, count_redeliveries
-from spark_jobs.checks.findings import COLUMNS, apply_rules
-from spark_jobs.checks.loss import IS_WAITING, Evidence
+from spark_jobs.checks.findings import COLUMNS
+from spark_jobs.checks.loss import IS_WAITING
 from spark_jobs.checks.messages import CALL_COUNTS, build_messages, summarize_queues
 from spark_jobs.checks.missing_nodes import IS_UNRECEIVED, IS_UNSENT
 from spark_jobs.common.errors import JobError
@@ -118,8 +118,8 @@ class _Batch:
         self.here.write("open", steps.drop("is_new").join(messages.where("NOT is_closed"), "address", "left_semi"))
 
         again = deliveries.select_redeliveries(messages, skew_ms, "is_closed")
-        found = loss.find_losses(messages, Evidence(self.now.began_ms, gaps, skew_ms), self.now)
-        wrong = apply_rules(again, [deliveries.resurrected(skew_ms), deliveries.hidden_too_short(skew_ms)], "is_closed")
+        found = loss.find_losses(messages, gaps, skew_ms, self.now)
+        wrong = deliveries.find_wrong_deliveries(again, skew_ms, "is_closed")
         is_excused = f"answered_ms IS NOT NULL AND NOT is_stored AND (doubtful_ms IS NOT NULL OR {self._is_older()})"
         late = f"count_if(is_closed AND NOT is_known AND (is_heard OR {is_excused})) AS late"
         own = union_all(

@@ -15,13 +15,12 @@ from pyspark.sql import functions as F
 
 from spark_jobs.checks.deliveries import POPPED_TWICE
 from spark_jobs.checks.findings import Kind, apply_rules, kind_in
-from spark_jobs.checks.loss import Evidence, list_loss_rules, with_absence
+from spark_jobs.checks.loss import NEVER_MS, Evidence, list_loss_rules, with_absence
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, check_integrity
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
 from spark_jobs.stream.checkpoint import StateMetadata
 
 LISTED_MAX = 1_000
-_NEVER_MS = 1 << 62
 _IN_A_GAP = "its end may be among events that are missing from the journal"
 
 
@@ -39,16 +38,16 @@ def list_gaps(files: Sequence[FileSummary], delay_ms: int) -> list[Gap]:
     ]
 
 
-def find_losses(messages: DataFrame, evidence: Evidence, now: StateMetadata) -> DataFrame:
+def find_losses(messages: DataFrame, gaps: Sequence[Gap], skew_ms: int, now: StateMetadata) -> DataFrame:
     """The findings about whole messages, with `is_closed` and `message_id`. The unknown end of a running node
     matters once that node has been silent for the whole delay."""
-    gaps = [gap for gap in evidence.gaps if (gap.from_ms or 0) <= now.settled_ms]
+    gaps = [gap for gap in gaps if (gap.from_ms or 0) <= now.settled_ms]
     sampled = [file.last_ms for file in now.files if file.sampled > 1]
-    doubted_ms = max(now.doubted_ms, *sampled, *(gap.until_ms or _NEVER_MS for gap in gaps), 0)
-    evidence = Evidence(evidence.began_ms, gaps, evidence.skew_ms)
+    doubted_ms = max(now.doubted_ms, *sampled, *(gap.until_ms or NEVER_MS for gap in gaps), 0)
+    evidence = Evidence(now.began_ms, gaps, skew_ms)
     rules = [POPPED_TWICE, *list_loss_rules(evidence)]
     found = apply_rules(with_absence(messages, evidence), rules, "is_closed", "message_id")
-    is_doubted = f"{kind_in(Kind.LOST)} AND at_ms - {evidence.skew_ms} <= {doubted_ms}"
+    is_doubted = f"{kind_in(Kind.LOST)} AND at_ms - {skew_ms} <= {doubted_ms}"
     doubted = {"kind": Kind.PERHAPS_ENDED, "detail": _IN_A_GAP}
     return found.withColumns({name: F.expr(f"if({is_doubted}, '{text}', {name})") for name, text in doubted.items()})
 

@@ -100,6 +100,38 @@ def test_sigterm_lets_a_call_finish_within_the_grace_period(create, start, tmp_p
     assert queue.count() == (left, 0)
 
 
+@pytest.mark.extended
+def test_until_idle_fails_if_it_is_interrupted(create, start, tmp_path):
+    create("q.fifo").send("wait", "next", MessageGroupId="a")
+    process = start("q.fifo", "app:handler", "--batch-size=1", "-c1", "--timeout=900", "--grace=100", "--until-idle")
+    wait_for((tmp_path / "wait").exists)
+
+    process.send_signal(signal.SIGTERM)
+    assert any("trigger_stopping" in line for line in process.stderr)
+    (tmp_path / "go").touch()
+
+    assert process.wait(100) == 1
+    assert "stopped before the queues were idle" in process.stderr.read()
+
+
+@pytest.mark.extended
+def test_a_handler_logs_and_gets_the_endpoint(cqs_server, create, start, tmp_path, monkeypatch):
+    for name in ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_SQS", "AWS_ENDPOINT_URL_SNS"):
+        monkeypatch.delenv(name, raising=False)
+    (tmp_path / "logs.py").write_text(
+        "import logging, os\n"
+        "log = logging.getLogger()\n"
+        "log.setLevel('INFO')\n"
+        "def handler(*_): log.info('SQS is at %s', os.environ['AWS_ENDPOINT_URL_SQS'])\n"
+    )
+    create("q").send("one")
+
+    code, _, log = finish(start("q", "logs:handler", "--until-idle"))
+
+    assert code == 0
+    assert f"SQS is at {cqs_server.url}" in log
+
+
 @pytest.mark.parametrize(
     ("arguments", "code", "text"),
     [
