@@ -1,7 +1,8 @@
 """The first attempt of a write of messages or leases: encoded here, and sent over one of the driver's connections.
 
 Nearly all requests are such writes, and nearly all succeed at once. For each, the driver would build a bound statement,
-a query plan and a future with locks, a third of the process's time. So only success is handled here:
+a query plan and a future with locks, and a whole cluster would carry 10 % fewer single messages and 17 % fewer in tens
+(medians of ten paired rounds; one API process, Redis and one Cassandra node on two cores). Only success is handled:
 
     write ──► a live replica ──► written                                      DONE
                 │    ├─────────► refused before it wrote (no quorum …)        UNSENT ─┐
