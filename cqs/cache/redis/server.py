@@ -21,13 +21,13 @@ import contextlib
 import random
 from collections.abc import Sequence
 from time import monotonic
-from typing import Protocol
 
 import msgspec
 import structlog
 
 from cqs.cache.interface import ServerReport
 from cqs.cache.overflow import CAPACITY_MIN
+from cqs.cache.redis.breaker import Breaker
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.health import (
     check_fit,
@@ -56,28 +56,13 @@ _ELSEWHERE = "other nodes reach another server by this address: give all nodes a
 _log = structlog.get_logger("cqs.redis")
 
 
-class Gate(Protocol):
-    """A circuit breaker; see `cqs.cache.redis.breaker`."""
-
-    @property
-    def is_open(self) -> bool: ...
-
-    def may_call(self, now_ms: float) -> bool: ...
-
-    def succeeded(self) -> None: ...
-
-    def failed(self, now_ms: float) -> None: ...
-
-    def abandoned(self) -> None: ...
-
-
 class RedisServer:
     """A `ScriptRunner` over a connection. `budget_bytes`: used memory above which content is no longer kept."""
 
     def __init__(
         self,
         address: Address,
-        gate: Gate,
+        gate: Breaker,
         rng: random.Random,
         budget_bytes: int,
         timeout_s: float = 1.0,
