@@ -28,7 +28,8 @@ class EventListener(Protocol):
     def received(
         self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
     ) -> None:
-        """Messages received by one call; `message` is always set."""
+        """Messages of one take: of one call, or on a standard queue of one receiver's concurrent calls. `message` is
+        always set."""
 
     def received_nothing(self, queue: Queue) -> None: ...
 

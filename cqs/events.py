@@ -122,7 +122,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """`run`, `sender`, `index`: from the message attributes above."""
     receiver_id: str = ""
     call: int = 0
-    """Number of the first event of the same call: groups messages that were received together."""
+    """Number of the first event of the same take: on a FIFO queue, groups the messages of one receive."""
     receive_number: int = 0
     """Position in the order of receives: a counter of the cache, not a clock. hidden: that of the receive, as is
     `received_ms`."""

@@ -153,6 +153,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return [self.with_shard(number) for number in range(self.shard_count)]
 
     @property
+    def is_plain(self) -> bool:
+        """A standard queue that is neither a pool nor sharded."""
+        return not self.settings.is_fifo and self.pool is None and self.layout is None
+
+    @property
     def pool_version(self) -> int:
         """0 = it is no pool."""
         return 0 if self.pool is None else self.pool.version

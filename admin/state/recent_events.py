@@ -53,7 +53,6 @@ class Receiver(NamedTuple):
     receiver_id: str
     last_ms: int
     messages: int
-    calls: int
 
 
 class Loss(NamedTuple):
@@ -84,7 +83,7 @@ class RecentEvents(NullListener):
         self._clock = clock
         self._ring: deque[_Call] = deque()
         self._calls_max, self._address_count = calls_max, 0
-        self._receivers: OrderedDict[int, dict[str, tuple[int, int, int]]] = OrderedDict()
+        self._receivers: OrderedDict[int, dict[str, tuple[int, int]]] = OrderedDict()
         """By queue and receiver: the other fields of `Receiver`."""
         self._losses: OrderedDict[int, Loss] = OrderedDict()
         """By queue, the latest last."""
@@ -103,7 +102,7 @@ class RecentEvents(NullListener):
         addresses = tuple([one.address for one in received])
         until_ms = 0 if first.is_pop else first.hidden_until_ms
         self._append(_Call(first.received_ms, name, queue.uid, addresses, receiver_id, until_ms))
-        self._count(queue.uid, receiver_id, len(received))
+        self._count(queue.uid, receiver_id, len(received), first.received_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
         self._add(EventName.GIVEN_BACK, queue, tuple([one.address for one in received]))
@@ -177,13 +176,13 @@ class RecentEvents(NullListener):
         while self._address_count > ADDRESSES_MAX or len(self._ring) > self._calls_max:
             self._address_count -= len(self._ring.popleft().addresses)
 
-    def _count(self, uid: int, receiver_id: str, count: int) -> None:
+    def _count(self, uid: int, receiver_id: str, count: int, at_ms: int) -> None:
         of_queue = self._receivers.get(uid)
         if of_queue is None:
             of_queue = self._receivers[uid] = {}
             if len(self._receivers) > QUEUES_MAX:
                 self._receivers.popitem(last=False)
-        _, before, calls = of_queue.pop(receiver_id, (0, 0, 0))
-        of_queue[receiver_id] = self._clock.now_ms(), before + count, calls + 1
+        _, before = of_queue.pop(receiver_id, (0, 0))
+        of_queue[receiver_id] = at_ms, before + count
         if len(of_queue) > RECEIVERS_MAX:
             del of_queue[next(iter(of_queue))]

@@ -57,19 +57,13 @@ class Admission:
     def waiting_count(self) -> int:
         return self.calls.waiting_count + self.answers.waiting_count
 
-    def weigh(self, account: str, action: str, given: Shape, request_bytes: int) -> tuple[Permit, int]:
-        """The call's empty permit, and the size that it must have before the call begins."""
+    def create_permit(self, account: str, action: str, given: Shape) -> Permit:
+        """The call's permit, which is empty."""
         target = (
             getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "") or ""
         )
         key = account, action, target[-_NAME_LENGTH_MAX:].rpartition("/")[2]
-        if action in _RECEIVING:
-            return Permit(self.answers, key), 0
-        if action in _PEEKING:
-            return Permit(self.answers, key), PEEK_BYTES
-        entries = getattr(given, "publish_batch_request_entries" if action == "PublishBatch" else "entries", None)
-        count = min(len(entries), limits.BATCH_ENTRIES_MAX) if entries else 1
-        return Permit(self.calls, key), request_bytes + count * ENTRY_BYTES
+        return Permit(self.answers if action in _RECEIVING or action in _PEEKING else self.calls, key)
 
     async def wait(self, permit: Permit, size: int, request_bytes: int) -> None:
         """As `Permit.wait`, but raises at once if too many bytes of requests wait. `request_bytes`: those that count
@@ -82,3 +76,17 @@ class Admission:
             await permit.wait(size)
         finally:
             self._waiting_bytes -= request_bytes
+
+
+def weigh(action: str, given: Shape, request_bytes: int) -> int:
+    """The size that a call's permit must have before the call begins."""
+    if action in _RECEIVING:
+        return 0
+    if action in _PEEKING:
+        return PEEK_BYTES
+    entries = getattr(given, "publish_batch_request_entries" if action == "PublishBatch" else "entries", None)
+    return weigh_entries(request_bytes, min(len(entries), limits.BATCH_ENTRIES_MAX) if entries else 1)
+
+
+def weigh_entries(request_bytes: int, count: int) -> int:
+    return request_bytes + count * ENTRY_BYTES

@@ -2,6 +2,7 @@
 
     negotiate ────► check origin ────► authenticate ──► rate limit ──► decode ──► admit ────► act ──► encode
     which codec     origins            access           limiter        codec      admission   cqs.api.actions
+                    └─── `check`, shared with `cqs.api.pipeline` ─┘
 
 Any failure on the way becomes an error in the client's own protocol. The text of an SqsError is for the caller. Any
 other exception is the server's fault: it is logged with its traceback and answered as ServiceUnavailable, so that
@@ -11,13 +12,13 @@ clients retry and internals do not leak. `dispatch` raises nothing but cancellat
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from time import perf_counter_ns
 
 import msgspec
 import structlog
 
-from cqs.api.admission import URGENT, Admission
+from cqs.api.admission import URGENT, Admission, weigh
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
 from cqs.api.auth.cors import Origins
@@ -32,7 +33,7 @@ from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_pe
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, is_for_sns
 from cqs.api.protocol.sts import StsCodec, is_for_sts
-from cqs.api.request import SLICE_BYTES, Head, Reply, Request, RequestIds, index_headers
+from cqs.api.request import SLICE_BYTES, Client, Head, Reply, Request, RequestIds, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
@@ -47,7 +48,7 @@ from cqs.errors import (
 )
 from cqs.identity import Caller, Role
 from cqs.service.engine import Engine
-from cqs.service.receive import drop_contents
+from cqs.service.receive import Delivery, drop_contents
 from cqs.util.fair_semaphore import Permit
 from cqs.util.token_bucket import TokenBuckets
 
@@ -86,13 +87,9 @@ class RateLimiter:
         self._rate = rate
         self._buckets = TokenBuckets(rate, burst or rate)
 
-    def take(self, caller: Caller) -> int:
-        """Counts the call and returns 0, or returns how many ms it is early."""
-        return self._buckets.take(caller.key_id or caller.account, self._clock.now_ms())
-
     def check(self, caller: Caller) -> None:
-        """Counts the call. Raises RequestThrottled, which says when to retry."""
-        wait_ms = self.take(caller)
+        """Counts the call, or raises RequestThrottled, which says when to retry."""
+        wait_ms = self._buckets.take(caller.key_id or caller.account, self._clock.now_ms())
         if wait_ms:
             raise RequestThrottled(
                 f"Rate exceeded: more than {self._rate} requests a second with one access key.", -(-wait_ms // 1_000)
@@ -146,7 +143,8 @@ class Dispatcher:
         self._is_logging_requests = is_logging_requests
         self.is_pipelined = engine.tuning.is_local and engine.tuning.is_coalescing_on and not is_logging_requests
         """Whether `cqs.api.pipeline` may serve calls in its place."""
-        self._record = engine.metrics.calls.record
+        self._exclusion = engine.cluster.membership.exclusion
+        self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
         self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
         self._is_strict = is_strict
@@ -154,8 +152,28 @@ class Dispatcher:
         self._json = JsonCodec(is_query_mode=False, by_target=by_target)
         self._json_in_query_mode = JsonCodec(is_query_mode=True, by_target=by_target)
 
-    async def dispatch(self, request: Request) -> Reply:
-        """Never raises, except when cancelled."""
+    def check(self, request: Request, head: Head, service: str = "sqs") -> Caller:
+        """The checks that need nothing of the body's meaning. Returns who calls. If it raises, nothing was counted."""
+        self.origins.check(head, request.method)
+        if request.method not in (b"POST", b"GET"):
+            raise MethodNotAllowed
+        if refusal := self._exclusion.refusal:
+            raise NotServing(refusal)
+        try:
+            caller = self.access.authenticate(request, head, service)
+        except MissingAuthenticationToken:
+            if (
+                request.method != b"GET"
+                or self._negotiate(request, head).find_action(request, head) != _UNSIGNED_ACTION
+            ):
+                raise
+            caller = _ANONYMOUS
+        if self.rate_limiter is not None:
+            self.rate_limiter.check(caller)
+        return caller
+
+    async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
+        """`caller`: what `check` returned, if the request has passed it. Never raises, except when cancelled."""
         head = index_headers(request.headers) if request.head is None else request.head
         started_ns = perf_counter_ns()
         codec = self._negotiate(request, head)
@@ -164,25 +182,15 @@ class Dispatcher:
         context: Context | None = None
         permit: Permit | None = None
         try:
-            self.origins.check(head, request.method)
             if request.method == b"OPTIONS":
+                self.origins.check(head, request.method)
                 reply = Reply(204, [(REQUEST_ID, request_id.encode()), *self.origins.preflight_headers(head)], b"")
-            elif request.method not in (b"POST", b"GET"):
-                raise MethodNotAllowed
-            elif refusal := self.engine.cluster.membership.exclusion.refusal:
-                raise NotServing(refusal)
             else:
                 try:
-                    caller = self.access.authenticate(request, head, codec.service)
+                    caller = caller or self.check(request, head, codec.service)
                 except KeysOutdated:
                     await self._catch_up()
-                    caller = self.access.authenticate(request, head, codec.service)
-                except MissingAuthenticationToken:
-                    if request.method != b"GET" or codec.find_action(request, head) != _UNSIGNED_ACTION:
-                        raise
-                    caller = _ANONYMOUS
-                if self.rate_limiter is not None:
-                    self.rate_limiter.check(caller)
+                    caller = self.check(request, head, codec.service)
                 operation, given = await codec.read(request, head)
                 action = operation.name
                 if caller is _ANONYMOUS and action != _UNSIGNED_ACTION:  # The request named two actions.
@@ -190,7 +198,8 @@ class Dispatcher:
                 if codec.service == "sqs":  # SNS checks the role together with the topic, and STS needs none.
                     self.access.authorize_call(caller, action)
                 if action not in URGENT:
-                    permit, size = self.admission.weigh(caller.account, action, given, len(request.body))
+                    permit = self.admission.create_permit(caller.account, action, given)
+                    size = weigh(action, given, len(request.body))
                     if size and not permit.try_acquire(size):
                         if len(request.body) <= UNCOUNTED_BYTES:
                             await self.admission.wait(permit, size, 0)
@@ -213,7 +222,8 @@ class Dispatcher:
                 output = await operation.act(context, given)
                 reply = codec.write_result(operation, output, request_id, context.undelivered)
                 if len(reply.body) > SLICE_BYTES:
-                    self._hold_answer(context, len(reply.body))
+                    key = action if permit is None else permit.key
+                    self.hold_answer(request.client, key, len(reply.body), context.deliveries)
                 if self._view is not None and b"x-cqs-view" in head:
                     reply = msgspec.structs.replace(reply, headers=[*reply.headers, (b"X-CQS-View", self._view.get())])
         except Exception as error:
@@ -227,24 +237,25 @@ class Dispatcher:
             _log_request(request, reply, request_id, context)
         return self._with_cors(reply, head) if b"origin" in head else reply
 
-    def reject(self, error: Exception, request: Request, request_id: str = "", took_ns: int = 0) -> Reply:
-        """The reply to a request that failed outside `dispatch`: the HTTP server did not read it to its end, or the
-        pipeline's commit failed."""
+    def reject(self, error: Exception, request: Request, took_ns: int = 0) -> Reply:
+        """The reply to a request that failed outside `dispatch`: the HTTP server did not read it to its end, or it
+        failed in the pipeline."""
         head = index_headers(request.headers) if request.head is None else request.head
-        request_id = request_id or self.request_ids.next()
+        request_id = self.request_ids.next()
         codec = self._negotiate(request, head)
         action = codec.find_action(request, head)
         code, reply = self._error_reply(codec, error, request_id, action)
         self._record(action, code, took_ns)
         return self._with_cors(reply, head)
 
-    def _hold_answer(self, context: Context, size: int) -> None:
-        """Counts an encoded answer until it is written, and leaves no other copy of its messages."""
-        permit = Permit(self.admission.answers, context.action if context.permit is None else context.permit.key)
+    def hold_answer(self, client: Client, key: Hashable, size: int, deliveries: list[Delivery] | None) -> None:
+        """Counts an encoded answer under its call's key until it is written, and leaves no other copy of its
+        messages."""
+        permit = Permit(self.admission.answers, key)
         permit.resize(size)
-        context.client.hold(permit)
-        if context.deliveries:
-            drop_contents(context.deliveries)
+        client.hold(permit)
+        if deliveries:
+            drop_contents(deliveries)
 
     def _negotiate(self, request: Request, head: Head) -> Codec:
         is_peek = request.target != b"/" and is_for_peek(request)

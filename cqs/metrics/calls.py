@@ -31,14 +31,14 @@ class Calls:
     def __init__(self) -> None:
         self.by_action: dict[str, CallStats] = {}
 
-    def record(self, action: str, code: str, took_ns: int) -> None:
-        """Counts one answered call; `action` "" = unknown, `code` "" = success."""
+    def record(self, action: str, code: str, took_ns: int, count: int = 1) -> None:
+        """Counts calls that were answered together; `action` "" = unknown, `code` "" = success."""
         stats = self.by_action.get(action or UNREADABLE) or self._new(action or UNREADABLE)
         if code:
-            stats.failures[code] += 1
+            stats.failures[code] += count
         else:
-            stats.ok += 1
-        stats.duration.observe(took_ns)
+            stats.ok += count
+        stats.duration.observe(took_ns, count)
 
     def totals(self) -> tuple[int, int]:
         """Number of calls, and how many of them failed."""

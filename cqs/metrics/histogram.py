@@ -37,9 +37,9 @@ class Histogram:
     def of(cls, metric: Metric, unit: int = _NS) -> Histogram:
         return cls(metric.bounds, unit)
 
-    def observe(self, value: int) -> None:
-        self.counts[bisect_left(self._bounds, value)] += 1
-        self.total += value
+    def observe(self, value: int, count: int = 1) -> None:
+        self.counts[bisect_left(self._bounds, value)] += count
+        self.total += value * count
 
     @property
     def count(self) -> int:

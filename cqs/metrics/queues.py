@@ -66,10 +66,11 @@ class QueueStats:
         """Durations of the calls since the last look, in the order of `timeseries.QUEUE_TIMES`."""
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
-    def count_size(self, size: int) -> None:
-        slot = (size - 1).bit_length()
-        self.sizes[slot if slot < SIZE_SLOTS else -1] += 1
-        self.size_total += size
+    def count_sizes(self, sizes: Sequence[int]) -> None:
+        for size in sizes:
+            slot = (size - 1).bit_length()
+            self.sizes[slot if slot < SIZE_SLOTS else -1] += 1
+        self.size_total += sum(sizes)
 
 
 PLACES = 500

@@ -50,16 +50,19 @@ async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> 
     return errors[start : start + len(handles)]
 
 
-def find_address(engine: Engine, queue: Queue, handle: str) -> int | None:
-    """The message that the handle deletes in a joinable queue (`cqs.service.send`); None: only `delete` can tell."""
-    receipt = engine.receipts.read(handle, queue.uid)
-    if receipt is None or receipt.queue_uid != queue.uid or receipt.receive_number == POPPED:
-        return None
-    return receipt.address
+def find_addresses(engine: Engine, queue: Queue, handles: Sequence[str]) -> list[int]:
+    """The messages that the handles delete in a joinable queue (`cqs.service.send`). Leaves out those about which only
+    `delete` can tell."""
+    read, uid = engine.receipts.read, queue.uid
+    return [
+        receipt.address
+        for handle in handles
+        if (receipt := read(handle, uid)) and receipt.queue_uid == uid and receipt.receive_number != POPPED
+    ]
 
 
 async def delete_all(engine: Engine, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
-    """As `delete`, for addresses from `find_address`, in one commit of a local store. Raises StoreUnavailable,
+    """As `delete`, for addresses from `find_addresses`, in one commit of a local store. Raises StoreUnavailable,
     OutcomeUnknown."""
     started_ns = perf_counter_ns()
     await engine.coherence.write_path.delete_all(parts)

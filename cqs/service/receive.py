@@ -84,6 +84,27 @@ async def receive(
     return deliveries
 
 
+def is_joinable(engine: Engine, queue: Queue) -> bool:
+    """Whether `receive_for_all` may be used, and is worth trying: receives that sleep have found the queue empty."""
+    return queue.is_plain and not queue.is_single_delivery and not engine.waiters.count(queue.uid)
+
+
+async def receive_for_all(engine: Engine, queue: Queue, request: ReceiveRequest, count: int) -> list[Delivery]:
+    """The first poll of so many equal receives of a joinable queue, as one. It waits neither for messages nor for its
+    permit. A receive for which it finds nothing has not been counted, and goes on with `receive`. Raises as `poll`."""
+    request = msgspec.structs.replace(request, count_max=request.count_max * count)
+    if request.permit is not None and not request.permit.try_acquire(request.count_max * limits.MESSAGE_SIZE_MAX):
+        return []
+    try:
+        polled = await poll(engine, queue, request, lambda: True)
+    except Exception:
+        engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
+        raise
+    if polled.deliveries:
+        engine.metrics.unserved.by_uid.pop(queue.uid, None)
+    return polled.deliveries
+
+
 async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], attempt_id: str = "") -> None:
     """Undoes a receive whose response did not reach the client, unless it has an attempt id. What was popped is
     lost, and only reported."""
@@ -172,4 +193,4 @@ async def _wait(
                 read_path.forward_wakeup(latest.with_shard(number))
 
 
-__all__ = ["Delivery", "ReceiveRequest", "drop_contents", "receive", "release"]
+__all__ = ["Delivery", "ReceiveRequest", "drop_contents", "is_joinable", "receive", "receive_for_all", "release"]

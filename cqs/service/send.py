@@ -127,8 +127,7 @@ async def store_unchecked(engine: Engine, queue: Queue, inputs: Sequence[Message
 
 def is_joinable(engine: Engine, queue: Queue) -> bool:
     """Whether `send_all` and `delete_all` may write to it in this step: a plain standard queue in recent use."""
-    is_plain = not queue.settings.is_fifo and queue.pool is None and queue.layout is None
-    return is_plain and engine.coherence.write_path.is_active(queue)
+    return queue.is_plain and engine.coherence.write_path.is_active(queue)
 
 
 async def send_all(engine: Engine, parts: Sequence[tuple[Queue, str, Sequence[MessageInput]]]) -> list[Sent]:
@@ -143,9 +142,7 @@ async def send_all(engine: Engine, parts: Sequence[tuple[Queue, str, Sequence[Me
     took_ns, stored = perf_counter_ns() - started_ns, list[Message]()
     for queue, messages in appends:
         stored += messages
-        times = engine.metrics.queues.meet(queue).send_times
-        for _ in messages:
-            times.observe(took_ns)
+        engine.metrics.queues.meet(queue).send_times.observe(took_ns)
     return _build_results(stored, [message.address for message in stored], [0] * len(stored))
 
 

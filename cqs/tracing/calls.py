@@ -10,6 +10,7 @@ from opentelemetry.trace.status import StatusCode
 
 from cqs.api.dispatch import Dispatcher
 from cqs.api.request import Head, Reply, Request, index_headers
+from cqs.identity import Caller
 from cqs.tracing.links import SERVICE
 from cqs.tracing.origins import parse_traceparent, parse_xray
 
@@ -28,16 +29,16 @@ class TracedDispatcher(Dispatcher):
         self._tracer = tracer
         self._record = self._record_call
 
-    async def dispatch(self, request: Request) -> Reply:
+    async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
         """Runs in its own task: the current span is a context variable, and the fast path may have no context."""
-        return await asyncio.ensure_future(self._traced(request))
+        return await asyncio.ensure_future(self._traced(request, caller))
 
-    async def _traced(self, request: Request) -> Reply:
+    async def _traced(self, request: Request, caller: Caller | None) -> Reply:
         head = index_headers(request.headers) if request.head is None else request.head
         parent = find_parent(head)
         SERVICE.set(self._negotiate(request, head).service)
         with self._tracer.start_as_current_span(SERVICE.get(), parent, SpanKind.SERVER) as span:
-            reply = await super().dispatch(request)
+            reply = await super().dispatch(request, caller)
             if span.is_recording():
                 span.set_attribute("http.response.status_code", reply.status)
                 if reply.status >= SERVER_ERROR_MIN:

@@ -78,8 +78,8 @@ class GoneBeforeTheAnswer:
         self.has_found = asyncio.Event()
         self.may_answer = asyncio.Event()
 
-    async def dispatch(self, request: Request) -> Reply:
-        reply = await self._dispatcher.dispatch(request)
+    async def dispatch(self, request: Request, caller=None) -> Reply:
+        reply = await self._dispatcher.dispatch(request, caller)
         self.has_found.set()
         await self.may_answer.wait()
         return reply

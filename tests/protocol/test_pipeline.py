@@ -1,4 +1,4 @@
-"""The sends and deletes of one iteration share a commit, and are held to the dispatcher's rules."""
+"""The calls of one iteration share a commit or a take, and are held to the dispatcher's rules."""
 
 from __future__ import annotations
 
@@ -11,15 +11,18 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
+from cqs import limits
 from cqs.api import pipeline
-from cqs.api.admission import CALLS_BYTES
+from cqs.api.admission import ANSWERS_BYTES_MIN, CALLS_BYTES
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher, RateLimiter
 from cqs.api.request import RequestIds, index_headers
 from cqs.api.urls import BaseUrls
+from cqs.cache.interface import State
 from cqs.errors import AccessDenied, OutcomeUnknown, StoreUnavailable
 from cqs.service.engine import Tuning
+from cqs.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
 from tests.engine import make_bench, until
 from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
@@ -34,9 +37,17 @@ class Connection:
         assert self.reply is None
         self.reply = reply
 
-    def dispatch(self, request):
-        self.task = asyncio.ensure_future(self.dispatcher.dispatch(request))
+    def dispatch(self, request, caller=None):
+        self.task = asyncio.ensure_future(self.dispatcher.dispatch(request, caller))
         self.task.add_done_callback(lambda task: self.answer(task.result()))
+
+    @property
+    def output(self):
+        return json.loads(self.reply.body)
+
+    @property
+    def bodies(self):
+        return [one["Body"] for one in self.output.get("Messages", [])]
 
     @property
     def code(self):
@@ -47,7 +58,7 @@ class Site:
     """Ten queues that are in use, and a pipeline."""
 
     async def open(self, access=None, **parts):
-        self.bench = bench = (await make_world()).bench
+        self.bench = bench = (await make_world(waits=True)).bench
         self.queues = [await bench.activate(await bench.create(f"q{number}")) for number in range(10)]
         ids = RequestIds(random.Random(1))
         self.dispatcher = Dispatcher(
@@ -62,7 +73,7 @@ class Site:
         request = json_request(action, json.dumps({"QueueUrl": f"{BASE}/{name}", **members}).encode(), *headers)
         request = msgspec.structs.replace(request, head=index_headers(request.headers), headers=[])
         connection = Connection(self.dispatcher)
-        if not self.pipeline.offer(connection, request):
+        if not self.pipeline.offer(connection, request, request.head):
             connection.dispatch(request)
         return connection
 
@@ -114,6 +125,119 @@ async def dispatch(site, action, name, **members):
     return connection.reply
 
 
+async def test_batches_share_the_write_and_each_gets_its_own_results():
+    site = await Site().open()
+    entries = [[{"Id": name, "MessageBody": f"{turn}{name}"} for name in "abc"[:turn]] for turn in (1, 3, 2)]
+    sends = [site.offer("SendMessageBatch", "q0", Entries=each) for each in entries]
+    single = site.send("q0", "single")
+
+    assert await list_codes([*sends, single]) == [""] * 4
+    received = json.loads((await dispatch(site, "ReceiveMessage", "q0", MaxNumberOfMessages=10)).body)["Messages"]
+    by_id = {one["MessageId"]: one["Body"] for one in received}
+    for each, send in zip(entries, sends, strict=True):
+        assert [{"Id": one["Id"], "MessageBody": by_id[one["MessageId"]]} for one in send.output["Successful"]] == each
+    handles = [{"Id": one["Body"], "ReceiptHandle": one["ReceiptHandle"]} for one in received]
+    deletes = [site.offer("DeleteMessageBatch", "q0", Entries=each) for each in (handles[:2], handles[2:])]
+
+    assert await list_codes(deletes) == ["", ""]
+    assert [one["Id"] for call in deletes for one in call.output["Successful"]] == [one["Id"] for one in handles]
+    assert (site.appends.await_count, site.deletes.await_count) == (1, 1)
+    assert not any(call.task for call in (*sends, single, *deletes))
+    assert await site.bench.stored(site.queues[0]) == []
+    assert site.dispatcher.admission.calls.free == CALLS_BYTES
+
+
+async def test_a_bad_entry_or_batch_fails_alone():
+    site = await Site().open()
+    good, bad = {"Id": "good", "MessageBody": "x"}, {"Id": "bad", "MessageBody": "\ufffe"}
+    calls = [site.offer("SendMessageBatch", "q0", Entries=each) for each in ([good, bad], [good, good], [], [good])]
+
+    assert [bool(code) for code in await list_codes(calls)] == [False, True, True, False]
+    assert [one["Id"] for one in calls[0].output["Failed"]] == ["bad"]
+    assert len(await site.bench.stored(site.queues[0])) == 2
+
+
+async def test_equal_receives_share_a_take_and_are_filled_in_turn():
+    site = await Site().open()
+    await list_codes([site.send("q0", body) for body in "abcde"])
+    receives = [site.offer("ReceiveMessage", "q0", MaxNumberOfMessages=2) for _ in range(4)]
+
+    assert await list_codes(receives) == [""] * 4
+    assert [one.bodies for one in receives] == [["a", "b"], ["c", "d"], ["e"], []]
+    assert len(site.list_events("received")) == len(site.list_events("received_nothing")) == 1
+    assert site.bench.engine.metrics.calls.by_action["ReceiveMessage"].duration.count == 4
+    assert site.dispatcher.admission.answers.free == site.dispatcher.admission.answers.capacity
+
+    await receives[1].reply.undelivered()
+    assert await site.bench.bodies(site.queues[0]) == ["c", "d"]
+
+
+async def test_receives_with_other_parameters_keep_them():
+    site = await Site().open()
+    await list_codes([site.send("q0", body) for body in "ab"])
+    short = site.offer("ReceiveMessage", "q0", VisibilityTimeout=5, AttributeNames=["All"])
+    usual, bad = site.offer("ReceiveMessage", "q0"), site.offer("ReceiveMessage", "q0", MaxNumberOfMessages=-1)
+
+    assert await list_codes([short, usual, bad]) == ["", "", "InvalidParameterValue"]
+    assert ["Attributes" in one.output["Messages"][0] for one in (short, usual)] == [True, False]
+    hidden = await site.bench.engine.cache.peek(shard_of(site.queues[0]), State.IN_FLIGHT, None, 10)
+    assert [one.visible_ms - site.bench.clock.now_ms() for one in hidden.entries] == [5_000, 30_000]
+
+
+async def test_a_failed_take_fails_all_its_receives():
+    site = await Site().open()
+    site.bench.engine.coherence.read_path.take = mock.AsyncMock(side_effect=StoreUnavailable("gone"))
+
+    assert await list_codes([site.offer("ReceiveMessage", "q0") for _ in range(2)]) == ["ServiceUnavailable"] * 2
+    assert site.queues[0].uid in site.bench.engine.metrics.unserved.by_uid
+    assert site.dispatcher.admission.answers.free == site.dispatcher.admission.answers.capacity
+
+
+async def test_a_long_poll_that_got_nothing_of_the_take_waits():
+    site = await Site().open()
+    await list_codes([site.send("q0", "first")])
+    receives = [site.offer("ReceiveMessage", "q0", WaitTimeSeconds=20) for _ in range(2)]
+    await until(lambda: site.bench.engine.waiters.asleep(site.queues[0].uid) == 1)
+    assert receives[1].run is None
+
+    site.send("q0", "second")
+
+    await list_codes(receives)
+    assert [one.bodies for one in receives] == [["first"], ["second"]]
+
+
+async def test_a_take_is_bounded_and_waits_for_admission():
+    site = await Site().open()
+    await list_codes([site.send("q0") for _ in range(100)])
+    flood = Permit(site.dispatcher.admission.answers, "flood")
+    flood.resize(site.dispatcher.admission.answers.capacity)
+    held = [site.offer("ReceiveMessage", "q0") for _ in range(2)]
+    await until(lambda: site.dispatcher.admission.waiting_count == 2)
+    assert (await site.bench.counts(site.queues[0])).in_flight == 0
+    flood.resize(0)
+    await list_codes(held)
+
+    receives = [site.offer("ReceiveMessage", "q0", MaxNumberOfMessages=10) for _ in range(9)]
+
+    await list_codes(receives)
+    assert [len(one.bodies) for one in receives] == [10] * 9
+    assert len(site.list_events("received")) == 2 + 3
+    assert pipeline.MESSAGES_MAX * limits.MESSAGE_SIZE_MAX <= ANSWERS_BYTES_MIN
+
+
+async def test_a_server_that_stands_by_refuses():
+    site = await Site().open()
+    await site.bench.send(site.queues[0], "kept")
+    (held,) = await site.bench.receive(site.queues[0])
+    site.bench.engine.cluster.membership.exclusion.standby = "Another server serves."
+    calls = [site.send("q0"), site.offer("DeleteMessage", "q0", ReceiptHandle=held.handle)]
+
+    await list_codes([*calls, site.offer("ReceiveMessage", "q0")])
+
+    assert [headers_of(one.reply)["x-cqs-standby"] for one in calls] == ["true"] * 2
+    assert [one.body for one in await site.bench.stored(site.queues[0])] == ["kept"]
+
+
 async def test_a_call_that_breaks_a_rule_fails_alone():
     site = await Site().open()
     await site.bench.send(site.queues[1], "of another queue")
@@ -143,9 +267,10 @@ async def test_each_check_of_access_refuses(check):
     (held,) = await site.bench.receive(site.queues[0])
     setattr(access, check, mock.Mock(side_effect=AccessDenied("No.")))
 
-    codes = await list_codes([site.send("q0"), site.offer("DeleteMessage", "q0", ReceiptHandle=held.handle)])
+    calls = [site.send("q0"), site.offer("DeleteMessage", "q0", ReceiptHandle=held.handle)]
+    codes = await list_codes([*calls, site.offer("ReceiveMessage", "q0")])
 
-    assert codes == ["AccessDenied"] * 2
+    assert codes == ["AccessDenied"] * 3
     assert [one.body for one in await site.bench.stored(site.queues[0])] == ["kept"]
 
 

@@ -50,6 +50,15 @@ async def send_message_batch(context: Context, request: SendMessageBatchRequest)
     answers = await send.send_batch(
         context.engine, queue, drafts, context.caller.sender_id, context.name_producer(queue)
     )
+    return to_send_batch_result(parsed, answers, failed)
+
+
+def to_send_batch_result(
+    parsed: Sequence[SendMessageBatchRequestEntry],
+    answers: Sequence[Sent | SqsError],
+    failed: list[BatchResultErrorEntry],
+) -> SendMessageBatchResult:
+    """`failed`: the entries that could not be parsed."""
     successful: list[SendMessageBatchResultEntry] = [
         (partial(SentEntry, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageBatchResultEntry)(
             id=entry.id,
@@ -72,7 +81,10 @@ async def delete_message_batch(context: Context, request: DeleteMessageBatchRequ
     queue = await context.queue(request.queue_url)
     ids = parameters.check_entries(request)
     errors = await delete.delete_batch(context.engine, queue, [entry.receipt_handle for entry in request.entries])
-    done, failed = _sorted_out(ids, errors)
+    return to_delete_batch_result(*_sorted_out(ids, errors))
+
+
+def to_delete_batch_result(done: Sequence[str], failed: list[BatchResultErrorEntry]) -> DeleteMessageBatchResult:
     return DeleteMessageBatchResult(
         successful=[DeleteMessageBatchResultEntry(id=entry_id) for entry_id in done], failed=failed
     )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 
 import msgspec
@@ -17,6 +18,7 @@ from cqs.api.actions.message_attributes import (
 )
 from cqs.api.context import Context
 from cqs.errors import Overloaded, StoreBehind
+from cqs.identity import Caller
 from cqs.limits import REQUIRE_LEASE
 from cqs.message import Message as StoredMessage
 from cqs.message import format_sequence
@@ -37,6 +39,7 @@ from cqs.shapes.messages import (
 )
 from cqs.shapes.pools import SentResult
 from cqs.shapes.visibility import ChangeMessageVisibilityRequest
+from cqs.util.fair_semaphore import Permit
 
 SYSTEM_ATTRIBUTES = frozenset(
     {
@@ -83,19 +86,7 @@ async def receive_message(
         context.confirm(queue)
         return context.client.is_client_there()
 
-    wanted_system = _wanted_system(request)
-    wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
-    wish = ReceiveRequest(
-        count_max=parameters.receive_count(request.max_number_of_messages),
-        visibility_ms=parameters.optional_visibility_ms(request.visibility_timeout),
-        wait_ms=parameters.wait_ms(request.wait_time_seconds),
-        attempt_id=(request.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
-        receiver_id=context.caller.sender_id,
-        account=context.caller.account,
-        is_pop=is_pop,
-        needs_lease=REQUIRE_LEASE in (request.message_attribute_names or ()),
-        permit=context.permit,
-    )
+    wish = parse_receive(request, queue, context.caller, context.permit, is_pop)
     try:
         deliveries = await receive.receive(context.engine, queue, wish, is_still_wanted, context.client.when_gone)
     except StoreBehind as error:
@@ -105,7 +96,24 @@ async def receive_message(
     if deliveries:
         context.deliveries = deliveries
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, wish.attempt_id)
-    return ReceiveMessageResult(messages=_messages(deliveries, wanted_system, wanted))
+    return ReceiveMessageResult(messages=to_messages(request, deliveries) if deliveries else [])
+
+
+def parse_receive(
+    request: ReceiveMessageRequest, queue: Queue, caller: Caller, permit: Permit | None, is_pop: bool = False
+) -> ReceiveRequest:
+    """Raises InvalidParameterValue."""
+    return ReceiveRequest(
+        count_max=parameters.receive_count(request.max_number_of_messages),
+        visibility_ms=parameters.optional_visibility_ms(request.visibility_timeout),
+        wait_ms=parameters.wait_ms(request.wait_time_seconds),
+        attempt_id=(request.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
+        receiver_id=caller.sender_id,
+        account=caller.account,
+        is_pop=is_pop,
+        needs_lease=REQUIRE_LEASE in (request.message_attribute_names or ()),
+        permit=permit,
+    )
 
 
 async def pop_messages(context: Context, request: PopMessagesRequest) -> ReceiveMessageResult:
@@ -145,9 +153,10 @@ def _wanted_system(request: ReceiveMessageRequest) -> frozenset[str]:
     return SYSTEM_ATTRIBUTES if "All" in names or "ALL" in names else names
 
 
-def _messages(
-    deliveries: list[Delivery], wanted_system: frozenset[str], wanted: AttributeFilter | None
-) -> list[Message]:
+def to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery]) -> list[Message]:
+    """With the attributes that the request names."""
+    wanted_system = _wanted_system(request)
+    wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
     address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
     messages = []
     for place, delivery in enumerate(deliveries):

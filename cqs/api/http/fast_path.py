@@ -21,12 +21,13 @@ from typing import cast
 from cqs.api.dispatch import Dispatcher
 from cqs.api.http.connection import FULL, Connection, report_undelivered
 from cqs.api.http.connections import Connections
-from cqs.api.http.head_parser import SimpleHead, parse_simple_head
+from cqs.api.http.head_parser import HEAD_END, HeadParser, SimpleHead
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.responses import Outbox, ReplyWriter
 from cqs.api.pipeline import Pipeline
 from cqs.api.request import SLICE_BYTES, Reply, Request
+from cqs.identity import Caller
 from cqs.util.aio import with_timeout
 from cqs.util.eager import Run, run_eagerly
 from cqs.util.fair_semaphore import Permit
@@ -83,7 +84,6 @@ class FastPath:
             connection.cancel()
 
 
-_HEAD_END = b"\r\n\r\n"
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
@@ -91,7 +91,6 @@ class FastConnection(asyncio.Protocol):
     """One connection, for as long as its requests are simple."""
 
     __slots__ = (
-        "_body_at",
         "_chunks",
         "_drained",
         "_fast_path",
@@ -101,7 +100,7 @@ class FastConnection(asyncio.Protocol):
         "_is_busy",
         "_is_full",
         "_loop",
-        "_need",
+        "_parser",
         "_permit",
         "_pipelined",
         "_reservation",
@@ -128,7 +127,8 @@ class FastConnection(asyncio.Protocol):
         self._waiting: list[bytes] = []
         self._chunks: list[bytes] = []
         self._head: SimpleHead | None = None
-        self._size = self._need = self._body_at = 0
+        self._parser = HeadParser(fast_path.limits)
+        self._size = 0
         self.address = ""
         self.is_secure = False
         self.since_s = self._loop.time()
@@ -216,63 +216,63 @@ class FastConnection(asyncio.Protocol):
         if self._is_busy or self._is_full:
             self._buffer_pipelined(data)
             return
+        head = None if self._size else self._parser.parse(data)
+        if head is not None and head.body_end == len(data) <= UNCOUNTED_BYTES:
+            self._serve(head, data)
+        else:
+            self._collect(data, head)
+
+    def _collect(self, data: bytes, head: SimpleHead | None) -> None:
+        """Keeps a part of a request that is large, comes in several parts, or is not simple. `head`: if it is the first
+        part, what it begins with."""
         if not self._size:
             self.since_s = self._loop.time()
         self._chunks.append(data)
         self._size += len(data)
         if self._size > UNCOUNTED_BYTES and not self._reserve():
             return
-        if self._size >= self._need:
-            self._advance(data if len(self._chunks) == 1 else b"".join(self._chunks))
-
-    def _advance(self, raw: bytes) -> None:
-        """`raw` is everything received of the current request, and possibly more."""
-        self._chunks = [raw]
-        if self._head is None and not self._read_head(raw):
+        head = self._head or self._read_head(head)
+        if head is None or self._size < head.body_end:
             return
-        if len(raw) == self._need:
-            self._serve(raw)
-        elif len(raw) > self._need:
+        if self._size > head.body_end:
             self._hand_over()
-
-    def _read_head(self, raw: bytes) -> bool:
-        """False when the head is incomplete, or not one that the fast path serves."""
-        end = raw.find(_HEAD_END)
-        if end < 0:
-            if len(raw) > self._fast_path.limits.header_bytes_max:
-                self._hand_over()
-            return False
-        self._body_at = end + len(_HEAD_END)
-        self._head = parse_simple_head(raw[: self._body_at], self._fast_path.limits)
-        if self._head is None:
-            self._hand_over()
-            return False
-        self._need = self._body_at + self._head.body_length
-        if self._head.is_continue_expected and len(raw) < self._need and self._transport is not None:
-            self._transport.write(_CONTINUE)
-        return True
-
-    def _serve(self, raw: bytes) -> None:
-        head = self._head
-        assert head is not None
-        body = raw[self._body_at :]
-        request = Request(b"POST", head.target, [], body, self.address, self, head.fields, self.is_secure)
-        self._chunks, self._head = [], None
-        self._size = self._need = 0
-        self._has_served = self._is_busy = True
+            return
+        raw = b"".join(self._chunks)
+        self._chunks, self._head, self._size = [], None, 0
         if self._reservation is not None:
             self._reservation.pin()
-        if not self._fast_path.pipeline.offer(self, request):
+        self._serve(head, raw)
+
+    def _read_head(self, parsed: SimpleHead | None) -> SimpleHead | None:
+        """None when the head is incomplete, or not one that the fast path serves."""
+        raw = b"".join(self._chunks)
+        self._chunks = [raw]
+        head = self._head = parsed or self._parser.parse(raw)
+        if head is None:
+            if HEAD_END in raw or len(raw) > self._fast_path.limits.header_bytes_max:
+                self._hand_over()
+        elif head.is_continue_expected and len(raw) < head.body_end and self._transport is not None:
+            self._transport.write(_CONTINUE)
+        return head
+
+    def _serve(self, head: SimpleHead, raw: bytes) -> None:
+        body = raw[head.body_start :]
+        request = Request(b"POST", head.target, [], body, self.address, self, head.fields, self.is_secure)
+        self._has_served = self._is_busy = True
+        if not self._fast_path.pipeline.offer(self, request, head.fields):
             self.dispatch(request)
 
-    def dispatch(self, request: Request) -> None:
-        self.run = run_eagerly(self._dispatch(request), self._loop)
+    def dispatch(self, request: Request, caller: Caller | None = None) -> None:
+        self.run = run_eagerly(self._dispatch(request, caller), self._loop)
 
-    async def _dispatch(self, request: Request) -> None:
-        reply = await self._fast_path.dispatcher.dispatch(request)
+    async def _dispatch(self, request: Request, caller: Caller | None) -> None:
+        reply = await self._fast_path.dispatcher.dispatch(request, caller)
         if len(reply.body) <= SLICE_BYTES:
             self._fast_path.outbox.put(self.answer, reply)
-            return
+        else:
+            await self._answer_in_slices(reply)
+
+    async def _answer_in_slices(self, reply: Reply) -> None:
         try:
             await self._write_slices(reply)
         finally:
@@ -296,13 +296,17 @@ class FastConnection(asyncio.Protocol):
                 self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
 
     def answer(self, reply: Reply, is_written: bool = False) -> None:
+        if len(reply.body) > SLICE_BYTES and not is_written:
+            self.run = run_eagerly(self._answer_in_slices(reply), self._loop)
+            return
+        self.since_s = self._loop.time()
         if self._transport is not None and not is_written:
-            self._transport.write(self._fast_path.writer.serialize(reply, self._loop.time()))
+            self._transport.write(self._fast_path.writer.serialize(reply, self.since_s))
         if reply.undelivered is not None and not self.is_client_there():
             run_eagerly(report_undelivered(reply.undelivered), self._loop)
         self._is_busy = False
-        self._release()
-        self.since_s = self._loop.time()
+        if self._reservation is not None:
+            self._release()
         if self._fast_path.is_stopping and self._transport is not None:
             self._transport.close()
         elif self._waiting:
@@ -352,7 +356,7 @@ class FastConnection(asyncio.Protocol):
 
     def _shed(self) -> None:
         """Keeps only the head, with which the aiohttp path rejects the request."""
-        head, end, _ = b"".join(self._chunks).partition(_HEAD_END)
+        head, end, _ = b"".join(self._chunks).partition(HEAD_END)
         self._chunks = [head + end]
         self._hand_over(is_shed=True)
 

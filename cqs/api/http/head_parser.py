@@ -5,13 +5,14 @@ Host, one Content-Length of digits within the limit, and no transfer options tha
 request is one for aiohttp, valid or not. An offer to upgrade, which the JDK's client makes with every request, is
 ignored (RFC 9110, 7.8).
 
-A client sends the same field names each time, so these are checked once.
+A client sends the same field names each time. So these are checked once, and then written into a pattern of their own,
+which parses a head in a single pass.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache, lru_cache
 
 import msgspec
@@ -19,14 +20,18 @@ import msgspec
 from cqs.api.http.limits import HttpLimits
 
 _REQUEST_LINE = rb"POST (/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}) HTTP/1\.1\r\n"
-_FIELD_LINE = rb"([^:]*+): *+([^\r]*+)(?<! )\r\n"
-_NAME = re.compile(rb"[A-Za-z0-9_-]+")
-_PRINTABLE = bytes(range(0x20, 0x7F))
+_FIELD_LINE = rb"%b: *+([ -~]*+)(?<! )\r\n"
+_NAME = rb"[A-Za-z0-9_-]++"
+_find_names = re.compile(rb"\r\n([^:\r]*+):").findall
 _SPECIAL_FIELDS = frozenset({b"transfer-encoding", b"content-encoding", b"te", b"trailer", b"proxy-connection"})
 _PERSISTENT = frozenset({b"keep-alive", b"upgrade", b"upgrade, http2-settings"})
 _EXPECTED = frozenset({b"", b"100-continue"})
 _LENGTH_DIGITS_MAX = 9
-_NAME_LISTS_MAX = 128
+_LAYOUTS_MAX = 128
+_NAMES_BYTES_MAX, USES_BEFORE_COMPILING = 1_024, 64
+"""Compiling takes milliseconds, which a client must not be able to cause with each request."""
+HEAD_END = b"\r\n\r\n"
+_Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 
 
 class SimpleHead(msgspec.Struct, frozen=True, gc=False):
@@ -34,47 +39,86 @@ class SimpleHead(msgspec.Struct, frozen=True, gc=False):
 
     target: bytes
     fields: dict[bytes, bytes]
-    body_length: int
+    body_start: int
+    body_end: int
     is_continue_expected: bool
 
 
-def parse_simple_head(head: bytes, limits: HttpLimits) -> SimpleHead | None:
-    """The parsed head, including its final empty line, or None when the request is not simple."""
-    line_ends = head.translate(None, _PRINTABLE)
-    count = len(line_ends) // 2 - 2
-    if len(line_ends) % 2 or count > limits.headers_max or len(head) > limits.header_bytes_max:
+class HeadParser:
+    """Belongs to one connection."""
+
+    __slots__ = ("_layout", "_limits")
+
+    def __init__(self, limits: HttpLimits) -> None:
+        self._limits = limits
+        self._layout = _NO_LAYOUT
+
+    def parse(self, raw: bytes) -> SimpleHead | None:
+        """The head that these bytes begin with. None: it is incomplete, or its request is not simple."""
+        match = self._layout.match(raw, 0, self._limits.header_bytes_max) or self._match_any(raw)
+        if match is None:
+            return None
+        parts, layout, is_continue_expected = match.groups(), self._layout, False
+        fields = dict(zip(layout.names, parts[1:]))  # noqa: B905
+        if layout.has_options:
+            expected = fields.get(b"expect", b"").lower()
+            if expected not in _EXPECTED or fields.get(b"connection", b"keep-alive").lower() not in _PERSISTENT:
+                return None
+            is_continue_expected = bool(expected)
+        digits = fields[b"content-length"]
+        if digits.isdigit() and len(digits) <= _LENGTH_DIGITS_MAX:
+            start, length = match.end(), int(digits)
+            if length <= self._limits.body_bytes_max:
+                return SimpleHead(parts[0], fields, start, start + length, is_continue_expected)
         return None
-    match = _compile_head(count)(head)  # It takes so many line ends that no other control character is left.
-    if match is None:
-        return None
-    parts = match.groups()
-    names = _check_names(parts[1::2])
-    if names is None:
-        return None
-    fields = dict(zip(names, parts[2::2]))  # noqa: B905
-    length = fields[b"content-length"]
-    expected = fields.get(b"expect", b"").lower()
-    if (
-        fields.get(b"connection", b"keep-alive").lower() not in _PERSISTENT
-        or expected not in _EXPECTED
-        or not length.isdigit()
-        or len(length) > _LENGTH_DIGITS_MAX
-        or int(length) > limits.body_bytes_max
-    ):
-        return None
-    return SimpleHead(parts[0], fields, int(length), bool(expected))
+
+    def _match_any(self, raw: bytes) -> re.Match[bytes] | None:
+        end = raw.find(HEAD_END, 0, self._limits.header_bytes_max)
+        written = tuple(_find_names(raw, 0, end)) if end > 0 else ()
+        layout = _find_layout(written) if len(written) <= self._limits.headers_max else None
+        if layout is None:
+            return None
+        self._layout = layout
+        layout.count_use()
+        return _compile_any(len(written))(raw, 0, end + len(HEAD_END))
+
+
+class _Layout:
+    """The field names of a simple request, in their order. `match` fails for all heads until it is compiled."""
+
+    __slots__ = ("_uses", "_written", "has_options", "match", "names")
+
+    def __init__(self, written: tuple[bytes, ...]) -> None:
+        self._written, self._uses = written, 0
+        self.names = tuple(name.lower() for name in written)
+        self.has_options = b"expect" in self.names or b"connection" in self.names
+        self.match: _Match = _match_nothing
+
+    def count_use(self) -> None:
+        self._uses += 1
+        if self._uses == USES_BEFORE_COMPILING and sum(map(len, self._written)) <= _NAMES_BYTES_MAX:
+            self.match = _compile(self._written)
+
+
+_match_nothing = re.compile(rb"(?!)").match
+_NO_LAYOUT = _Layout(())
+
+
+@lru_cache(_LAYOUTS_MAX)
+def _find_layout(written: tuple[bytes, ...]) -> _Layout | None:
+    """None if these are not the names of a simple request."""
+    layout = _Layout(written)
+    distinct = set(layout.names)
+    is_simple = len(distinct) == len(written) and distinct >= {b"host", b"content-length"}
+    is_valid = all(re.fullmatch(_NAME, name) for name in written)
+    return layout if is_simple and is_valid and distinct.isdisjoint(_SPECIAL_FIELDS) else None
+
+
+def _compile(names: Sequence[bytes]) -> _Match:
+    """Matches a head whose field names match these patterns. Its groups: the target, then each field's value."""
+    return re.compile(_REQUEST_LINE + b"".join(_FIELD_LINE % name for name in names) + rb"\r\n").match
 
 
 @cache
-def _compile_head(count: int) -> Callable[[bytes], re.Match[bytes] | None]:
-    """Matches a head with so many fields. Its groups: the target, then each field's name and value."""
-    return re.compile(_REQUEST_LINE + _FIELD_LINE * count + rb"\r\n").fullmatch
-
-
-@lru_cache(_NAME_LISTS_MAX)
-def _check_names(written: tuple[bytes, ...]) -> tuple[bytes, ...] | None:
-    """The names in lower case, or None if they are not those of a simple request."""
-    names = tuple(name.lower() for name in written)
-    distinct = set(names)
-    is_simple = len(distinct) == len(names) and distinct >= {b"host", b"content-length"}
-    return names if is_simple and distinct.isdisjoint(_SPECIAL_FIELDS) and all(map(_NAME.fullmatch, names)) else None
+def _compile_any(count: int) -> _Match:
+    return _compile([_NAME] * count)

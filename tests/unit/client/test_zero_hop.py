@@ -44,6 +44,7 @@ class Listener(Dispatcher):
         super().__init__(bench.engine, OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls(public_url))
         self.bench, self.calls, self.heads, self.answers = bench, Counter(), [], {}
         self.running = AsyncExitStack()
+        self.is_pipelined = False  # Or it would not see every call.
 
     async def listen(self):
         world = World(self.bench, self, None, None)
@@ -54,11 +55,11 @@ class Listener(Dispatcher):
         membership = self.bench.engine.cluster.membership
         membership.me = msgspec.structs.replace(membership.me, url=url, is_open=True)
 
-    async def dispatch(self, request):
+    async def dispatch(self, request, caller=None):
         self.heads.append(request.head or index_headers(request.headers))
         action = self.heads[-1][b"x-amz-target"].decode().partition(".")[2]
         self.calls[action] += 1
-        return self.answers.get(action) or await super().dispatch(request)
+        return self.answers.get(action) or await super().dispatch(request, caller)
 
 
 class Site:

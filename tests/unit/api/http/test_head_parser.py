@@ -4,18 +4,37 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.api.http.head_parser import SimpleHead, parse_simple_head
+from cqs.api.http.head_parser import USES_BEFORE_COMPILING, HeadParser, SimpleHead
 from cqs.api.http.limits import HttpLimits
 
 HEAD = b"POST /000000000000/orders HTTP/1.1\r\nHost: a:1\r\nContent-Length:  12\r\nX-Empty:\r\n%b\r\n"
 
 
-def test_fields_are_named_in_lower_case_and_lose_leading_spaces():
-    fields = {b"host": b"a:1", b"content-length": b"12", b"x-empty": b"", b"expect": b"100-Continue"}
+@pytest.fixture(params=[0, USES_BEFORE_COMPILING + 1], ids=["new", "compiled"])
+def parse(request):
+    """Of a connection that has, or has not, sent many heads with the field A."""
+    parser = HeadParser(HttpLimits())
+    for _ in range(request.param):
+        assert parser.parse(HEAD % b"A: b\r\n")
+    return parser.parse
 
-    head = parse_simple_head(HEAD % b"EXPECT:100-Continue\r\n", HttpLimits())
 
-    assert head == SimpleHead(b"/000000000000/orders", fields, 12, True)
+def test_fields_are_named_in_lower_case_and_lose_leading_spaces(parse):
+    fields = {b"host": b"a:1", b"content-length": b"12", b"x-empty": b""}
+    usual, other = HEAD % b"A:  c: d\r\n", HEAD % b"EXPECT:100-Continue\r\n"
+
+    for head, more in [(usual, {b"a": b"c: d"}), (other, {b"expect": b"100-Continue"}), (usual, {b"a": b"c: d"})]:
+        parsed = SimpleHead(b"/000000000000/orders", fields | more, len(head), len(head) + 12, head is other)
+        assert parse(head) == parse(head + b"\r\nB: body\r\n\r\n") == parsed
+
+
+def test_a_head_must_be_complete_and_within_the_limits(parse):
+    head = HEAD % b"A: b\r\n"
+
+    assert [parse(head[:end]) for end in range(len(head))] == [None] * len(head)
+    assert parse(HEAD % b"A: %b\r\n" % (b"b" * HttpLimits().header_bytes_max)) is None
+    for length in (b"", b"+12", b"1_2", b"0000000012", b"%d" % (HttpLimits().body_bytes_max + 1)):
+        assert parse(head.replace(b"  12", length)) is None
 
 
 @pytest.mark.parametrize(
@@ -38,10 +57,10 @@ def test_fields_are_named_in_lower_case_and_lose_leading_spaces():
         b"\r\n".join(b"A%d: b" % number for number in range(62)),
     ],
 )
-def test_anything_unusual_is_left_to_aiohttp(lines):
-    assert parse_simple_head(HEAD % (lines + b"\r\n"), HttpLimits()) is None
+def test_anything_unusual_is_left_to_aiohttp(parse, lines):
+    assert parse(HEAD % (lines + b"\r\n")) is None
 
 
 @pytest.mark.parametrize("head", [b"\r\n\r\n", b"POST / HTTP/1.1\r\n\r\n", b"POST / HTTP/1.1\r\nHost: a\r\n\r\n"])
-def test_host_and_length_are_needed(head):
-    assert parse_simple_head(head, HttpLimits()) is None
+def test_host_and_length_are_needed(parse, head):
+    assert parse(head) is None
