@@ -46,7 +46,7 @@ site: $(VENV)/.docs ## build the manual as a searchable site in build/site, and 
 	$(PY) -m sphinx --quiet --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/site
 	@echo "Open build/site/index.html in a browser."
 
-drills: $(VENV)/.dev ## run the long fault-injection drills and write docs/design/drills.md (DRILLS="--help")
+drills: $(VENV)/.dev ## run the long fault-injection drills and write their results to docs/design/testing.md (DRILLS="--help")
 	$(PY) -m tests.drills --long $(DRILLS)
 
 soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audited by Spark (needs java, mvn, redis-server; SOAK="--help")
@@ -55,9 +55,9 @@ soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audite
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
-bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does; two hours (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
-	for name in pickup zones jobs transactions scaling; do $(PY) -m benchmarks.pools.$$name || exit; done
-	for name in calls replicated backlog overload shards.servers shards.ramp zero_hop topics hint; do $(PY) -m benchmarks.$$name || exit; done
+bench-page: $(VENV)/.bench $(VENV)/.cluster ## measure docs/design/benchmarks.md, except what bench-spark does (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
+	for name in pickup jobs transactions; do $(PY) -m benchmarks.pools.$$name || exit; done
+	for name in calls replicated backlog overload shards.ramp zero_hop hint; do $(PY) -m benchmarks.$$name || exit; done
 	$(PY) -m benchmarks.plan
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)

@@ -1,4 +1,4 @@
-"""The figures of the consistency hint's sweep, and which hints beat `auto`."""
+"""The figures of the consistency hint's sweep."""
 
 from __future__ import annotations
 
@@ -66,15 +66,3 @@ def _cell(points: Sequence[Point]) -> Cell:
         messages_per_s=fmean(one.messages_per_s for one in points),
         k_mean=fmean(one.k_mean for one in points),
     )
-
-
-def beats_auto(measured: Sequence[Cell]) -> list[Cell]:
-    """Returns fixed hints with fewer duplicates and less displacement than `auto` at the same number of receivers."""
-    autos = {cell.receivers: cell for cell in measured if cell.hint == AUTO}
-    return [
-        cell
-        for cell in measured
-        if cell.hint != AUTO
-        and cell.duplicates_percent < autos[cell.receivers].duplicates_percent
-        and cell.displacement < autos[cell.receivers].displacement
-    ]

@@ -51,17 +51,20 @@ PLAN: dict[str, tuple[str, ...]] = {
     "memory-million": ("benchmarks.memory", "--messages", "1000000", "--servers", "cqs", "--repetitions", "1"),
 }
 """Module and arguments by file name."""
+_COMPARED = ("core", "matrix", "memory", "memory-million")
+_ON_PAGE = (*_COMPARED, "deep", "queues", "paper")
 
 
 def list_results() -> list[Path]:
-    """Returns the stored results of the plan's runs, in its order."""
-    return [path for name in PLAN if (path := results.FOLDER / f"{name}.json").exists()]
+    """Returns the stored results that the page compares with other servers."""
+    return [path for name in _COMPARED if (path := results.FOLDER / f"{name}.json").exists()]
 
 
 def main(given: Sequence[str] | None = None) -> int:
     """Runs them one after the other and writes the page. Returns 1 if one failed; its results so far are kept."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.plan", description=__doc__.partition("\n")[0])
-    parser.add_argument("--only", nargs="+", choices=PLAN, default=list(PLAN), metavar="NAME", help=", ".join(PLAN))
+    runs = f"some of {', '.join(PLAN)} (default: those that the page shows)"
+    parser.add_argument("--only", nargs="+", choices=PLAN, default=_ON_PAGE, metavar="NAME", help=runs)
     failed = []
     for name in parser.parse_args(given).only:
         module, *arguments = PLAN[name]

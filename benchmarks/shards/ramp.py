@@ -99,7 +99,7 @@ def summarize(name: str, seconds: list[Second]) -> table.Row:
 def main() -> None:
     parser = table.build_parser("shards.ramp", __doc__)
     parser.add_argument("--step", type=float, default=3, help="seconds between two producers")
-    parser.add_argument("--plot", type=Path, default=Path("docs/images/ramp.svg"))
+    parser.add_argument("--plot", type=Path, default=Path("build/ramp.svg"))
     options = parser.parse_args()
     stop_on_signals()
     runs = {name: asyncio.run(measure(tags, options.step)) for name, tags in _TAGS.items()}
@@ -113,6 +113,7 @@ def main() -> None:
             is_logarithmic=True,
         ),
     ]
+    options.plot.parent.mkdir(parents=True, exist_ok=True)
     options.plot.write_text(plot.draw(panels))
     table.save(parser, [summarize(name, seconds) for name, seconds in runs.items()])
 

@@ -1,5 +1,5 @@
-"""`python -m tests.drills`: performs drills and writes their figures to docs/design/drills.md. `make drills` runs the
-long versions.
+"""`python -m tests.drills`: performs drills and writes their figures to docs/design. `make drills` runs the long
+versions.
 
     python -m tests.drills                                  all, short versions
     python -m tests.drills --long --messages 20000          all, long versions with 20,000 messages each
@@ -80,7 +80,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--long", action="store_true", help="100,000 messages (some 1,000,000) and longer faults")
     parser.add_argument("--messages", type=int, metavar="N", help="with --long: how many in each drill")
     parser.add_argument("--seed", type=int, help="repeats a run's random choices")
-    where = "where drills.json and drills.md are written, such as the reports_dir of a console"
+    where = "writes drills.json and drills.md there instead, such as to the reports_dir of a console"
     parser.add_argument("--into", type=Path, default=DOCS, metavar="FOLDER", help=where)
     parser.add_argument("--log", type=Path, metavar="FILE", help="history of the last drill, one JSON object a line")
     return parser.parse_args()

@@ -1,4 +1,4 @@
-"""The table of drills: `docs/design/drills.json` holds the last figures of each, `docs/design/drills.md` shows them."""
+"""The results of drills: `drills.json` holds the last figures of each, and docs/design/testing.md adds them up."""
 
 from __future__ import annotations
 
@@ -13,81 +13,19 @@ from tests.drills.place import Kind
 from tests.drills.result import LOST_IN_POPS, Result
 
 DOCS = Path(__file__).parents[2] / "docs" / "design"
+MANUAL = DOCS / "testing.md"
 _DRILLED = ("cqs", "deploy", "tests/drills")
 _FIGURES = ("acknowledged", "lost", "lost in pops", "duplicates/allowed", "resurrected", "p99 ms", "recovery s")
+_TOTALS = ("acknowledged", "lost", "lost in pops", "duplicates", "resurrected")
 _HEADINGS: dict[str, str] = {
-    Kind.EMBEDDED: "An embedded server",
+    Kind.EMBEDDED: "One server",
     Kind.PAIR: "A pair on PostgreSQL",
     Kind.REDIS_SQLITE: "Redis and SQLite",
     Kind.REDIS_CASSANDRA: "Redis and one Cassandra node",
     Kind.RING: "Redis and three Cassandra nodes",
     Kind.TWO_DATACENTERS: "Two data centres",
 }
-_INTRODUCTION = """\
-# Drills
-
-Drills test the [guarantees](guarantees.md) on real processes: a drill puts CQS under load, injects a fault, and checks
-what became of every message. This page gives the rules and the latest results.
-
-The load consists of numbered, checksummed messages of 1,000 bytes in up to ten standard and FIFO queues. One queue
-changes from 1 to 4, 2, 8 and 1 shards during the drill. Two are read by pops, which delete a message before they return
-it: one is set to single delivery, and the other is read with `PopMessages`. With two data centres, these two take part
-only if `cassandra_writes` is `each`.
-
-```sh
-make drills                                    # all long versions: six hours; writes this page
-make drills DRILLS="FLUSHALL --messages 20000 --seed 7"
-python -m tests.drills                         # the short versions, which the tests use
-```
-
-## What a drill checks
-
-**Messages are safe.** A drill fails if an acknowledged message is lost, stuck, out of FIFO order or resurrected
-(delivered after its delete). A delete may be undone only if its data centre failed before replicating it. When a Redis
-server fails over, messages in flight must stay hidden.
-
-**Service continues.** A fault that CQS [should tolerate](../guides/operations.md#failures) stays in place until every
-node that should serve has sent, delivered and deleted on each queue three times in a row without an error. That must
-happen within 60 s. Without Redis, FIFO queues and queues read by pops need only accept sends. After the faults, every
-node must pass the same check from the cache. Outside a fault and the 15 s after it, every send must be acknowledged,
-and at most 1 % of the attempts may fail. No node may log an unexpected error.
-
-**Stalls are reported.** While Redis refuses scripts, each node must report exactly the queues that need it as
-[stalled](../guides/alerts.md#cqsqueuestalled). No queue may be reported in a drill without a fault, or at the end of
-any drill.
-
-**No message is popped twice.** The price is that
-[an interrupted pop can lose its messages](../reference/extensions.md#popmessages). A drill allows that only if a pop
-reached a node and failed, or if a node logged that very message as withheld during a fault or the 5 s after it. It
-prints their ids and counts them as "lost in pops", not as "lost".
-
-**Every duplicate has its own cause.** That may be a retried send, a delete of unknown outcome, or an expired visibility
-timeout. On a standard queue, it may also be a receive that was followed within a second by a fault or, during a fault,
-by another receive. On a pair, it may be one from the 4 s after the active server lost PostgreSQL.
-
-**Duplicates are few.** If the fault can erase the record of a receive, 0.1 % of the messages may come twice, or 1 % if
-it affects a whole data centre. A killed API node may duplicate the messages that its clients held. Where calls time
-out, each unanswered attempt may add one duplicate.
-
-**A [pair](../guides/pair.md) has one active server.** Its clients try both servers, and a consumer holds a FIFO group
-throughout each fault. No send may be acknowledged while PostgreSQL or its synchronous standby is down, even if the
-commit has become visible on the primary. With a million messages waiting, a standard and a FIFO queue must each deliver
-before the new server has read a fifth of them. One test removes the fence of writes, and another the lease of
-receives; each demands that a drill with a paused server then fails.
-
-Two further drills are not in the tables. `pytest tests/drills/test_partition.py` cuts the link between two data centres
-while both take traffic and change queues. `pytest tests/drills/test_topics.py` kills a node and Redis while publishes
-fan out to 24 queues. Each queue must get exactly the messages that match, and a FIFO queue must get them once and in
-order.
-
-## Results
-
-The tables show each drill's last run. All servers, clients and other work shared two cores, so the times are not
-benchmarks. **p99** is the latency of successful sends and deletes, including those during the fault. **Recovery** is
-the longest time for which calls still failed after a fault had ended. **p** is the fault's probability, and **MTTF**
-and **MTTR** are the mean times to failure and to repair. [drills.json](drills.json) has each run's command, seed and
-commit, and further figures, such as how soon a queue delivered again after a failover or a takeover.
-"""
+_START, _END = "<!-- Generated by `python -m tests.drills`. -->", "<!-- End of the generated part. -->"
 
 
 @dataclass(frozen=True)
@@ -171,7 +109,7 @@ def row_of(result: Result, commit: str) -> Row:
 
 
 def keep(row: Row, folder: Path = DOCS) -> None:
-    """Replaces the previous row of the same drill and writes both files."""
+    """Replaces the previous row of the same drill. Then updates the manual or, in another folder, drills.md."""
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / "drills.json"
     rows: dict[str, dict[str, object]] = json.loads(path.read_text()) if path.exists() else {}
@@ -180,28 +118,43 @@ def keep(row: Row, folder: Path = DOCS) -> None:
     known = {key: told for key, told in rows.items() if told["name"] in order}
     ordered = dict(sorted(known.items(), key=lambda item: (order[str(item[1]["name"])], item[1]["is_long"])))
     path.write_text(json.dumps(ordered, indent=1) + "\n")
-    (folder / "drills.md").write_text(page([Row(**told) for told in ordered.values()]))  # type: ignore[arg-type]
+    kept = [Row(**told) for told in ordered.values()]  # type: ignore[arg-type]
+    if folder.resolve() == DOCS.resolve():
+        MANUAL.write_text(insert_totals(MANUAL.read_text(), kept))
+    else:
+        (folder / "drills.md").write_text(page(kept))
+
+
+def insert_totals(text: str, rows: list[Row]) -> str:
+    """Returns the manual's page with a row for each set-up between its two marks, and every failure by name."""
+    shown = _select(rows)
+    lines = [_line(["set-up", "drills passed", *_TOTALS]), _line(["---"] + ["--:"] * (1 + len(_TOTALS)))]
+    for kind, heading in _HEADINGS.items():
+        if some := [row for row in shown if row.place.partition(",")[0] == kind]:
+            counts = [(r.acknowledged, r.lost, r.told.get(LOST_IN_POPS, 0), r.duplicated, r.resurrected) for r in some]
+            passed = f"{sum(not row.broken for row in some)} of {len(some)}"
+            lines.append(_line([heading, passed, *(f"{sum(column):,}" for column in zip(*counts, strict=True))]))
+    lines += [f"\nFAILED: {row.name}: {'; '.join(row.broken)}." for row in shown if row.broken]
+    return "\n".join(
+        [text[: text.index(_START)] + _START, "", *lines, "", *_list_missing(rows), text[text.index(_END) :]]
+    )
 
 
 def page(rows: list[Row]) -> str:
-    """Returns drills.md: a table for each set-up. A drill's short version is shown only if it failed, or if the long
-    one has no figures."""
+    """Returns drills.md, which has a row for each drill."""
+    lines = ["# Drills", "", _line(["drill", "verdict", *_FIGURES]), _line(["---"] * 2 + ["--:"] * len(_FIGURES))]
+    return "\n".join([*lines, *map(_cells, _select(rows)), "", *_list_missing(rows)])
+
+
+def _select(rows: list[Row]) -> list[Row]:
+    """A drill's short version counts only if it failed, or if the long one has no figures."""
     long = {row.name for row in rows if row.is_long}
-    shown = [row for row in rows if row.is_long or row.broken or row.name not in long]
-    lines = [_INTRODUCTION]
-    for place in dict.fromkeys(row.place for row in shown):
-        lines += [f"### {_heading(place)}", "", _line(["drill", "verdict", *_FIGURES])]
-        lines += [_line(["---"] * 2 + ["--:"] * len(_FIGURES))]
-        lines += [*(_cells(row) for row in shown if row.place == place), ""]
+    return [row for row in rows if row.is_long or row.broken or row.name not in long]
+
+
+def _list_missing(rows: list[Row]) -> list[str]:
     missing = [drill.name for drill in DRILLS if all(row.name != drill.name for row in rows)]
-    if missing:
-        lines += [f"Not run: {'; '.join(missing)}.", ""]
-    return "\n".join(lines)
-
-
-def _heading(place: str) -> str:
-    kind, comma, nodes = place.partition(",")
-    return _HEADINGS.get(kind, kind) + comma + nodes
+    return [f"Not run: {'; '.join(missing)}.", ""] if missing else []
 
 
 def _cells(row: Row) -> str:

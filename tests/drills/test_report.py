@@ -14,7 +14,7 @@ from tests.drills.drills import DRILLS, Drill
 from tests.drills.faults import nothing
 from tests.drills.load import Run
 from tests.drills.place import Kind
-from tests.drills.report import DOCS, Row, keep, page
+from tests.drills.report import DOCS, MANUAL, Row, insert_totals, keep, page
 from tests.drills.result import LOST_IN_POPS, Result
 from tests.drills.verdict import Cause, Verdict
 
@@ -74,8 +74,19 @@ def test_page_says_which_drills_have_no_figures() -> None:
 
 def test_page_is_current() -> None:
     rows = [Row(**figures) for figures in json.loads((DOCS / "drills.json").read_text()).values()]
+    text = MANUAL.read_text()
 
-    assert (DOCS / "drills.md").read_text().startswith(page(rows).partition("Not run: ")[0].rstrip())
+    assert text.startswith(insert_totals(text, rows).partition("Not run: ")[0].rstrip())
+
+
+def test_manual_adds_up_a_set_up_and_names_a_failure() -> None:
+    passed = dataclasses.replace(ROW, place=str(Kind.PAIR), told={LOST_IN_POPS: 12})
+    failed = dataclasses.replace(passed, name=DRILLS[0].name, lost=2, broken=["2 lost, at most 0"])
+
+    text = insert_totals(MANUAL.read_text(), [passed, failed])
+
+    assert f"|A pair on PostgreSQL|1 of 2|3,998|2|24|6|0|\n\nFAILED: {failed.name}: 2 lost, at most 0.\n" in text
+    assert "|One server|" not in text and "## Soak" in text
 
 
 def test_bound_on_duplicates_is_a_share_but_in_a_short_version_one_answer_a_fault() -> None:

@@ -14,7 +14,7 @@ from benchmarks import calls, chart, figures, fleet, page, plan, proc, run
 from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
 from benchmarks.paper import PAPER, SYNCS, paper_table, scenario_of
 from benchmarks.plan import PLAN
-from benchmarks.results import Calls, Latency, Load, Run, Sample
+from benchmarks.results import Calls, Latency, Load, Run, Sample, save
 from benchmarks.scenarios import SCENARIOS, SETS
 from cqs.coherence.recovery import sweep
 
@@ -98,21 +98,20 @@ def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> No
 def row_against_peers(scenario: str, mode: str) -> list[str]:
     rates = {"cqs": 100, "elasticmq": 200, "goaws": 50}
     measured = run_of(*(sample(server, 0, rate, scenario=scenario, mode=mode) for server, rate in rates.items()))
-    return page.comparison({"core": measured}).splitlines()[2].split("|")[2:-1]
+    return page.comparison(measured).splitlines()[2].split("|")[2:-1]
 
 
 def test_page_marks_a_faster_peer_and_one_with_shorter_times() -> None:
-    assert row_against_peers("mixed-64x1", "mixed") == ["100", "**0.50**", "", "2.00", "1.00", "core"]
-    assert row_against_peers("rate-2000", "rate") == ["10 ms (p99)", "**2.00**", "", "0.50", "1.00", "core"]
+    assert row_against_peers("mixed-64x1", "mixed") == ["100", "**0.50**", "2.00", "1.00"]
+    assert row_against_peers("rate-2000", "rate") == ["10 ms (p99)", "**2.00**", "0.50", "1.00"]
 
 
-def test_page_has_each_scenario_once_per_machine() -> None:
-    first, second, third = (run_of(sample("cqs", 0, rate, scenario="mixed-64x1")) for rate in (100, 200, 300))
-    third.machine = {"processor": "another"}
+def test_page_names_the_machine_and_the_python_of_each_run(tmp_path) -> None:
+    measured = run_of(sample("cqs", 0, 100, scenario="mixed-64x1"))
+    measured.machine = {"processor": "Z80", "python": "3.99.1"}
+    save(measured, tmp_path / "mine.json")
 
-    rows = page.comparison({"first": first, "second": second, "third": third}).splitlines()[2:]
-
-    assert rows == ["|64 clients|100|||||first|", "|64 clients|300|||||third|"]
+    assert "|64 clients|100||\n\n(run `mine`; Z80, Python 3.99.1)" in page.render([tmp_path / "mine.json"])
 
 
 def test_page_is_current() -> None:
