@@ -66,7 +66,7 @@ The next table shows resident memory while messages wait. `elasticmq-256m` has i
 This run compares a [pair](../guides/pair.md) with other queues that survive the loss of a machine. All sync to disk.
 There are 10 queues, each with two senders and two receivers, and a call carries one message of 1 KiB.
 
-- `pair` is two servers on PostgreSQL 15 with a synchronous standby. Clients call the active server directly. In
+- `pair` is two servers on PostgreSQL 15 with a synchronous replica. Clients call the active server directly. In
   `pair-1ms`, a proxy adds at least a millisecond to each round trip to the database. `sqlite` is one server.
 - `pgmq` is version 1.13.0 on the same PostgreSQL. Each call is one prepared statement and one commit.
 - `rabbitmq` is version 3.10 with quorum queues on three nodes. Clients use their queue's leader. A sender waits for
@@ -75,7 +75,7 @@ There are 10 queues, each with two senders and two receivers, and a call carries
 
 A message counts when it has been deleted. All clients are written in Go. Those of pgmq and RabbitMQ never ask an empty
 queue, and pause when ten messages wait in one; those of CQS never pause, and their surplus sends do not count. The µs
-columns are CPU time per message, where `store` is PostgreSQL with its standby, RabbitMQ, or Cassandra and Redis. All
+columns are CPU time per message, where `store` is PostgreSQL with its replica, RabbitMQ, or Cassandra and Redis. All
 contestants run throughout, and the idle ones lower every rate by about a third.
 
 {replicated}

@@ -102,7 +102,8 @@ class Clustering:
     node_name: str = setting(
         "",
         values.text("name", pattern=r"[A-Za-z0-9.:_-]{0,100}", expects="letters, digits and . : _ -"),
-        "Name of this node, unique in the cluster. Empty: the host name and the port.",
+        "Name of this node, unique in the cluster; each of several workers appends its number. Empty: the host name "
+        "and the port.",
     )
     node_url: str = setting(
         "",
@@ -113,8 +114,8 @@ class Clustering:
     workers: int = setting(
         1,
         values.integer(1, 64),
-        "Server processes on one port. Each is a node of its own with its own limits. More than one needs Redis and "
-        "Cassandra.",
+        "Number of nodes to run on one port. Each is a process with its own name and limits. More than one needs Redis "
+        "and Cassandra.",
     )
     scale_out_after_ms: int = setting(
         60_000,

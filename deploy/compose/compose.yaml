@@ -4,7 +4,7 @@
 #   aws sqs list-queues --endpoint-url http://127.0.0.1:9324          Prometheus: http://127.0.0.1:9090
 #
 # Ports are published on loopback only, because auth is open: anyone who reaches the load balancer may do anything. To
-# admit other machines, set CQS_AUTH=signed and a CQS_MASTER_KEY that is the same on all API nodes (docs/guides/production.md).
+# admit other machines, set CQS_AUTH=signed and a CQS_MASTER_KEY that is the same on all API nodes (docs/guides/cluster.md).
 name: cqs
 
 x-cassandra: &cassandra

@@ -4,7 +4,7 @@
 #   kubectl create secret generic cqs --from-file=master-key --from-file=users.toml     (users: docs/guides/security.md)
 #   kubectl apply -f embedded.yaml
 #
-# Keep master-key, and back up regularly (docs/guides/operations.md). The volume then needs room for three copies:
+# Keep master-key, and back up regularly (docs/guides/one-server.md). The volume then needs room for three copies:
 #
 #   kubectl exec cqs-0 -- cqs backup /var/lib/cqs/backup.db && kubectl cp cqs-0:/var/lib/cqs/backup.db $(date +%F).db
 apiVersion: v1

@@ -39,7 +39,7 @@ class Drill:
     is_replica_lost: bool = False
     fifo_copies: int = 1
     """How many messages one FIFO send may create if the outcome of an attempt is unknown: 2 if a data centre dies
-    before it has replicated the attempt and its deduplication id to the other one (docs/guides/operations.md)."""
+    before it has replicated the attempt and its deduplication id to the other one (docs/design/guarantees.md)."""
     is_small_disk: bool = False
     is_linked: bool = True
     is_balanced: bool = False

@@ -1,7 +1,7 @@
 """When faults are injected: once a given share of the load has been sent, so that the server is always busy.
 
 Each fault is a coroutine that takes the place and the run and records when its fault began and ended. They are defined
-in `faults`, `redis_faults`, `node_faults`, `store_faults` and `datacenter_faults`. One that docs/guides/operations.md
+in `faults`, `redis_faults`, `node_faults`, `store_faults` and `datacenter_faults`. One that docs/guides/cluster.md
 says is ridden out lasts until `Run.probe` has seen the nodes serve. If it is repeated, only the last round waits for
 that, so that the others stay brief.
 """

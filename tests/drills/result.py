@@ -219,7 +219,7 @@ async def find_the_rest(place: Place, run: Run, names: list[str]) -> None:
     deleted before, so these are sends without a response: a node was killed between store and Redis, or only a minority
     of the replicas has them until hints are delivered. Only the sweep finds them: soon after a node was killed,
     otherwise when it sees them a second time, 60 s after a pass that may have just missed them
-    (docs/guides/operations.md)."""
+    (docs/guides/cluster.md)."""
     began_s = time.monotonic()
     while time.monotonic() - began_s < SWEEP_S and any((await place.rows_left(names)).values()):
         await run.ask_all()

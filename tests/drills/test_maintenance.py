@@ -1,6 +1,6 @@
 """The manual's steps for repair, replacing a node, backup and restore, on a ring of three.
 
-The commands are read from docs/guides/operations.md. Nothing else may heal a replica: there are no hints, and the API
+The commands are read from docs/guides/cluster.md. Nothing else may heal a replica: there are no hints, and the API
 node, whose reads would repair, is stopped before a replica that missed writes returns.
 """
 
@@ -26,7 +26,7 @@ from deploy.cluster.ring import Node, Tuning
 from tests.needs import needs
 from tests.unit.sources import ROOT
 
-MANUAL = (ROOT / "docs/guides/operations.md").read_text()
+MANUAL = (ROOT / "docs/guides/cluster.md").read_text()
 WAIT_S = 120
 TUNING = Tuning(is_brief=True, has_jmx=True, settings=("dynamic_snitch: false", "hinted_handoff_enabled: false"))
 """Without the dynamic snitch, a node answers a scan at consistency ONE from its own data."""

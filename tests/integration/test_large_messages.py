@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 MESSAGES, CONSUMERS = 450, 45
 ATTEMPTS_MAX = 50
 CONSTANT_MB = 150
-"""What docs/guides/production.md allows a node for the work in progress, besides its budgets."""
+"""What docs/guides/operations.md allows a node for the work in progress, besides its budgets."""
 
 
 class Client:

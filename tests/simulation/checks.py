@@ -1,4 +1,4 @@
-"""What must hold for every history. The exceptions are those of docs/guides/operations.md, and no others."""
+"""What must hold for every history. The exceptions are those of docs/design/guarantees.md, and no others."""
 
 from __future__ import annotations
 

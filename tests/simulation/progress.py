@@ -1,4 +1,4 @@
-"""Demands that messages move: during a fault that docs/guides/operations.md says is ridden out, and in full after any.
+"""Demands that messages move: during a fault that docs/guides/cluster.md says is ridden out, and in full after any.
 
 Random faults overlap and end soon, so nothing is promised while they last. This follows them, on the drained cluster:
 

@@ -16,10 +16,11 @@ from cqs.config.settings import settings
 from cqs.metrics.declarations import ALL
 from tests.unit.sources import ROOT
 
-TEXT = "".join((ROOT / f"docs/guides/{page}.md").read_text() for page in ("production", "alerts", "operations"))
+PAGES = ("setups", "one-server", "pair", "cluster", "operations", "alerts")
+TEXT = "".join((ROOT / f"docs/guides/{page}.md").read_text() for page in PAGES)
 CLI_TEXT = (ROOT / "docs/reference/cli.md").read_text()
 NAMES = {setting.name for setting in settings()}
-COMMANDS = sorted(set(re.findall(r"(?:^|`)(cqs [a-z][^`\n]*)", TEXT + CLI_TEXT, re.MULTILINE)))
+COMMANDS = sorted(set(re.findall(r"(?:^ *|`)(cqs [a-z][^`\n]*)", TEXT + CLI_TEXT, re.MULTILINE)))
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -53,7 +54,10 @@ def test_every_command_has_a_row_that_names_only_its_flags() -> None:
 
 
 def test_settings_of_the_example_exist() -> None:
-    for block in re.findall(r"```toml\n(.*?)```", TEXT, re.DOTALL):
+    blocks = re.findall(r"```toml\n(.*?)```", TEXT, re.DOTALL)
+
+    assert blocks
+    for block in blocks:
         assert tomllib.loads(block).keys() <= NAMES
 
 
@@ -73,7 +77,7 @@ def test_the_tests_of_the_guarantees_exist() -> None:
 
 
 def test_events_of_the_log_are_logged() -> None:
-    table = TEXT.partition("## Read the log")[2].partition("\n## ")[0]
+    table = (ROOT / "docs/reference/log.md").read_text()
     named = {
         event for row in re.findall(r"^\| (`[^|]+) \|", table, re.MULTILINE) for event in re.findall(r"`(\w+)`", row)
     }

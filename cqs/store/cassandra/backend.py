@@ -73,7 +73,7 @@ class CassandraBackend(Backend):
     def open_backups(self) -> Backups:
         raise CqsError(
             "Cassandra is backed up by `nodetool snapshot` on each of its nodes: see Back up and Restore in "
-            "docs/guides/operations.md. `cqs export` and `cqs import` copy the queues of one account."
+            "docs/guides/cluster.md. `cqs export` and `cqs import` copy the queues of one account."
         )
 
     async def read_catalog(self) -> Catalogued:

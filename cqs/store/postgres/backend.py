@@ -91,7 +91,7 @@ class PostgresBackend(Backend):
     def check_files(self) -> list[Finding]:
         file = resolve_data_dir(self._config.storage) / FILE_NAME
         told = "it is an embedded server's, and its queues, messages and users are not served"
-        to_do = "move them as docs/guides/pair.md says, then delete it; or name another data_dir"
+        to_do = "move them as docs/guides/setups.md says, then delete it; or name another data_dir"
         return [warning(f"database {file}", told, to_do)] if os.path.exists(file) else []
 
     async def check_servers(self) -> list[Finding]:
