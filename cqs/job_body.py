@@ -1,4 +1,5 @@
-"""What operators' tools know of a job's body, which `cqs.consumer.handler.Body` defines. Any text may be given."""
+"""What operators' tools know of a job's body, which `cqs.consumer.definitions.handler.Body` defines. Any text may
+be given."""
 
 from __future__ import annotations
 

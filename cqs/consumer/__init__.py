@@ -8,9 +8,12 @@
     await reindex.with_options(zone="acme/user-17").enqueue("4")
 
 `cqs work myapp:app` runs the jobs; `cqs.consumer.consumer` shows how the parts work together.
+
+The full names of `job`'s exceptions are stored with results, and `pools` names a logger, so neither module may move.
 """
 
 from cqs.consumer.app import App
+from cqs.consumer.definitions.registry import shared_task
 from cqs.consumer.job import (
     DuplicateJob,
     Failure,
@@ -25,7 +28,6 @@ from cqs.consumer.job import (
     get_current_job,
 )
 from cqs.consumer.pools import NotAPool
-from cqs.consumer.registry import shared_task
 from cqs.consumer.task import Task
 
 __all__ = [

@@ -13,13 +13,13 @@ from typing import Any, TypeVar, cast
 
 from cqs import ids
 from cqs.consumer.consumer import CONCURRENCY, LEASE_S, Consumer
-from cqs.consumer.handler import Handler
-from cqs.consumer.hooks import Hooks, Outbox, Service
+from cqs.consumer.definitions.handler import Handler
+from cqs.consumer.definitions.hooks import Hooks, Outbox, Service
+from cqs.consumer.definitions.registry import SHARED, Registry, import_all
 from cqs.consumer.job import Failure, Job, JobResult, PreparedJob
 from cqs.consumer.periodic import Scheduler
 from cqs.consumer.pools import Location, locate
-from cqs.consumer.producer import TIMEOUT_S, Action, Producer
-from cqs.consumer.registry import SHARED, Registry, import_all
+from cqs.consumer.transport.producer import TIMEOUT_S, Action, Producer
 from cqs.errors import ConfigError, CqsError
 
 _Hook = TypeVar("_Hook", bound=Callable[[], object])

@@ -1,4 +1,4 @@
-"""A child process of `cqs work --processes`; `cqs.consumer.processes` shows what the two say to each other."""
+"""A child process of `cqs work --processes`; `cqs.consumer.execution.processes` shows what parent and child say."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from contextlib import suppress
 
 import msgspec
 
-from cqs.consumer import lifetime
 from cqs.consumer.app import App
-from cqs.consumer.arguments import UnknownArgument
-from cqs.consumer.handler import Body
+from cqs.consumer.definitions.arguments import UnknownArgument
+from cqs.consumer.definitions.handler import Body
+from cqs.consumer.execution.processes import READY, STARTED
+from cqs.consumer.execution.runner import Attempt, LocalRunner
+from cqs.consumer.execution.threads import Calls, Executor, serve
 from cqs.consumer.job import Job
-from cqs.consumer.loading import load_app
-from cqs.consumer.manager import UNKNOWN
 from cqs.consumer.outcomes import Outcome, judge
-from cqs.consumer.processes import READY, STARTED
-from cqs.consumer.runner import Attempt, LocalRunner
-from cqs.consumer.threads import Calls, Executor, serve
+from cqs.consumer.worker import lifetime
+from cqs.consumer.worker.loading import load_app
+from cqs.consumer.worker.manager import UNKNOWN
 from cqs.errors import ConfigError
 from cqs.util.frames import framed, take_frames
 from cqs.util.system import read_resident_bytes

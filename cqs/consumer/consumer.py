@@ -6,7 +6,7 @@
       └── extend, complete, requeue, dead-letter
 
 No handler runs in the manager's thread, so none can delay an extension, short of holding the interpreter's lock.
-For that case, `cqs work` has `cqs.consumer.keeper`.
+For that case, `cqs work` has `cqs.consumer.transport.keeper`.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from typing import Any
 
 import structlog
 
-from cqs.consumer.handler import Handler
-from cqs.consumer.hooks import Hooks
-from cqs.consumer.keeper import Keeper
-from cqs.consumer.manager import Manager
+from cqs.consumer.definitions.handler import Handler
+from cqs.consumer.definitions.hooks import Hooks
+from cqs.consumer.execution.runner import LocalRunner, Runner
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
-from cqs.consumer.reporter import Reporter
-from cqs.consumer.runner import LocalRunner, Runner
-from cqs.consumer.scanner import Scanner
-from cqs.consumer.services import ServiceThread
-from cqs.consumer.source import Source
-from cqs.consumer.workers import CANCEL_S_MAX, Workers
+from cqs.consumer.transport.keeper import Keeper
+from cqs.consumer.transport.source import Source
+from cqs.consumer.worker.manager import Manager
+from cqs.consumer.worker.reporter import Reporter
+from cqs.consumer.worker.scanner import Scanner
+from cqs.consumer.worker.services import ServiceThread
+from cqs.consumer.worker.workers import CANCEL_S_MAX, Workers
 from cqs.limits import VISIBILITY_S_MAX
 
 CONCURRENCY = 16

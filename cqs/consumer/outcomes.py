@@ -12,10 +12,10 @@ from __future__ import annotations
 import traceback
 from typing import NamedTuple
 
-from cqs.consumer.handler import Handler
+from cqs.consumer.definitions.handler import Handler
 from cqs.consumer.job import Job, PermanentError, Snooze
 from cqs.consumer.log import log_failure
-from cqs.consumer.source import REASON_LENGTH_MAX, Change
+from cqs.consumer.transport.source import REASON_LENGTH_MAX, Change
 
 SUSPECT_CRASHES, CRASHES_MAX = 5, 10
 HOOK_CRASHES_MAX = 3

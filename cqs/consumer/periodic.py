@@ -27,10 +27,10 @@ from urllib.parse import quote
 import structlog
 from msgspec.structs import replace
 
-from cqs.consumer.handler import Body, Handler
+from cqs.consumer.definitions.handler import Body, Handler
+from cqs.consumer.definitions.schedule import PERIODIC_ZONE, Schedule
 from cqs.consumer.job import PreparedJob
-from cqs.consumer.producer import Producer
-from cqs.consumer.schedule import PERIODIC_ZONE, Schedule
+from cqs.consumer.transport.producer import Producer
 from cqs.errors import CqsError
 
 INTERVAL_S = 10

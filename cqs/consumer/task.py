@@ -15,12 +15,12 @@ from typing import Generic, Literal, ParamSpec, Self, TypeVar, cast
 
 import msgspec
 
-from cqs.consumer import messages, traces
 from cqs.consumer.completion import call_plainly
-from cqs.consumer.handler import Handler, JobSender
-from cqs.consumer.hooks import Outbox
+from cqs.consumer.definitions.handler import Handler, JobSender
+from cqs.consumer.definitions.hooks import Outbox
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.pools import locate
+from cqs.consumer.transport import messages, traces
 from cqs.errors import ConfigError
 
 P = ParamSpec("P")

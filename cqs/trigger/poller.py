@@ -25,8 +25,8 @@ import msgspec
 import structlog
 
 from cqs.client import CallFailed
-from cqs.consumer.manager import TICK_S
-from cqs.consumer.source import PAUSE_S_MAX, PAUSE_S_MIN, Change, extend_due
+from cqs.consumer.transport.source import PAUSE_S_MAX, PAUSE_S_MIN, Change, extend_due
+from cqs.consumer.worker.manager import TICK_S
 from cqs.limits import RECEIVE_COUNT_MAX
 from cqs.trigger import events
 from cqs.trigger.events import FunctionError

@@ -24,7 +24,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from cqs.consumer import lifetime
+from cqs.consumer.worker import lifetime
 from cqs.trigger.events import FunctionError
 from cqs.util.frames import framed, take_frames
 

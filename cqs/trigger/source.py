@@ -10,7 +10,7 @@ from cqs.client import CallFailed
 from cqs.consumer.consumer import LEASE_S
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import locate
-from cqs.consumer.source import Change, Source
+from cqs.consumer.transport.source import Change, Source
 from cqs.errors import ConfigError
 from cqs.limits import BATCH_ENTRIES_MAX
 

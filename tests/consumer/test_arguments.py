@@ -12,8 +12,8 @@ import msgspec
 import pydantic
 import pytest
 
-from cqs.consumer.arguments import Arguments, UnknownArgument
-from cqs.consumer.handler import decode_body
+from cqs.consumer.definitions.arguments import Arguments, UnknownArgument
+from cqs.consumer.definitions.handler import decode_body
 from tests.compat.server import HERE
 
 NOW, ID = datetime(2030, 1, 2, tzinfo=UTC), UUID(int=7)

@@ -12,7 +12,8 @@ import msgspec
 import pytest
 
 from cqs.client import CallFailed, asynchronous, blocking, wire
-from cqs.consumer import App, DuplicateJob, PreparedJob, get_current_job, producer
+from cqs.consumer import App, DuplicateJob, PreparedJob, get_current_job
+from cqs.consumer.transport import producer
 from tests.consumer.helpers import count_messages, receive
 
 

@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from cqs.consumer import PermanentError, manager, workers
+from cqs.consumer import PermanentError
+from cqs.consumer.worker import manager, workers
 from tests.consumer.helpers import consuming, count_messages, read_reasons, receive, until
 
 pytestmark = pytest.mark.slow

@@ -131,7 +131,7 @@ async def test_a_job_that_crashes_a_child_dies_alone(site, client):
 
 @extended
 async def test_a_child_that_is_killed_at_its_first_start_is_replaced(site):
-    site.add_code("import cqs.consumer.processes; cqs.consumer.processes.RESTART_S = 0")
+    site.add_code("import cqs.consumer.execution.processes; cqs.consumer.execution.processes.RESTART_S = 0")
     site.add_code("app.on_start(lambda: open('events').read().count('on_start') == 1 and os.kill(os.getpid(), 9))")
     await jobs.healthy.enqueue()
 
@@ -165,7 +165,7 @@ async def test_jobs_that_hang_give_up_their_workers(site, client, mode):
 @extended
 @pytest.mark.parametrize(("task", "count"), [(jobs.hang, 60), (jobs.hang_in_executor, 130), (jobs.hang_at_limit, 2)])
 async def test_a_worker_whose_threads_are_stuck_starts_anew(site, client, task, count):
-    site.add_code("import cqs.consumer.workers; cqs.consumer.workers.STUCK_S = 0.1")
+    site.add_code("import cqs.consumer.worker.workers; cqs.consumer.worker.workers.STUCK_S = 0.1")
     await enqueue(task, count)
     worker = site.start("--concurrency=25", "--grace=1")
 
@@ -202,7 +202,7 @@ async def test_a_blocked_event_loop_does_not_hold_the_worker(site, client):
 @both
 async def test_a_task_at_its_limit_holds_up_no_other_in_its_zone(site, mode):
     """Jobs that have waited too long are never given back here, so only skipping reaches the last one."""
-    site.add_code("import cqs.consumer.manager; cqs.consumer.manager.WAIT_S = 600")
+    site.add_code("import cqs.consumer.worker.manager; cqs.consumer.worker.manager.WAIT_S = 600")
     await enqueue(jobs.limited, 1_000)
     await jobs.healthy.enqueue()
     site.start(mode)
@@ -329,7 +329,7 @@ async def test_the_failure_hook_hears_of_killed_children_and_may_crash_its_own(s
 
 @extended
 async def test_a_failure_hook_that_crashes_workers_is_skipped_in_the_end(site, client, cqs_server):
-    site.add_code("import cqs.consumer.manager as m; m.CRASHES_MAX, m.HOOK_CRASHES_MAX = 0, 1")
+    site.add_code("import cqs.consumer.worker.manager as m; m.CRASHES_MAX, m.HOOK_CRASHES_MAX = 0, 1")
     site.add_code("app.on_failure(lambda job, failure: record('failed') or os._exit(7))")
     await jobs.interrupt.enqueue()
 

@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 from cqs.client import CallFailed
 from cqs.consumer import App, NotAPool, PermanentError, Snooze, get_current_job
 from cqs.consumer.pools import locate
-from cqs.consumer.source import Source
+from cqs.consumer.transport.source import Source
 from tests.consumer.helpers import count_messages, read_reasons, receive, until
 
 pytestmark = pytest.mark.slow

@@ -12,9 +12,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from cqs.consumer.keeper import Keeper
 from cqs.consumer.pools import locate
-from cqs.consumer.source import Change, Source
+from cqs.consumer.transport.keeper import Keeper
+from cqs.consumer.transport.source import Change, Source
 from cqs.util import descendants
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, receive, until

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cqs.consumer.overflow import Overflow
+from cqs.consumer.worker.overflow import Overflow
 
 
 def test_a_backlog_of_any_depth_is_skipped_at_a_bounded_rate():

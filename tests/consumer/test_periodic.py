@@ -7,8 +7,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.consumer import App, Job, Snooze, get_current_job, periodic
+from cqs.consumer.definitions.schedule import Schedule, is_obsolete
 from cqs.consumer.periodic import INTERVAL_S, prepare_ticks
-from cqs.consumer.schedule import Schedule, is_obsolete
 from cqs.errors import CqsError
 from tests.consumer.helpers import consuming, count_messages, read_reasons, until
 

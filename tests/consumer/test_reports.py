@@ -8,8 +8,8 @@ from click.testing import CliRunner
 from structlog.testing import capture_logs
 
 from cqs.commands.pools.workers import command
-from cqs.consumer import reporter
 from cqs.consumer.pools import Location
+from cqs.consumer.worker import reporter
 from cqs.worker_report import QUEUE, VALID_S, read_reports
 from tests.consumer.helpers import count_messages, until
 from tests.unit.sources import ROOT

@@ -20,13 +20,13 @@ from click.core import ParameterSource
 
 from cqs.client.options import ZERO_HOP_VARIABLE, Settings
 from cqs.commands.parameters import Seconds
-from cqs.consumer import lifetime
 from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer
-from cqs.consumer.keeper import Keeper
-from cqs.consumer.loading import load_app
+from cqs.consumer.execution.processes import Options, Processes
+from cqs.consumer.execution.threads import Executor
 from cqs.consumer.log import log_failure
-from cqs.consumer.processes import Options, Processes
-from cqs.consumer.threads import Executor
+from cqs.consumer.transport.keeper import Keeper
+from cqs.consumer.worker import lifetime
+from cqs.consumer.worker.loading import load_app
 from cqs.errors import CannotStart, ConfigError
 from cqs.limits import VISIBILITY_S_MAX
 from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals

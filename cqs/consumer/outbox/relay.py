@@ -28,10 +28,10 @@ import msgspec
 from prometheus_client import CollectorRegistry, Gauge
 
 from cqs.client import CallFailed
-from cqs.consumer import messages
 from cqs.consumer.app import App
 from cqs.consumer.job import PreparedJob
 from cqs.consumer.outbox.tables import Row, Rows, Tables, Unreachable, get_pool, read_clock_ms
+from cqs.consumer.transport import messages
 
 KEEP_COMPLETED = timedelta(days=45)
 """A repeat can spend 14 days in its pool, 14 as a dead letter, and 14 in the pool again."""

@@ -20,9 +20,9 @@ from cqs.client.actions import Actions
 from cqs.client.blocking import finish, get_actions
 from cqs.client.caller import call_until
 from cqs.client.options import find_endpoint
-from cqs.consumer import messages
 from cqs.consumer.job import DuplicateJob, PreparedJob
 from cqs.consumer.pools import Location, locate, open_pool
+from cqs.consumer.transport import messages
 from cqs.errors import CqsError
 
 TIMEOUT_S = 15

@@ -21,11 +21,11 @@ from typing import Annotated, Any, Protocol
 
 import msgspec
 
-from cqs.consumer.arguments import Arguments, read_signature
+from cqs.consumer.definitions.arguments import Arguments, read_signature
+from cqs.consumer.definitions.hooks import Hooks
+from cqs.consumer.definitions.schedule import PERIODIC_ZONE, Schedule, is_obsolete
 from cqs.consumer.forks import ForkBoundary
-from cqs.consumer.hooks import Hooks
 from cqs.consumer.job import Job, PreparedJob
-from cqs.consumer.schedule import PERIODIC_ZONE, Schedule, is_obsolete
 from cqs.limits import RETENTION_S_MAX, VISIBILITY_S_MAX
 
 _Time = Annotated[int, msgspec.Meta(ge=0, le=1 << 47)]

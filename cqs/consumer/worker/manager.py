@@ -32,8 +32,10 @@ import msgspec
 import structlog
 
 from cqs.consumer import periodic
-from cqs.consumer.arguments import UnknownArgument
-from cqs.consumer.handler import Handler, decode_body
+from cqs.consumer.definitions.arguments import UnknownArgument
+from cqs.consumer.definitions.handler import Handler, decode_body
+from cqs.consumer.definitions.schedule import PERIODIC_ZONE
+from cqs.consumer.execution.runner import Attempt
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.outcomes import (
@@ -47,10 +49,8 @@ from cqs.consumer.outcomes import (
     expire,
     postpone,
 )
-from cqs.consumer.overflow import Overflow
-from cqs.consumer.runner import Attempt
-from cqs.consumer.schedule import PERIODIC_ZONE
-from cqs.consumer.source import Source, extend_due
+from cqs.consumer.transport.source import Source, extend_due
+from cqs.consumer.worker.overflow import Overflow
 from cqs.job_id import JOB_ID
 from cqs.limits import RECEIVE_COUNT_MAX
 from cqs.receipt import read_received_ms

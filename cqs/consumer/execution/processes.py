@@ -24,9 +24,9 @@ from typing import cast
 
 import structlog
 
+from cqs.consumer.execution.runner import Attempt
 from cqs.consumer.log import log_failure
 from cqs.consumer.outcomes import GIVEN_BACK, Outcome, ProcessDied, judge
-from cqs.consumer.runner import Attempt
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.util.child_process import Child
 

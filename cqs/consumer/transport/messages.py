@@ -9,7 +9,7 @@ import msgspec
 from cqs import limits
 from cqs.client import MessageAttributeValue
 from cqs.client import SendMessageBatchRequestEntry as Entry
-from cqs.consumer.handler import Body
+from cqs.consumer.definitions.handler import Body
 from cqs.consumer.job import PreparedJob
 from cqs.pool import KEY_LENGTH_MAX, PRIORITY_MAX
 

@@ -13,8 +13,8 @@ import msgspec
 import structlog
 
 from cqs.client import CallFailed, Client
-from cqs.consumer.manager import Lease
 from cqs.consumer.pools import Location
+from cqs.consumer.worker.manager import Lease
 from cqs.job_body import TASK_LENGTH_MAX
 from cqs.worker_report import INTERVAL_S, JOBS_MAX, QUEUE, VALID_S, Report, RunningJob
 

@@ -16,13 +16,13 @@ from typing import Any, NamedTuple, Protocol
 import structlog
 
 from cqs.client import AsyncClient, CallFailed
-from cqs.consumer import traces
 from cqs.consumer.job import DuplicateJob, PreparedJob
-from cqs.consumer.keeper import Keeper
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location, open_pool
-from cqs.consumer.producer import send_job
+from cqs.consumer.transport import traces
+from cqs.consumer.transport.keeper import Keeper
+from cqs.consumer.transport.producer import send_job
 from cqs.job_id import JOB_ID
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
 

@@ -14,12 +14,12 @@ from collections.abc import Callable
 
 import structlog
 
+from cqs.consumer.execution.runner import Runner
+from cqs.consumer.execution.threads import ABANDONED_MAX
 from cqs.consumer.log import log_failure
-from cqs.consumer.manager import Lease, Manager
 from cqs.consumer.metrics import Metrics
 from cqs.consumer.outcomes import GIVEN_BACK, expire, judge
-from cqs.consumer.runner import Runner
-from cqs.consumer.threads import ABANDONED_MAX
+from cqs.consumer.worker.manager import Lease, Manager
 
 CANCEL_S_MAX = 1.0
 """How long interrupted handlers may tidy up."""

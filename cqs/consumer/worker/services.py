@@ -7,7 +7,7 @@ from concurrent.futures import Future
 
 from prometheus_client import CollectorRegistry
 
-from cqs.consumer.hooks import Service
+from cqs.consumer.definitions.hooks import Service
 from cqs.consumer.log import log_failure
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 10.0

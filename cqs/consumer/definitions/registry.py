@@ -10,8 +10,8 @@ from collections.abc import Callable
 from datetime import UTC, tzinfo
 from typing import Any, Literal, overload
 
-from cqs.consumer.handler import Handler
-from cqs.consumer.schedule import Schedule
+from cqs.consumer.definitions.handler import Handler
+from cqs.consumer.definitions.schedule import Schedule
 from cqs.consumer.task import P, R, Task
 
 

@@ -19,8 +19,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cqs.client import CallFailed
-from cqs.consumer.manager import Manager
-from cqs.consumer.source import CHANGES_MAX, Source
+from cqs.consumer.transport.source import CHANGES_MAX, Source
+from cqs.consumer.worker.manager import Manager
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
 
 TURN_S = 0.25

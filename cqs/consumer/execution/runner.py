@@ -9,14 +9,14 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from cqs.consumer import traces
 from cqs.consumer.completion import begin_call, begin_hooks
-from cqs.consumer.handler import Body, Handler
-from cqs.consumer.hooks import Hooks
+from cqs.consumer.definitions.handler import Body, Handler
+from cqs.consumer.definitions.hooks import Hooks
+from cqs.consumer.execution.soft_timeout import SoftLimit
+from cqs.consumer.execution.threads import Calls, Threads
 from cqs.consumer.job import CURRENT, Failure, Job, PermanentError, Snooze
 from cqs.consumer.outcomes import GIVEN_BACK, Outcome, judge
-from cqs.consumer.soft_timeout import SoftLimit
-from cqs.consumer.threads import Calls, Threads
+from cqs.consumer.transport import traces
 
 _NO_LIMIT = nullcontext()
 

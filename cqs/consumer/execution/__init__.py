@@ -1,0 +1,1 @@
+"""Calls handlers: on the event loop, in threads, or in child processes."""
