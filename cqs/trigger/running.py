@@ -15,6 +15,7 @@ from cqs.errors import ConfigError, CqsError
 from cqs.trigger.functions import Unavailable, build_function
 from cqs.trigger.mapping import Mapping
 from cqs.trigger.poller import Poller
+from cqs.util.plural import counted
 
 _log = structlog.get_logger("cqs.trigger")
 
@@ -22,7 +23,7 @@ _log = structlog.get_logger("cqs.trigger")
 def run_until_idle(*mappings: Mapping, endpoint: str | None = None) -> Counter[str]:
     """For tests: calls the functions until none of the queues has a visible message, and tries each message once.
     Returns how many messages had each outcome, such as {"completed": 3, "failed": 1, "filtered": 2}. Raises CqsError
-    if a mapping can't be used, or the server or a function can't be reached."""
+    if a mapping can't be used, the server or a function can't be reached, or a delete is refused."""
     return asyncio.run(run(mappings, endpoint, asyncio.Event(), 0, until_idle=True))
 
 
@@ -50,6 +51,8 @@ async def run(
             is_confirmed = await _confirm(pollers, loops)
         if not is_confirmed:
             raise CqsError("the server did not confirm the last outcomes, so their messages may be delivered again")
+        if until_idle and (refused := sum(poller.source.refused_deletes for poller in pollers)):
+            raise CqsError(f"the server refused to delete {counted(refused, 'message')}, which may be delivered again")
     return sum((poller.outcomes for poller in pollers), Counter())
 
 

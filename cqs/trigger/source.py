@@ -20,6 +20,7 @@ class QueueSource(Source):
 
     arn: str
     visibility_s: int
+    refused_deletes = 0
     _system_attributes = _message_attributes = ("All",)
 
     def __init__(self, queue: str, endpoint: str | None, is_retrying: bool) -> None:
@@ -76,4 +77,6 @@ class QueueSource(Source):
                 raise answer
             for key, results in merged.items():
                 results.extend(answer.get(key, ()))
+        refused = (batch[int(entry["Id"])][1] for entry in merged["Failed"] if entry["SenderFault"])
+        self.refused_deletes += sum(change.seconds is None for change in refused)
         return merged

@@ -25,6 +25,19 @@ def handler(event, context):
     while record["body"].startswith("wait") and not os.path.exists("go"):
         time.sleep(0.02)
 """
+TEMPLATE = """
+Transform: AWS::Serverless-2016-10-31
+Parameters: {Names: {Type: CommaDelimitedList}, Stage: {Type: String}, Team: {Type: String}}
+Resources:
+  Teas:
+    Type: AWS::SQS::Queue
+    Properties: {QueueName: !Join ["-", [!Select [1, !Ref Names], !Ref Stage, !Ref Team]]}
+  Brew:
+    Type: AWS::Serverless::Function
+    Properties:
+      {Runtime: python3.12, CodeUri: ., Handler: app.handler, Timeout: 100,
+       Events: {Tea: {Type: SQS, Properties: {Queue: !GetAtt Teas.Arn}}}}
+"""
 POWERTOOLS = """
 from aws_lambda_powertools import Logger
 from aws_lambda_powertools.utilities import batch
@@ -114,6 +127,29 @@ def test_until_idle_fails_if_it_is_interrupted(create, start, tmp_path):
     assert "stopped before the queues were idle" in process.stderr.read()
 
 
+def test_until_idle_fails_after_a_lost_lease(create, start, tmp_path):
+    (queue := create("q", VisibilityTimeout="1")).send("wait")
+    process = start("q", "app:handler", "-c1", "--timeout=900", "--until-idle")
+    wait_for((tmp_path / "wait").exists)
+
+    queue.client.purge_queue(queue.url)
+    assert any("lease_lost" in line for line in process.stderr)
+    (tmp_path / "go").touch()
+
+    assert process.wait(100) == 1
+    assert "1 message may be delivered again after a lost lease" in process.stderr.read()
+
+
+def test_template_parameters_are_written_as_for_the_server(create, start, tmp_path):
+    (tmp_path / "t.yaml").write_text(TEMPLATE)
+    create("b-c-d").send("good")
+    parameters = "--template-parameters", "Names=a,b, Stage=c", "--template-parameters", "Team=d"
+
+    process = start("--template", "t.yaml", *parameters, "--until-idle")
+
+    assert finish(process)[:2] == (0, {"completed": 1})
+
+
 @pytest.mark.extended
 def test_a_handler_logs_and_gets_the_endpoint(cqs_server, create, start, tmp_path, monkeypatch):
     for name in ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_SQS", "AWS_ENDPOINT_URL_SNS"):
@@ -138,7 +174,8 @@ def test_a_handler_logs_and_gets_the_endpoint(cqs_server, create, start, tmp_pat
         (["q", "app:missing"], 2, "no attribute 'missing'"),
         (["q", "app.handler"], 2, "app:handler"),
         (["none", "app:handler"], 3, "create the queue none"),
-        (["q", "app:handler", "--parameter", "a=b"], 2, "needs --template"),
+        (["q", "app:handler", "--template-parameters", "a=b"], 2, "needs --template"),
+        (["--template", "t.yaml", "--template-parameters", "Stage"], 2, "Stage=dev"),
         (["--template", "t.yaml", "--window", "1"], 2, "can't be combined"),
     ],
 )

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from cqs.client import CallFailed
-from cqs.errors import ConfigError
+from cqs.errors import ConfigError, CqsError
 from cqs.trigger import Mapping, read_template, run_until_idle
 
 pytestmark = pytest.mark.slow
@@ -126,6 +126,17 @@ def test_a_queue_that_is_missing_or_deletes_at_each_receive_is_refused(create):
     client.create_queue("q", tags={"cqs:delivery": "single"})
     with pytest.raises(CallFailed, match="single"):
         run_until_idle(Mapping("q", Handler()))
+
+
+def test_a_lease_that_ran_out_during_a_call_is_reported(create, cqs_server):
+    create("q.fifo").send("slow", MessageGroupId="a")
+
+    def handler(event, context):
+        if event["Records"][0]["attributes"]["ApproximateReceiveCount"] == "1":
+            cqs_server.advance(601)
+
+    with pytest.raises(CqsError, match="refused to delete 1 message"):
+        run_until_idle(Mapping("q.fifo", handler, concurrency=1))
 
 
 TEMPLATE = """

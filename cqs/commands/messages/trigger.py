@@ -7,7 +7,7 @@ import os
 import sys
 from collections import Counter
 from collections.abc import Collection, Sequence
-from typing import Any
+from typing import Any, cast
 
 import click
 import structlog
@@ -17,6 +17,8 @@ from cqs.client import CallFailed
 from cqs.commands.endpoint import endpoint_of
 from cqs.commands.parameters import Seconds, pairs
 from cqs.commands.server_command import NOT_FOUND
+from cqs.config.cloudformation.template import parse_parameters
+from cqs.config.settings import settings
 from cqs.consumer.consumer import GRACE_S
 from cqs.consumer.log import set_up_structlog
 from cqs.errors import CqsError
@@ -40,7 +42,9 @@ from cqs.util.terminal import escape_text
     "--filter", "filters", multiple=True, metavar="JSON", help="Delete messages that match no filter; may be repeated."
 )
 @click.option("--template", metavar="FILE", help="Run the event source mappings of a CloudFormation template.")
-@click.option("--parameter", "parameters", multiple=True, metavar="NAME=VALUE", help="A parameter of the template.")
+@click.option(
+    "--template-parameters", "parameters", multiple=True, metavar="LIST", help="Such as Stage=prod,Retries=5."
+)
 @click.option("--lambda-endpoint", metavar="URL", help="Call the template's functions through this Invoke API.")
 @click.option(
     "--function", "functions", multiple=True, metavar="NAME=FUNCTION", help="Call this for a function of the template."
@@ -51,7 +55,7 @@ from cqs.util.terminal import escape_text
 @click.option(
     "--grace", type=Seconds(click.IntRange(min=0)), default=GRACE_S, help="How long calls may go on after SIGTERM."
 )
-@click.option("--until-idle", is_flag=True, help="Try each visible message once; exit with 1 if any has failed.")
+@click.option("--until-idle", is_flag=True, help="Try each visible message once; exit with 1 unless all succeed.")
 def command(
     template: str | None,
     parameters: Sequence[str],
@@ -78,7 +82,7 @@ def command(
         _refuse(mapping, "can't be combined with --template, which describes the mappings")
         mappings = read_template(
             template,
-            parameters=pairs("--parameter", parameters),
+            parameters=_read_parameters(parameters),
             functions={**pairs("--function", functions)},
             lambda_endpoint=lambda_endpoint,
             endpoint=endpoint,
@@ -106,8 +110,22 @@ def command(
         click.echo(f"cqs: {escape_text(str(error))}", err=True)
         sys.exit(NOT_FOUND)
     structlog.get_logger("cqs.trigger").info("trigger_stopped", **outcomes)
-    if until_idle and (left := outcomes["failed"] + outcomes["given_back"]):
-        raise CqsError(f"{counted(left, 'message')} did not succeed")
+    problems = []
+    if left := outcomes["failed"] + outcomes["given_back"]:
+        problems.append(f"{counted(left, 'message')} did not succeed")
+    if lost := outcomes["lost"]:
+        problems.append(f"{counted(lost, 'message')} may be delivered again after a lost lease")
+    if until_idle and problems:
+        raise CqsError(", and ".join(problems))
+
+
+def _read_parameters(given: Sequence[str]) -> dict[str, str]:
+    """As `cqs serve` reads its flag of this name."""
+    (setting,) = (one for one in settings() if one.name == "template_parameters")
+    try:
+        return parse_parameters(cast("Sequence[str]", setting.kind.read(",".join(given))))
+    except ValueError as error:
+        raise click.UsageError(f"{setting.flag}: expected {setting.kind.expects}") from error
 
 
 def _refuse(names: Collection[str], reason: str) -> None:
