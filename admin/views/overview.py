@@ -7,6 +7,7 @@ from aiohttp import web
 
 from cqs.cache.interface import Counts
 from cqs.metrics.timeseries import Ring
+from cqs.node import statistics
 
 from ..context import RequestContext
 from ..queries.alarms import SHOWN_MAX, find_alarms, find_cluster_alarms, find_shard_alarms, find_topic_alarms
@@ -96,9 +97,8 @@ def compute_totals(context: RequestContext) -> Totals:
         errors=rates["errors"],
         hit_ratio=metrics.hit_ratio(now_s),
     )
-    return Totals(
-        depth=metrics.depths.totals(), queues=len(engine.registry), waiting=len(engine.waiters), traffic=traffic
-    )
+    totals = statistics.compute_totals(engine)
+    return Totals(depth=totals.depth, queues=totals.queues, waiting=totals.waiting, traffic=traffic)
 
 
 def _rates(ring: Ring, now_s: int) -> dict[str, float]:

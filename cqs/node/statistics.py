@@ -18,6 +18,7 @@ from collections import deque
 from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from operator import length_hint
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -38,6 +39,7 @@ from cqs.service.engine import Engine
 from cqs.service.shards import status as shard_status
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
+from cqs.topic import INTERNAL_ACCOUNTS
 
 SENDS = ("SendMessage", "SendMessageBatch")
 QUEUES_MAX, IDLE_MAX = 10_000, 200
@@ -49,6 +51,21 @@ QUEUES_A_TURN = 50
 SAMPLES_A_HOUSEKEEPING = 12
 LAG_PERIOD_S = 0.25
 HEALTH_S_MAX = 5.0
+
+
+class Totals(NamedTuple):
+    queues: int
+    depth: Counts
+    """As last sampled."""
+    waiting: int
+    """Long polls."""
+
+
+def compute_totals(engine: Engine) -> Totals:
+    """Of the queues that users can list. Those that hold the copies of topics are shown with their subscriptions."""
+    hidden = {queue.uid for account in INTERNAL_ACCOUNTS for queue in engine.registry.of_account(account)}
+    waiting = len(engine.waiters) - sum(map(engine.waiters.count, hidden))
+    return Totals(len(engine.registry) - len(hidden), engine.metrics.depths.totals(without=hidden), waiting)
 
 
 async def run(engine: Engine) -> None:
@@ -119,11 +136,11 @@ class Sampler:
     async def _draw(self) -> None:
         engine, metrics = self._engine, self._engine.metrics
         now_ms = engine.clock.now_ms()
-        totals = metrics.depths.totals()
+        totals = compute_totals(engine)
         sums = [metrics.queues.total(field) for field in QUEUE_SUMS]
         sums += metrics.calls.totals()
         assert len(sums) == len(NODE_SUMS)
-        _add(metrics.ring, now_ms, sums, [*_peaks(totals, now_ms), len(engine.waiters), *self._latencies()])
+        _add(metrics.ring, now_ms, sums, [*_peaks(totals.depth, now_ms), totals.waiting, *self._latencies()])
         for index, stats in enumerate(metrics.queues):
             if index % QUEUES_A_TURN == 0:
                 await asyncio.sleep(0)

@@ -21,6 +21,7 @@ from cqs.clock import Clock
 from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ServiceUnavailable
+from cqs.node import statistics
 from cqs.runtime import wiring
 from cqs.runtime.backends import CacheServers
 from cqs.runtime.banner import Banner
@@ -88,7 +89,7 @@ def build_banner(engine: Engine, config: Config, location: str, port: int) -> Ba
         auth=config.security.auth,
         region=config.behaviour.region,
         account=config.behaviour.account,
-        queue_count=len(engine.registry),
+        queue_count=statistics.compute_totals(engine).queues,
         console=console_url(config, endpoint),
         is_local=is_local(config.listening),
     )

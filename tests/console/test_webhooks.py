@@ -6,6 +6,7 @@ import pytest
 
 from cqs.admin.console import About
 from cqs.identity import Role
+from cqs.node.statistics import Sampler
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from cqs.service.topics import topics
@@ -119,6 +120,9 @@ async def test_kept_copies_and_dead_letters_are_queued_again(desk):
     await keep(engine, topic, webhook, "tea")
     await send_batch(engine, dead, [MessageInput("coffee")], ACCOUNT)
 
+    await Sampler(engine).sample()
+    overview = (await desk.get("/")).words
+    assert "Ready 1 In flight 0" in overview and "Queues 1 " in overview  # only `dead`, as in the list
     assert "1 kept" in (await desk.get(EVENTS)).words
     assert f"{FAILURE} tea" in (await desk.get(f"{EVENTS}/kept?id={webhook.id}")).words
     for source in ("", "dead-letters"):

@@ -37,6 +37,7 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
     engine, metrics = context.engine, context.engine.metrics
     range_s = _range_s(request.chart_range)
     now_ms = engine.clock.now_ms()
+    totals = statistics.compute_totals(engine)
     if request.queue_url:
         queue = await context.queue(request.queue_url)
         await fill(engine, [queue])
@@ -47,14 +48,14 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
         waiting, home = engine.waiters.count(queue.uid), await _home(engine, queue)
     else:
         context.access.authorize_server(context.caller, context.action)
-        ring, counts, waiting, home = metrics.ring, metrics.depths.totals(), len(engine.waiters), None
+        ring, counts, waiting, home = metrics.ring, totals.depth, totals.waiting, None
     sees_node = context.may_see_server()
     return GetNodeStatisticsResult(
         version=metrics.build.version,
         data_center=engine.cluster.datacenter,
         home=home,
         started_timestamp=metrics.started_ms,
-        queues=len(engine.registry) if sees_node else 0,
+        queues=totals.queues if sees_node else 0,
         connections=int(metrics.watched().get(CONNECTIONS, 0)) if sees_node else 0,
         totals=_totals(ring.recent(now_ms // 1_000), counts, waiting, now_ms),
         actions={} if request.queue_url else _actions(metrics),
