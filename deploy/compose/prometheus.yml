@@ -8,5 +8,11 @@ rule_files:
 
 scrape_configs:
   - job_name: cqs
+    # For nodes with tls_cert, uncomment the next four lines, and mount ca.pem beside this file
+    # (see ../prometheus/README.md).
+    # scheme: https
+    # tls_config:
+    #   ca_file: ca.pem
+    #   server_name: cqs.example.com
     static_configs:
       - targets: ["api-1:9324", "api-2:9324"]

@@ -34,6 +34,7 @@ spec:
   template:
     metadata:
       labels: {app: cqs}
+      # With CQS_TLS_CERT, see ../prometheus/README.md.
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "9324", prometheus.io/path: /metrics}
     spec:
       terminationGracePeriodSeconds: 40

@@ -8,5 +8,10 @@ rule_files:
 
 scrape_configs:
   - job_name: cqs
+    # For a server with tls_cert, uncomment the next four lines (see README.md).
+    # scheme: https
+    # tls_config:
+    #   ca_file: ca.pem
+    #   server_name: cqs.example.com
     static_configs:
       - targets: ["127.0.0.1:9324"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +17,7 @@ from urllib.request import urlopen
 import pytest
 
 from deploy.cluster.ports import free_ports
+from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, Served, serving
 from tests.needs import needs
 
@@ -43,10 +45,13 @@ class Prometheus:
 
 @contextmanager
 def prometheus(folder: Path, endpoint: str) -> Iterator[Prometheus]:
-    """The shipped configuration with another target and a shorter interval."""
+    """The shipped configuration with another target and a shorter interval; for HTTPS, with its lines for TLS."""
     config = (FOLDER / "prometheus.yml").read_text()
     assert "127.0.0.1:9324" in config
-    config = config.replace("127.0.0.1:9324", endpoint.removeprefix("http://")).replace("15s", "1s")
+    scheme, _, target = endpoint.partition("://")
+    config = config.replace("127.0.0.1:9324", target).replace("15s", "1s")
+    if scheme == "https":
+        config = re.sub(r"# (?= *\w+:)", "", config).replace("cqs.example.com", "localhost")
     (folder / "prometheus.yml").write_text(config)
     (folder / "alerts.yml").write_text((FOLDER / "alerts.yml").read_text())
     (port,) = free_ports(["127.0.0.1"], 1)
@@ -105,6 +110,15 @@ def test_prometheus_scrapes_the_server_and_evaluates_the_alerts(tmp_path: Path) 
             eventually(lambda: facts(prom) == FACTS, lambda: facts(prom))
             eventually(lambda: pending(prom) >= {"CqsDeadLetters"})
             eventually(lambda: {rule["health"] for rule in rules(prom)} == {"ok"}, lambda: rules(prom))
+
+
+@pytest.mark.extended
+@needs("prometheus")
+def test_prometheus_scrapes_a_server_with_tls(tmp_path: Path) -> None:
+    make_certificate(tmp_path)
+    (tmp_path / "ca.pem").write_bytes((tmp_path / "cert.pem").read_bytes())
+    with serving("--in-memory", *tls_flags(tmp_path)) as server, prometheus(tmp_path, server.endpoint) as prom:
+        eventually(lambda: prom.values("cqs_build_info") == {"": 1}, lambda: prom.ask("targets"))
 
 
 FACTS = {
