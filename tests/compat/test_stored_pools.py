@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from deploy.cluster.api_node import ApiFailed
+from tests.compat.job_id_sample import check_job_ids
 from tests.compat.pool_sample import POOLS, check_pool, write_pool
 from tests.compat.server import Server, copy_sample, export
 from tests.compat.topic_sample import check_new_topic
@@ -34,3 +35,11 @@ def test_release_without_pools_refuses_a_data_directory_that_has_one(tmp_path_fa
 
     with new:
         check_pool(new, "jobs", expected)
+
+
+@pytest.mark.extended
+def test_stored_jobs_keep_the_ids_in_their_attributes(tmp_path):
+    expected = copy_sample(POOLS / "job-ids-1", tmp_path)
+
+    with Server(tmp_path, {}, now_ms=expected["stopped_ms"] + 1_000) as server:
+        check_job_ids(server, expected)

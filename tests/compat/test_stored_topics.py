@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.compat.cancelled_sample import check_cancelled
 from tests.compat.kept_sample import check_kept, write_kept
 from tests.compat.server import Rejected, Server, copy_sample, create_keyspace, export, wait_until
 from tests.compat.topic_sample import (
@@ -131,3 +132,12 @@ def test_a_node_that_knows_no_webhooks_prevents_them_and_never_drops_their_copie
                 check_new_topic(old, new, "plain")
                 publish(new, wanted["TopicArn"], "posted")
                 assert [one.text for one in receiver.wait_for("/")] == ["posted"]
+
+
+@pytest.mark.extended
+def test_stored_cancelled_webhook_gets_nothing_until_its_token_restores_it(tmp_path):
+    expected = copy_sample(TOPICS / "cancelled-1", tmp_path)
+    now_ms = expected["stopped_ms"] + 1_000
+
+    with Receiver(host=expected["host"], port=PORT) as receiver, Server(tmp_path, {}, now_ms=now_ms) as server:
+        check_cancelled(server, receiver, expected)
