@@ -76,6 +76,7 @@ REFUSED = [
     Raw("bare LF", _POST.replace(b"\r\n", b"\n") + b"Content-Length: 2\n\n{}" + _PURGE, 400, "BadRequest"),
     Raw("no host", b"GET / HTTP/1.1\r\n\r\n" + _PURGE, 400, "BadRequest"),
     Raw("two hosts", b"GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n" + _PURGE, 400, "BadRequest"),
+    Raw("two user agents", with_field(b"User-Agent: a\r\nUser-Agent: b"), 400, "BadRequest"),
     Raw("two targets", with_field(b"X-Amz-Target: AmazonSQS.PurgeQueue"), 400, "BadRequest"),
     Raw("two authorizations", with_field(b"Authorization: a\r\nAuthorization: b"), 400, "BadRequest"),
     Raw(

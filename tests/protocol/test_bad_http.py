@@ -113,6 +113,20 @@ async def test_request_that_waits_for_leave_gets_it(coding: bytes) -> None:
     assert answer.status == 200
 
 
+async def test_bad_chunk_is_refused_when_it_comes_after_the_head() -> None:
+    world = await make_world()
+    async with world.listening() as door:
+        reader, writer = await door.connect()
+
+        writer.write(b"POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n")
+        leave = await read_answer(reader)
+        writer.write(b"zz\r\n")
+        answer = await read_answer(reader)
+        writer.close()
+
+    assert (leave.status, answer.status, answer.code) == (100, 400, "BadRequest")
+
+
 async def test_hostile_host_is_not_repeated_in_queue_urls() -> None:
     world = await make_world()
     request = b"GET /?Action=GetQueueUrl&QueueName=orders HTTP/1.1\r\nHost: %s\r\n\r\n"

@@ -7,12 +7,10 @@ from urllib.parse import urljoin
 
 import pytest
 from aiohttp import web
-from aiohttp.http_parser import HttpRequestParserPy
 
-from cqs.api.http import server as app_module
+from cqs.api.http.limits import HttpLimits
 from cqs.api.http.server import HttpServer
-from cqs.errors import CannotStart
-from tests.protocol.world import make_world
+from tests.protocol.world import make_world, read_answer
 
 GET = b"GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
 
@@ -111,12 +109,18 @@ async def test_http_before_1_0_is_refused() -> None:
     assert answer.status == 400
 
 
-async def test_parser_in_python_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_one_connection_serves_the_api_and_mounts_in_turn_and_drops_unread_bodies() -> None:
     world = await make_world()
-    monkeypatch.setattr(app_module, "HttpRequestParser", HttpRequestParserPy)
+    post = b"POST /ADMIN HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n\r\nfo"
+    async with world.listening(HttpLimits(linger_s_max=3_600), mounts={"/ADMIN": web.Application()}) as door:
+        reader, writer = await door.connect()
+        writer.write(GET % b"/health" + post)
+        answers = [await read_answer(reader), await read_answer(reader)]
+        writer.write(b"rm" + GET % b"/?Action=ListQueues")
+        answers.append(await read_answer(reader))
+        writer.close()
 
-    with pytest.raises(CannotStart, match="C parser"):
-        HttpServer(world.dispatcher)
+    assert [(one.status, one.headers["server"]) for one in answers] == [(200, "cqs"), (404, "cqs"), (200, "cqs")]
 
 
 async def test_stopping_twice_and_without_a_start_is_fine() -> None:

@@ -44,7 +44,7 @@ def has_begun(guest: object) -> bool:
     if isinstance(guest, FastConnection):
         return guest._size > 0
     assert isinstance(guest, Connection)
-    return guest._has_input
+    return guest._head is not None
 
 
 async def test_silent_connection_is_closed_without_a_word() -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import socket
 import struct
-from collections.abc import Sized
 
 import pytest
 
-from cqs.api.http.connection import ApiResponse, Connection
+from cqs.api.http.connection import Connection
+from cqs.api.http.exchange import Exchange
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from tests.collector import collector_off, lives
@@ -79,13 +79,13 @@ async def test_client_that_reads_slowly_outlasts_the_deadline_of_idle_connection
 
 
 @BOTH_LANES
-async def test_deaf_clients_do_not_hold_up_the_end(is_fast: bool) -> None:
+async def test_deaf_clients_do_not_hold_up_the_end(is_fast: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     world = await large()
     async with world.listening(is_fast=is_fast, stop_s_max=0.1) as door:
         client = await deaf_client(door)
         await eventually(lambda: is_stuck(door, 1))
-        assert door.app._runner is not None
-        door.app._runner._shutdown_timeout = 3_600.0
+        stop_handlers = door.app._router.stop
+        monkeypatch.setattr(door.app._router, "stop", lambda _: stop_handlers(3_600.0))
 
         async with asyncio.timeout(ANSWER_S_MAX):
             await door.app.stop()
@@ -104,7 +104,7 @@ async def test_answer_to_a_client_that_reset_its_connection_is_let_go_of_without
             client.close()
             await eventually(lambda: len(door.app.connections) == 0)
 
-            await eventually(lambda: not lives(ApiResponse))
+            await eventually(lambda: not lives(Exchange))  # The frames that hold the answer refer to it.
 
 
 async def test_requests_that_wait_behind_another_take_room_in_aiohttps_lane_too() -> None:
@@ -163,16 +163,10 @@ async def test_requests_behind_a_poll_are_let_go_of_when_their_client_leaves() -
         await until_waiting(world)
         (connection,) = door.app.connections
         writer.write(PROBE * 5)
-        await eventually(lambda: len(waiting(connection)) == 5)
+        await eventually(lambda: len(connection._received) == 5 * len(PROBE))
 
         writer.transport.abort()
         await eventually(lambda: len(door.app.connections) == 0)
 
-        assert len(waiting(connection)) == 0
+        assert not connection._received
         world.bench.engine.waiters.end_all()
-
-
-def waiting(connection: object) -> Sized:
-    """Returns aiohttp's own queue of requests."""
-    messages: Sized = connection._messages  # type: ignore[attr-defined]
-    return messages

@@ -28,6 +28,17 @@ OURS = sources("cqs", "admin", "spark_jobs")
 SERVER = [source for source in OURS if not source.module.startswith(("cqs.testing", "spark_jobs", *_COMPOSITION_ROOT))]
 
 
+def test_aiohttp_is_used_through_its_documented_interface() -> None:
+    """That is why its version has no cap."""
+    documented = re.compile(r"aiohttp(\.(web|hdrs|abc|typedefs))?(\.[A-Z]\w*)?")
+    internal = re.compile(r"\b(aiohttp|web)\._|RequestHandler\b|\.request_(factory|handler)\b")
+    users = [source for source in OURS if "aiohttp" in source.text]
+    imported = {one for source in users for one, _ in source.imports if one.startswith("aiohttp")}
+
+    assert [one for one in imported if not documented.fullmatch(one)] == []
+    assert [source.path for source in users if internal.search(source.text)] == []
+
+
 def test_no_modules_import_each_other() -> None:
     """Not even for types: what two modules need belongs in a third one."""
     modules = {source.module for source in OURS}

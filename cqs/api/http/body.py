@@ -16,7 +16,7 @@ import asyncio
 from aiohttp import StreamReader, web
 
 from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
-from cqs.api.http.connection import Connection
+from cqs.api.http.exchange import find_exchange
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
 
@@ -88,6 +88,6 @@ class Body:
 def open_body(request: web.BaseRequest, limits: HttpLimits) -> Body:
     """The body of a request to an application mounted beside the API, on the budget of its connection; outside of
     `HttpServer`, which happens only in tests, on a budget of its own."""
-    connection = request.protocol
-    budget = connection.budget if isinstance(connection, Connection) else MemoryBudget(limits.requests_bytes_max)
+    exchange = find_exchange(request)
+    budget = MemoryBudget(limits.requests_bytes_max) if exchange is None else exchange.budget
     return Body(request.content, limits, budget)

@@ -1,12 +1,12 @@
-"""aiohttp's connection with deadlines and with limits on buffered data, both of which aiohttp lacks.
+"""A connection that the fast path does not serve: keeps its deadlines and limits, and gives aiohttp one request at a
+time (`cqs.api.http.exchange`).
 
-    connect ──► head awaited ──► request served ──► idle ──► head awaited ──► …
-                 header_s_max     body: see body.py   idle_s_max
+    connect ──► head awaited ──► request served ──► rest of the body dropped ──► idle ──► head awaited ──► …
+                 header_s_max     body: see body.py   linger_s_max                idle_s_max
                  then 408, or     the response: as long as it
                  silence if silent  takes; unread: connections.py
 
-There is no timer per request: a connection only records since when it has been waiting for a head, and one sweep checks
-all connections. A response that could not be written is reported (`ApiResponse.undelivered`).
+There is no timer per request: a connection only records its deadline, and one sweep checks all connections.
 """
 
 from __future__ import annotations
@@ -14,236 +14,252 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Protocol, cast
 
-from aiohttp import hdrs, web
-from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
-from aiohttp.streams import EMPTY_PAYLOAD
-from aiohttp.web_protocol import _ErrInfo
+from aiohttp import web
 
-from cqs.api.errors import BadRequest, HttpError, RequestHeaderFieldsTooLarge
+from cqs.api.errors import HttpError, RequestShed
 from cqs.api.http.connections import Connections
+from cqs.api.http.exchange import Exchange
+from cqs.api.http.framing import ChunkedBody, HeadReader, SizedBody, frame_body
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget
-from cqs.api.request import SLICE_BYTES
+from cqs.api.request import Request
 from cqs.util.fair_semaphore import Permit
 
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
-_TOO_MANY = "Too many headers"
-"""The beginning of the only parser error of aiohttp that has no class of its own."""
-_QUOTED_MAX = 200
+PIPELINED_BYTES_MAX = 524_288
+"""Reading pauses while more than this waits behind the request being served."""
+_UNREADABLE = Request(b"GET", b"/", [])
 _log = logging.getLogger("cqs.http")
 
 
-class ApiResponse(web.Response):
-    """A response with a callback for when it could not be delivered."""
+class Routes(Protocol):
+    """What becomes of a request whose head is complete."""
 
-    undelivered: Callable[[], Awaitable[None]] | None = None
+    def route(self, request: Request, is_http_11: bool) -> web.Server | HttpError:
+        """The server for the request, or why its head is refused."""
 
-    async def write_eof(self, data: bytes = b"") -> None:
-        """Writes the body in slices. Keeps nothing, since aiohttp keeps the response until the next request."""
-        body, start = self._body, 0
-        try:
-            if isinstance(body, bytes) and not self._must_be_empty_body:
-                while len(body) - start > SLICE_BYTES:
-                    await self.write(body[start : start + SLICE_BYTES])
-                    await asyncio.sleep(0)  # TLS learns of a failed write in the next iteration.
-                    start += SLICE_BYTES
-                self._body = body[start:]
-            await super().write_eof(data)
-        finally:
-            self._body = self.undelivered = body = None
+    def build_refusal(self, error: HttpError, request: Request) -> bytes:
+        """A whole response, which announces the end of the connection."""
 
 
-class Connection(web.RequestHandler):
+class Connection(asyncio.Protocol):
     """One client's connection."""
 
-    __slots__ = (
-        "_connections",
-        "_gone",
-        "_has_input",
-        "_header_s_max",
-        "_is_busy",
-        "_is_over",
-        "_permit",
-        "_pipelined",
-        "_reject",
-        "address",
-        "budget",
-        "is_secure",
-        "is_shed",
-        "waiting_since_s",
-    )
+    _transport: asyncio.Transport
 
-    def __init__(
-        self,
-        server: web.Server,
-        connections: Connections,
-        reject: Callable[[HttpError], ApiResponse],
-        *,
-        loop: asyncio.AbstractEventLoop,
-        limits: HttpLimits,
-        budget: MemoryBudget,
-    ) -> None:
-        super().__init__(
-            server,
-            loop=loop,
-            keepalive_timeout=limits.idle_s_max,
-            logger=_log,
-            access_log=None,  # type: ignore[arg-type]
-            max_line_size=limits.header_bytes_max,
-            max_field_size=limits.header_bytes_max,
-            max_headers=limits.headers_max,
-            lingering_time=limits.linger_s_max,
-            auto_decompress=False,
-        )
+    def __init__(self, routes: Routes, connections: Connections, limits: HttpLimits, budget: MemoryBudget) -> None:
+        self._routes = routes
         self._connections = connections
-        self._header_s_max = limits.header_s_max
-        self._reject = reject
-        self.budget = budget
+        self._limits = limits
+        self._budget = budget
+        self._loop = asyncio.get_running_loop()
+        self._received = bytearray()
+        """What has arrived and is not parsed yet."""
         self._pipelined = budget.reserve(self.abort)
+        self._head: HeadReader | None = None
+        self._body: SizedBody | ChunkedBody | None = None
+        """Until its last byte has arrived."""
+        self._exchange: Exchange | None = None
         self._permit: Permit | None = None
-        self._is_busy = False
-        self._has_input = False
-        self._is_over = False
         self._gone: Callable[[], None] | None = None
+        self._due_s = self._loop.time() + limits.header_s_max
+        """When the connection is closed, unless a request is being served."""
+        self._has_served = self._is_full = self._is_over = self._is_stopping = self._is_lost = False
         self.address = ""
         self.is_secure = False
         self.is_shed = False
         """All received bytes of its request but the head were dropped, because the request was shed."""
-        self.waiting_since_s: float | None = None
-
-    def is_client_there(self) -> bool:
-        transport = self.transport
-        return transport is not None and not transport.is_closing()
-
-    def when_gone(self, call: Callable[[], None] | None) -> None:
-        self._gone = call
-        if call is not None and self.transport is None:
-            call()
-
-    def begin(self) -> None:
-        """A head is complete; its request is now being served."""
-        self._is_busy = True
-        self.waiting_since_s = None
-        self._reserve_pipelined()
-
-    def sweep(self, now_s: float) -> None:
-        if self.waiting_since_s is not None and self.waiting_since_s < now_s - self._header_s_max:
-            self.time_out()
-
-    def time_out(self) -> None:
-        """Closes a connection whose head is overdue."""
-        if self.transport is not None and self._has_input:
-            self.transport.write(_TIMED_OUT)
-        self.force_close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
         peer = transport.get_extra_info("peername")
         self.address = peer[0] if isinstance(peer, tuple) else ""
         self.is_secure = transport.get_extra_info("sslcontext") is not None
-        if self._connections.admit(self):
-            self.waiting_since_s = self._loop.time()
-            super().connection_made(transport)
-            return
-        self.force_close()
-        if isinstance(transport, asyncio.WriteTransport):
-            transport.write(FULL)
-        transport.close()
+        if not self._connections.admit(self):
+            self._transport.write(FULL)
+            self._close()
 
-    def connection_lost(self, exc: BaseException | None) -> None:
-        """aiohttp does not get the reason: it would raise it where an answer is being written, and the error and that
-        frame would reference each other, and the answer, until a full garbage collection."""
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
         self._connections.leave(self)
-        super().connection_lost(None)
-        if self._waiter is None:
-            self._messages.clear()
-        self._reserve_pipelined()
+        self._ignore_input()
+        if self._exchange is not None:
+            self._exchange.end()
         if self._gone is not None:
             self._gone()
 
     def data_received(self, data: bytes) -> None:
-        if self._is_over:
-            return
-        self._has_input = True
-        if self.waiting_since_s is None and not self._is_busy:
-            self.waiting_since_s = self._loop.time()
-        super().data_received(data)
-        last = self._messages[-1][0] if self._messages else None
-        if isinstance(last, _ErrInfo):
-            self._end_with(last)
-        self._reserve_pipelined()
+        if not self._is_over:
+            self._received += data
+            self._advance()
 
     def pause_writing(self) -> None:
-        super().pause_writing()
+        self._is_full = True
         self._connections.unread.enter(self, self._loop.time())
+        if self._exchange is not None:
+            self._exchange.protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        super().resume_writing()
+        self._is_full = False
         self._connections.unread.leave(self)
+        if self._exchange is not None:
+            self._exchange.protocol.resume_writing()
+        else:
+            self._resume()
+
+    def is_client_there(self) -> bool:
+        return not self._is_lost and not self._transport.is_closing()
+
+    def when_gone(self, call: Callable[[], None] | None) -> None:
+        self._gone = call
+        if call is not None and self._is_lost:
+            call()
+
+    def hold(self, permit: Permit) -> None:
+        if self._exchange is None:
+            permit.resize(0)
+        else:
+            self._permit = permit
 
     def unread(self) -> int:
         held = 0 if self._permit is None else self._permit.size
-        return 0 if self.transport is None else held + self.transport.get_write_buffer_size()
+        return 0 if self._is_lost else held + self._transport.get_write_buffer_size()
 
-    def hold(self, permit: Permit) -> None:
-        self._permit = permit
+    def sweep(self, now_s: float) -> None:
+        if self._exchange is None and not self._is_full and now_s > self._due_s and self.is_client_there():
+            if self._head is not None:
+                self._transport.write(_TIMED_OUT)
+            self._close()
+
+    def stop(self) -> None:
+        """The server is stopping: closes the connection, after the response if a request is being served."""
+        self._is_stopping = True
+        if self._exchange is None:
+            self._close()
 
     def abort(self) -> None:
-        if self.transport is not None:
-            self.transport.abort()
+        self._ignore_input()
+        self._transport.abort()
 
-    def _end_with(self, problem: _ErrInfo) -> None:
-        """Stops reading after input that could not be parsed. Drops everything that the error quotes and its frames,
-        which would otherwise form a cycle that lives until a full garbage collection."""
-        self._is_over = True
-        text = problem.message[:_QUOTED_MAX]
-        error = problem.exc.with_traceback(None)
-        if isinstance(error, HttpProcessingError):
-            error.message = text
-        self._messages[-1] = (_ErrInfo(status=problem.status, exc=error, message=text), EMPTY_PAYLOAD)
+    def _advance(self) -> None:
+        """Parses what it can: nothing behind a request that is being served, or whose response is unread."""
+        if self._body is not None:
+            self._read_body(self._body)
+        if self._received and self._body is None and self._exchange is None and not self._is_full:
+            self._read_head()
+        self._reserve_pipelined()
+
+    def _read_head(self) -> None:
+        if self._head is None:
+            self._head = HeadReader(self._limits.header_bytes_max)
+            if self._has_served:
+                self._due_s = self._loop.time() + self._limits.header_s_max
+        head = self._head
+        try:
+            if not head.read(self._received):
+                return
+        except HttpError as error:
+            self._refuse(error, _UNREADABLE)
+            return
+        self._head, self._has_served = None, True
+        request = Request(
+            head.method, bytes(head.target), head.headers, b"", self.address, self, is_secure=self.is_secure
+        )
+        server = RequestShed() if self.is_shed else self._routes.route(request, head.version != "1.0")
+        if isinstance(server, HttpError):
+            self._refuse(server, request)
+            return
+        body = frame_body(head.headers, self._limits.header_bytes_max)
+        try:
+            start = body.take(self._received)
+        except HttpError as error:
+            self._refuse(error, request)
+            return
+        self._body = None if body.is_complete else body
+        self._exchange = Exchange(request, self._budget, self._transport, server, self._finish)
+        self._exchange.feed(bytes(head.raw) + start)
+
+    def _read_body(self, body: SizedBody | ChunkedBody) -> None:
+        """Passes on what has arrived of the body; drops it if the request has been answered."""
+        try:
+            data = body.take(self._received)
+        except HttpError as error:
+            self._ignore_input()
+            if self._exchange is not None:
+                self._exchange.end(problem=error)
+            return
+        if self._exchange is not None:
+            self._exchange.feed(data)
+        if body.is_complete:
+            self._body = None
+            self._due_s = self._loop.time() + self._limits.idle_s_max
 
     def _reserve_pipelined(self) -> None:
-        """Requests that wait behind the one being served count towards the memory budget; if they are shed, the
-        connection is aborted."""
-        size = 0
-        if self._is_busy and self.transport is not None:
-            size = sum(body.total_raw_bytes for _, body in self._messages if body is not EMPTY_PAYLOAD)
+        """Bytes that wait behind a request count towards the memory budget; if they are shed, the connection is
+        aborted."""
+        size = len(self._received)
         if size <= UNCOUNTED_BYTES:
             self._pipelined.release()
         elif not self._pipelined.grow_to(size):
             self.abort()
+        elif size > PIPELINED_BYTES_MAX:
+            self._transport.pause_reading()
 
-    async def finish_response(
-        self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
-    ) -> tuple[web.StreamResponse, bool]:
-        """A request that offers an upgrade is the last of its connection: aiohttp's parser drops the bytes that arrive
-        with it, so it is unknown where the next request begins. Clients repeat what they pipelined (RFC 9112,
-        9.3.2)."""
-        if hdrs.UPGRADE in request.headers:
-            resp.force_close()
-        undelivered = resp.undelivered if isinstance(resp, ApiResponse) else None
-        is_lost = True
-        try:
-            finished, is_lost = await super().finish_response(request, resp, start_time)
-            return finished, is_lost
-        finally:
-            if self._permit is not None:
-                self._permit.resize(0)
-            if undelivered is not None and (is_lost or not self.is_client_there()):
-                await asyncio.shield(asyncio.ensure_future(report_undelivered(undelivered)))
-            self._is_busy = self._has_input = False
-
-    def handle_error(
-        self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
-    ) -> web.StreamResponse:
-        """Answers input that the parser could not read. Logged at debug level: scanners send plenty of it."""
-        if status >= 500:
-            _log.error("request_handler_failed", exc_info=exc)
+    def _finish(self, exchange: Exchange) -> None:
+        self._exchange = None
+        if self._permit is not None:
+            self._permit.resize(0)
+        if self._is_stopping or not self.is_client_there():
+            self._close()
+        elif exchange.problem is not None:
+            self._refuse(exchange.problem, exchange.request)
+        elif exchange.is_kept and not self._is_over:
+            self._resume()
+        elif self._body is not None:
+            self._linger()
         else:
-            _log.debug("bad request from %s: %s", self.address, message)
-        is_too_large = isinstance(exc, LineTooLong) or _TOO_MANY in (message or "")
-        return self._reject(RequestHeaderFieldsTooLarge() if is_too_large else BadRequest("Not a valid HTTP request."))
+            self._close()
+
+    def _resume(self) -> None:
+        """Goes on to the next request."""
+        if self._is_over or not self.is_client_there():
+            return
+        limits = self._limits
+        self._due_s = self._loop.time() + (limits.idle_s_max if self._body is None else limits.linger_s_max)
+        self._transport.resume_reading()
+        self._advance()
+
+    def _refuse(self, error: HttpError, request: Request) -> None:
+        """Ends the connection: it is unknown where the next request would begin. Logged at debug level: scanners send
+        plenty of bad requests."""
+        _log.debug("bad request from %s: %s", self.address, type(error).__name__)
+        self._transport.write(self._routes.build_refusal(error, request))
+        self._linger()
+
+    def _linger(self) -> None:
+        """Closes in stages, as a close with unread input could destroy the response on its way (RFC 9112, 9.6)."""
+        self._ignore_input()
+        self._due_s = self._loop.time() + self._limits.linger_s_max
+        if self.is_client_there():
+            self._transport.resume_reading()
+            if self._transport.can_write_eof():
+                with suppress(OSError):
+                    self._transport.write_eof()
+
+    def _close(self) -> None:
+        self._ignore_input()
+        if self.is_client_there():
+            self._transport.close()
+
+    def _ignore_input(self) -> None:
+        self._is_over = True
+        self._head = None
+        self._received.clear()
+        self._pipelined.release()
 
 
 async def report_undelivered(undelivered: Callable[[], Awaitable[None]]) -> None:

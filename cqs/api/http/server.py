@@ -1,9 +1,7 @@
 """The API's HTTP server, built on aiohttp: accepts connections and ends them.
 
-    socket ─► acceptor ─► FastConnection: simple requests ───────────────► dispatch
-                          └► Connection (deadlines, limits): all others ─► Router
-
-aiohttp only parses HTTP: its limits and decompression are off or replaced.
+socket ─► acceptor ─► FastConnection: simple requests ──────────────────────────► dispatch
+                      └► Connection (deadlines, limits): all others ─► aiohttp ─► Router
 """
 
 from __future__ import annotations
@@ -16,7 +14,6 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 
 from aiohttp import web
-from aiohttp.http_parser import HttpRequestParser, HttpRequestParserPy
 
 from cqs.api.dispatch import Dispatcher
 from cqs.api.http.acceptors import Acceptor, TlsAcceptor
@@ -26,7 +23,6 @@ from cqs.api.http.fast_path import FastConnection, FastPath
 from cqs.api.http.limits import DEFAULT_LIMITS, HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
 from cqs.api.http.router import Router
-from cqs.errors import CannotStart
 
 
 class HttpServer:
@@ -47,11 +43,8 @@ class HttpServer:
         """`why_not_ready` returns what is missing, "" when calls will be served; `troubles` what they are served
         without. `mounts`: applications by path prefix; they serve everything below it. `facts` appear in /health.
         `front`: where a browser at / or /admin is sent, relative to /. `is_fast`: simple requests use the fast path."""
-        if HttpRequestParser is HttpRequestParserPy:
-            raise CannotStart("aiohttp runs without its C parser, which is not safe: install one of its wheels")
         self._dispatcher = dispatcher
         self._limits = limits
-        self._runner: web.ServerRunner | None = None
         self._sweeping: asyncio.Task[None] | None = None
         self._is_fast = is_fast
         self._fast_path: FastPath | None = None
@@ -82,15 +75,9 @@ class HttpServer:
         sockets. `stop_s_max`: how long `stop` waits for accepted requests."""
         self._stop_s_max = stop_s_max
         await self._router.start()
-        self._runner = web.ServerRunner(_Server(self, self._router), shutdown_timeout=stop_s_max)
-        await self._runner.setup()
-        server = self._runner.server
-        assert server is not None
-        self._fast_path = FastPath(
-            self._dispatcher, self.connections, self._limits, self.budget, functools.partial(self.connection, server)
-        )
+        self._fast_path = FastPath(self._dispatcher, self.connections, self._limits, self.budget, self.connection)
         factory: Callable[[], asyncio.BaseProtocol] = (
-            functools.partial(FastConnection, self._fast_path) if self._is_fast else server
+            functools.partial(FastConnection, self._fast_path) if self._is_fast else self.connection
         )
         for listening in sockets:
             if tls is not None:
@@ -116,26 +103,12 @@ class HttpServer:
         self._listening.clear()
         if self._fast_path is not None:
             await self._fast_path.stop(self._stop_s_max)
-        if self._runner is not None:
-            await self._runner.cleanup()
-            self._runner = None
-        await self._router.stop()
+        for connection in self.connections:
+            if isinstance(connection, Connection):
+                connection.stop()
+        await self._router.stop(self._stop_s_max)
         aborting.cancel()
 
-    def connection(self, server: web.Server) -> Connection:
+    def connection(self) -> Connection:
         """A protocol for one new connection."""
-        loop = asyncio.get_running_loop()
-        return Connection(
-            server, self.connections, self._router.reject_malformed, loop=loop, limits=self._limits, budget=self.budget
-        )
-
-
-class _Server(web.Server):
-    """aiohttp's server, creating our `Connection`s."""
-
-    def __init__(self, http: HttpServer, router: Router) -> None:
-        super().__init__(router.handle, request_factory=router.make_request)
-        self._http = http
-
-    def __call__(self) -> web.RequestHandler:
-        return self._http.connection(self)
+        return Connection(self._router, self.connections, self._limits, self.budget)

@@ -1,0 +1,157 @@
+"""Lets aiohttp serve one request, through its documented interface alone.
+
+    Connection ── the request's bytes ──► Exchange ──► a new protocol from a `web.Server` ──► handler
+               ◄───── the response ────── (is its transport)
+
+To aiohttp, each request is a connection of its own, which is lost once the response is written. So it never queues a
+request, and keeps nothing from one to the next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import logging
+from collections.abc import Callable
+from typing import Any
+
+from aiohttp import hdrs, web
+from aiohttp.abc import AbstractAccessLogger
+
+from cqs.api.errors import BadRequest, HttpError
+from cqs.api.http.framing import MALFORMED
+from cqs.api.http.limits import HttpLimits
+from cqs.api.http.memory_budget import MemoryBudget
+from cqs.api.http.responses import SERVER
+from cqs.api.request import Request
+
+_STATUS = slice(len("HTTP/1.1 "), len("HTTP/1.1 400"))
+
+
+class Exchange(asyncio.Transport):
+    """One request and its response. Handlers find it as `request.transport`, which is None once it has ended."""
+
+    def __init__(
+        self,
+        request: Request,
+        budget: MemoryBudget,
+        transport: asyncio.Transport,
+        server: web.Server,
+        on_end: Callable[[Exchange], None],
+    ) -> None:
+        """`request`: without its body. `on_end` is called once, soon after `end`."""
+        super().__init__()
+        self.request = request
+        self.budget = budget
+        self.is_answered = False
+        """Whether a handler has begun its response."""
+        self.is_kept = False
+        """Whether the response allows another request on the connection."""
+        self.problem: HttpError | None = None
+        """Why the request is refused, in place of a handler's response."""
+        self._transport = transport
+        self._on_end = on_end
+        self._has_ended = False
+        self._context = contextvars.copy_context()
+        self.protocol: asyncio.Protocol = server()
+        self.protocol.connection_made(self)
+
+    def feed(self, data: bytes) -> None:
+        if data and not self._has_ended:
+            self.protocol.data_received(data)
+
+    def begin_response(self, response: web.StreamResponse) -> None:
+        """Call before a head is written. A request that offers an upgrade is the last of its connection, since what
+        follows may be in another protocol. Clients repeat what they pipelined (RFC 9112, 9.3.2)."""
+        self.is_answered = True
+        response.headers[hdrs.SERVER] = SERVER
+        if any(name.lower() == b"upgrade" for name, _ in self.request.headers):
+            response.force_close()
+            response.headers[hdrs.CONNECTION] = "close"
+
+    def end(self, *, is_kept: bool = False, problem: HttpError | None = None) -> None:
+        """Nothing is read or written any more. Only the first call counts."""
+        if not self._has_ended:
+            self._has_ended, self.is_kept = True, is_kept
+            self.problem = None if self.is_answered or problem is None else problem.with_traceback(None)
+            asyncio.get_running_loop().call_soon(self._report_end, context=self._context)
+
+    def _report_end(self) -> None:
+        """aiohttp never gets a reason: it would raise it where an answer is being written, and the error and that frame
+        would reference each other, and the answer, until a full garbage collection."""
+        self.protocol.connection_lost(None)
+        self._on_end(self)
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if not self.is_answered and data[_STATUS] == b"400":  # aiohttp's parser is stricter than ours in places.
+            self.end(problem=BadRequest(MALFORMED))
+        elif not self.is_closing():
+            self._transport.write(data)
+
+    def close(self) -> None:
+        self.end()
+
+    def abort(self) -> None:
+        if not self._has_ended:
+            self._transport.abort()
+
+    def is_closing(self) -> bool:
+        return self._has_ended or self._transport.is_closing()
+
+    def pause_reading(self) -> None:
+        if not self.is_closing():
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        if not self.is_closing():
+            self._transport.resume_reading()
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        return self._transport.get_extra_info(name, default)
+
+    def get_write_buffer_size(self) -> int:
+        return self._transport.get_write_buffer_size()
+
+
+def find_exchange(request: web.BaseRequest) -> Exchange | None:
+    """None if it has ended, or if the request did not come through `HttpServer`."""
+    return request.transport if isinstance(request.transport, Exchange) else None
+
+
+class _EndOfResponse(AbstractAccessLogger):
+    """aiohttp calls its access logger when it has written a response."""
+
+    def log(self, request: web.BaseRequest, response: web.StreamResponse, time: float) -> None:
+        if (exchange := find_exchange(request)) is not None:
+            exchange.end(is_kept=bool(response.keep_alive))
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """Input that aiohttp's parser refuses is not: scanners send plenty of it. The error's traceback is dropped, since
+    it would keep that input in a cycle."""
+    error = record.exc_info[1] if record.exc_info else None
+    if error is None or type(error).__module__ != "aiohttp.http_exceptions":
+        return True
+    error.__traceback__ = None
+    return False
+
+
+_log = logging.getLogger("cqs.http.handlers")
+_log.addFilter(_is_worth_logging)
+
+
+def build_server_options(limits: HttpLimits) -> dict[str, Any]:
+    """The arguments that a `web.Server` or `web.AppRunner` needs to serve exchanges. aiohttp's limits on fields are
+    beyond ours, and its lingering and decompression are off."""
+    beyond = 2 * limits.header_bytes_max + 4_096
+    return {
+        "access_log_class": _EndOfResponse,
+        "logger": _log,
+        "keepalive_timeout": limits.idle_s_max,
+        "tcp_keepalive": False,
+        "max_line_size": beyond,
+        "max_field_size": beyond,
+        "max_headers": beyond,
+        "lingering_time": 0,
+        "auto_decompress": False,
+    }
