@@ -131,8 +131,9 @@ activated. `make bench-page bench-spark` measures the whole page, and `python -m
 run. They need java, mvn, go, redis-server, postgresql, rabbitmq-server and haproxy. The raw results, such as
 [core.json](../../benchmarks/results/core.json), record their commands and commits.
 
-`python -m benchmarks.pair BEFORE AFTER` measures two checkouts in turn. The other modules of `benchmarks` each measure
-one part of CQS, such as `topics`, `shards.servers` and `idle_queues`.
+`python -m benchmarks.pair BEFORE AFTER` measures two checkouts in turn, and `benchmarks.instructions` counts
+[what a call costs](../../CONTRIBUTING.md#the-cost-of-a-call). The other modules of `benchmarks` each measure one part
+of CQS, such as `topics`, `shards.servers` and `idle_queues`.
 """
 
 

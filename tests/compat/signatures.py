@@ -17,6 +17,7 @@ import cqs.client
 import cqs.consumer
 import cqs.consumer.django
 import cqs.testing
+import cqs.trigger
 from cqs.client.options import Options
 from cqs.consumer.consumer import Consumer
 from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_tables
@@ -28,7 +29,7 @@ _BUILT_BY_CQS = (cqs.consumer.Task, Consumer)
 
 def describe_all() -> dict[str, list[str]]:
     """Returns the words of each public name."""
-    packages = (cqs.client, cqs.consumer, cqs.consumer.django, cqs.testing)
+    packages = (cqs.client, cqs.consumer, cqs.consumer.django, cqs.testing, cqs.trigger)
     public = {f"{one.__name__}.{name}": getattr(one, name) for one in packages for name in one.__all__}
     public |= {"cqs.consumer.App.build_consumer()": Consumer, "cqs.testing.clock.ManualClock": ManualClock}
     public |= {f"cqs.consumer.sqlalchemy.{one.__name__}": one for one in (SQLAlchemyOutbox, define_tables)}
