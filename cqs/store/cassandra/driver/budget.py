@@ -7,6 +7,9 @@ heartbeats. The excess waits here instead:
     queue b   █ ───────────────────┴─────────────► │ ████ ████ █        │ ──► Cassandra
               the oldest call first                └────────────────────┘
                                                    at most half for each
+
+Unlike a waiter of `cqs.util.fair_semaphore`, a call keeps its age across steps, is measured only at its turn, and gives
+up by the clock, on which the low-water marks rely.
 """
 
 from __future__ import annotations
