@@ -59,6 +59,8 @@ def pytest_configure(config: pytest.Config) -> None:
         if name.startswith(("CQS_", "AWS_")) and name not in _OURS:
             del os.environ[name]
     signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    # Where rich is installed, structlog's default takes seconds to draw each traceback with its variables.
+    structlog.get_config()["processors"][-1].exception_formatter = structlog.dev.plain_traceback
 
 
 @pytest.hookimpl(tryfirst=True)

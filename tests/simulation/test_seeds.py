@@ -51,7 +51,7 @@ def test_a_seed_gives_the_same_trace_every_time_and_another_seed_another():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("hash_seed", ["1", "2"])
+@pytest.mark.parametrize("hash_seed", ["1", pytest.param("2", marks=pytest.mark.extended)])
 def test_a_seed_gives_the_same_trace_in_another_process(hash_seed):
     program = "from tests.simulation.test_seeds import compute_digests; print(*compute_digests(range(12)))"
     environment = os.environ | {"PYTHONHASHSEED": hash_seed}
