@@ -30,7 +30,7 @@ from structlog.typing import FilteringBoundLogger
 from cqs.changes.notes import Change, collect
 from cqs.clock import Clock, SystemClock
 from cqs.util import system
-from cqs.util.files import held
+from cqs.util.files import give_to_owner, held
 
 FOLDER = "console"
 """In the data directory."""
@@ -194,16 +194,8 @@ def _append(directory: Path, lines: Sequence[bytes]) -> None:
             lines = lines[_append_some(directory, lines) :]
             if lines:
                 _rotate(directory)
-        _hand_over(directory)
-
-
-def _hand_over(directory: Path) -> None:
-    """What a command creates under `sudo` must stay writable for the owner of the data directory."""
-    owner = directory.parent.stat()
-    if os.geteuid() == 0 and owner.st_uid != 0:
-        for path in (directory, _file(directory, 0)):
-            with suppress(OSError):
-                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+        with suppress(OSError):
+            give_to_owner(directory.parent, directory, _file(directory, 0))
 
 
 def _append_some(directory: Path, lines: Sequence[bytes]) -> int:

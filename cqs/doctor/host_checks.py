@@ -16,6 +16,7 @@ from cqs.runtime.open_files import FILES_RESERVED, is_too_low
 from cqs.runtime.tls import days_left, load_certificate
 from cqs.runtime.wiring import journal_folder
 from cqs.store.backend import Backend
+from cqs.util.files import list_root_only
 from cqs.util.finding import Finding, error, ok, warning
 from cqs.util.plural import counted
 
@@ -63,6 +64,8 @@ def _folder(what: str, folder: Path, setting: str) -> Iterator[Finding]:
     if not os.access(there, os.R_OK | os.W_OK | os.X_OK):
         yield error(part, f"{there} can't be used by this user", f"chown it, or name another folder ({setting})")
         return
+    if names := ", ".join(path.name for path in list_root_only(folder)):
+        yield error(part, f"only root can use {names}", f"chown them to the owner of {folder}")
     free = shutil.disk_usage(there).free
     if free < FREE_BYTES_WISHED:
         say = error if free < FREE_BYTES_MIN else warning

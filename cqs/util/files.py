@@ -1,4 +1,4 @@
-"""Exclusive locks on files and directories, and durable creation of directories.
+"""Exclusive locks on files and directories, durable creation of directories, and their owners.
 
 An fsynced file survives a power failure only if the directory entries that lead to it were fsynced too.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -56,6 +57,27 @@ def sync(folder: Path) -> None:
         system.sync(opened)
     finally:
         os.close(opened)
+
+
+def give_to_owner(folder: Path, *paths: Path) -> None:
+    """What a command under `sudo` creates in a server's folder must be usable by the server. Does nothing for another
+    user than root. Raises OSError."""
+    if os.geteuid() == 0 and (owner := folder.stat()).st_uid != 0:
+        for path in paths:
+            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+def list_root_only(folder: Path) -> list[Path]:
+    """The files in another user's folder that only root can use, without links to files elsewhere. Raises OSError."""
+    if not folder.is_dir() or folder.stat().st_uid == 0:
+        return []
+    found = []
+    for path in sorted(folder.iterdir()):
+        with suppress(FileNotFoundError):
+            status = path.lstat()
+            if stat.S_ISREG(status.st_mode) and (status.st_uid, status.st_nlink, status.st_mode & 0o77) == (0, 1, 0):
+                found.append(path)
+    return found
 
 
 def readable(path: Path) -> str:

@@ -38,6 +38,7 @@ from cqs.errors import CannotStart, CqsError, DataInUse, NoSuchIdentity
 from cqs.runtime.sockets import local_url
 from cqs.shapes.identities import ListUsersRequest, carries_secret
 from cqs.shapes.shape import Output, Shape
+from cqs.util import files
 from cqs.util.net import parse_address
 
 T = TypeVar("T")
@@ -143,6 +144,9 @@ class _Data:
                     f"listens, {local_url(config.listening)} by these settings)"
                 ) from error
             return answer
+        finally:
+            with suppress(OSError):
+                files.give_to_owner(folder, *files.list_root_only(folder))
 
 
 def _name_action(request: Shape) -> str:

@@ -69,17 +69,18 @@ class SqliteBackups:
         directory = DataDirectory(self._folder)
         directory.take(opens_file=False)
         try:
-            self._give_to_owner(self._folder / LOCK_NAME)
+            files.give_to_owner(self._folder, self._folder / LOCK_NAME)
             old = [self._folder / Path(one.path).name for one in list_files(self._file)]
             if old and not may_replace:
                 raise CqsError(f"{self._folder} has data. --replace moves it aside; or choose another data directory.")
             check(contents := _verify(file))
             with replacing(self._file) as partial:
                 _copy(file, Path(partial.name))
-                self._give_to_owner(Path(partial.name))
+                files.give_to_owner(self._folder, Path(partial.name))
                 kept = self._keep(old) if old else None
             for path in {*old, self._folder / MARK_NAME} - {self._file}:
                 path.unlink(missing_ok=True)
+            files.give_to_owner(self._folder, *files.list_root_only(self._folder))
             files.sync(self._folder)
         finally:
             directory.give_up()
@@ -95,6 +96,8 @@ class SqliteBackups:
             raise CqsError(f"{file} is the server's own file: choose another name.")
         if not file.exists() or (file.is_file() and not file.stat().st_size):
             return
+        if not os.access(file, os.R_OK):
+            raise CqsError(f"{file} can't be read by this user: back up as its owner, or chown it.")
         if file.is_file() and len(list_files(file)) == 1:
             with suppress(CqsError), _reading(file) as old:
                 if schema.read_secret(old) == secret:
@@ -109,7 +112,7 @@ class SqliteBackups:
         try:
             mark.touch(FILE_MODE)
             os.utime(mark, ns=(began_ms * 1_000_000,) * 2)
-            self._give_to_owner(mark)
+            files.give_to_owner(self._folder, mark)
         except OSError as error:
             raise CqsError(f"{file} is complete, but its time can't be noted in {mark}: {error.strerror}.") from error
 
@@ -118,16 +121,11 @@ class SqliteBackups:
         now = datetime.fromtimestamp(self._clock.now_ms() / 1_000, UTC)
         kept = self._folder / f"replaced-{now:%Y%m%dT%H%M%S.%f}"[:-3]
         files.make(kept, FOLDER_MODE)
-        self._give_to_owner(kept)
+        files.give_to_owner(self._folder, kept)
         for path in old:
             os.link(path, kept / path.name)
         files.sync(kept)
         return kept
-
-    def _give_to_owner(self, path: Path) -> None:
-        """What root leaves in the data directory must be usable by the server."""
-        if os.geteuid() == 0 and (folder := self._folder.stat()).st_uid != 0:
-            os.chown(path, folder.st_uid, folder.st_gid, follow_symlinks=False)
 
 
 @contextmanager

@@ -248,6 +248,23 @@ def test_what_root_writes_belongs_to_the_owner_of_the_data_directory(site):
     assert {one.stat().st_uid for one in site.new.folder.iterdir()} == {owner}
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
+def test_roots_first_user_and_copied_master_key_belong_to_the_owner_and_doctor_names_other_files(site):
+    first, second = site.new.folder, site.new.folder.with_name("second")
+    for folder in (first, second):
+        folder.mkdir()
+        os.chown(folder, 999, -1)
+
+    run("user", "add", "ann", "--data-dir", first)
+    run("key", "add", "ann", "--data-dir", first)
+    run("backup", site.file, "--data-dir", first)
+    shutil.copy(first / "master.key", second)
+    assert "only root can use master.key" in run("doctor", "--data-dir", second, "--port", 0).output
+    run("restore", site.file, "--data-dir", second)
+
+    assert {one.stat().st_uid for folder in (first, second) for one in folder.rglob("*")} == {999}
+
+
 def test_both_commands_say_what_the_access_keys_need(site, tmp_path):
     for words in (("user", "add", "ann"), ("key", "add", "ann", "--id", "AKIAANN")):
         run(*words, "--data-dir", site.home.folder)
