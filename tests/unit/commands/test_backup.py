@@ -15,6 +15,7 @@ from cqs.testing.clock import ManualClock
 from cqs.util import files
 from tests.contract.sqlite.home import SqliteHome
 from tests.contract.store.home import Maker, held
+from tests.needs import absent
 
 BODY = "a body that can be found in the file"
 
@@ -248,8 +249,9 @@ def test_what_root_writes_belongs_to_the_owner_of_the_data_directory(site):
     assert {one.stat().st_uid for one in site.new.folder.iterdir()} == {owner}
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
 def test_roots_first_user_and_copied_master_key_belong_to_the_owner_and_doctor_names_other_files(site):
+    if os.geteuid():
+        absent("needs to give a file to another user", "be root")
     first, second = site.new.folder, site.new.folder.with_name("second")
     for folder in (first, second):
         folder.mkdir()
