@@ -451,7 +451,7 @@ def _why_not_ready(server: _Server, stop: Shutdown) -> str:
         return "stopping"
     if server.engine.waiters.is_draining:
         return "draining"
-    return server.readiness.fatal or server.engine.cluster.membership.exclusion.refusal
+    return server.readiness.explain_refusal()
 
 
 def _build_reload(config: Config, certificate: Certificate | None) -> Callable[[], None] | None:

@@ -69,6 +69,12 @@ class Readiness:
         """As sentences."""
         return tuple(one.text for one in self._troubles.values())
 
+    def explain_refusal(self) -> str:
+        """Why no call is served; "" = they are. A node that may not serve also names the store's trouble, which is the
+        usual cause."""
+        refusal, store = self._membership.exclusion.refusal, self._troubles.get("store")
+        return self.fatal or (f"{refusal} {store.text}" if refusal and store else refusal)
+
     def list_first_texts(self) -> list[str]:
         """The troubles in the words that were logged when they began, which do not change while they last."""
         return list(self._first_texts.values())

@@ -113,14 +113,14 @@ def test_the_doctor_points_to_the_settings_of_tls(
     assert "cassandra_tls" in to_do
 
 
-async def ready(node: ApiNode, status: str) -> dict[str, object]:
-    """Waits until /ready has this status, and returns its answer."""
+async def ready(node: ApiNode, status: str, words: str = "") -> None:
+    """Waits until /ready has this status, and these words in its reason."""
     async with asyncio.timeout(SECONDS_MAX), aiohttp.ClientSession() as http:
         while True:
             async with http.get(f"{node.endpoint}/ready") as response:
-                answer: dict[str, object] = await response.json()
-            if answer["status"] == status:
-                return answer
+                answer = await response.json()
+            if answer["status"] == status and words in answer.get("reason", ""):
+                return
             await asyncio.sleep(0.2)
 
 
@@ -143,7 +143,7 @@ async def test_a_server_serves_over_tls_and_names_a_password_that_is_refused_lat
 
         await ask(superuser, "ALTER ROLE cqs WITH PASSWORD = 'other'")
         link.lead_to(far)
-        assert "user or password is wrong" in str((await ready(node, "unavailable"))["reason"])
+        await ready(node, "unavailable", "user or password is wrong")  # Its lease may lapse before it is refused.
 
         await ask(superuser, "ALTER ROLE cqs WITH PASSWORD = 'sesame'")
         await ready(node, "ok")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from types import SimpleNamespace
 from typing import cast
 
@@ -140,6 +141,16 @@ async def test_a_journal_that_can_not_be_written_is_a_trouble_until_it_can(place
 
     place.journal.trouble = ""
     assert [event for event, _ in await place.check()] == ["trouble_over"]
+
+
+async def test_a_node_whose_lease_has_lapsed_names_the_trouble_of_the_store(place: Place) -> None:
+    place.refusal = "Too few replicas answer."
+    await place.check()
+    assert place.surroundings.explain_refusal() == ""
+
+    place.membership.exclusion.standby = "Its lease has lapsed."
+
+    assert re.fullmatch(r"Its lease has lapsed\. .* Too few replicas answer\.", place.surroundings.explain_refusal())
 
 
 async def test_a_password_that_cassandra_refuses_is_named(place: Place) -> None:
