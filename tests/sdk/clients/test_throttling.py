@@ -32,8 +32,9 @@ class EverySecond(RateLimiter):
     def __init__(self, clock):
         super().__init__(clock, 1)
         self._waits_ms, self.refused_count = cycle([1, 0]), 0
+        self._buckets = self
 
-    def take(self, caller):
+    def take(self, key, now_ms):
         wait_ms = next(self._waits_ms)
         self.refused_count += bool(wait_ms)
         return wait_ms
@@ -41,9 +42,7 @@ class EverySecond(RateLimiter):
 
 @pytest.fixture
 async def world():
-    world = await make_world(waits=True)
-    world.dispatcher.is_pipelined = False
-    return world
+    return await make_world(waits=True)
 
 
 async def run_throttled(world, *command, given=""):
