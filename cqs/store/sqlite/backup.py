@@ -132,7 +132,8 @@ class SqliteBackups:
 def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
     """Raises CqsError unless it is a database of a version that this program reads."""
     try:
-        with closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", schema.BUSY_MS / 1_000, uri=True)) as db:
+        uri = f"{file.absolute().as_uri()}?mode=ro"
+        with closing(sqlite3.connect(uri, timeout=schema.BUSY_MS / 1_000, uri=True)) as db:
             db.set_progress_handler(lambda: False, _STEPS_BETWEEN_SIGNALS)  # Python sees Ctrl-C only while it runs.
             if problem := find_problem(db, check=None):
                 raise CqsError(f"{file} can't be used: {problem}.")
