@@ -1,6 +1,6 @@
 """Serves the sends, receives and deletes of one iteration of the event loop together, and their batches.
 
-    a b c d ─► check ─► decode ─► group ─► authorize, admit ─┬─► sends of all groups   ─► one commit ─┬─► encode, write
+    a b c d ─► decode ─► check ─► group ─► authorize, admit ─┬─► sends of all groups   ─► one commit ─┬─► encode, write
                └──── each call ─────┘      └─ each group ─┘  ├─► deletes of all groups ─► one commit ─┤
                                                              └─► receives of a group   ─► one take   ─┘
 

@@ -145,8 +145,10 @@ class _Data:
                 ) from error
             return answer
         finally:
-            with suppress(OSError):
+            try:
                 files.give_to_owner(folder, *files.list_root_only(folder))
+            except OSError as error:  # Not raised: a new key's secret must still be shown.
+                click.echo(f"cqs: chown the files in {folder} to its owner, or the server fails: {error}", err=True)
 
 
 def _name_action(request: Shape) -> str:

@@ -200,6 +200,16 @@ def test_change_log_that_root_creates_belongs_to_the_owner_of_the_data(told: Cal
     assert (log.stat().st_uid, log.parent.stat().st_uid, json.loads(log.read_text())["who"]) == (owner, owner, "ann")
 
 
+def test_files_that_cannot_be_given_to_the_owner_are_reported(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: Path) -> None:
+        raise PermissionError("Operation not permitted")
+
+    monkeypatch.setattr("cqs.util.files.give_to_owner", refuse)
+    result = run("user", "add", "alice")
+    assert result.exit_code == 0
+    assert "chown the files" in result.stderr
+
+
 def test_users_of_a_server_in_memory_are_its_own(run: Run) -> None:
     assert isinstance(run("user", "list", CQS_IN_MEMORY="true").exception, ConfigError)
 
