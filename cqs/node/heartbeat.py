@@ -22,9 +22,11 @@ _log = structlog.get_logger("cqs.heartbeat")
 
 
 async def run(engine: Engine) -> None:
-    """Sends heartbeats for ever, faster while shards are moving; returns at once on a standalone node."""
+    """Sends heartbeats for ever, faster while shards are moving; returns at once on a standalone node. A slow heartbeat
+    shortens the pause, since its lease must last until the next one has ended."""
     is_failing = False
     while not engine.cluster.is_standalone:
+        began_s = engine.clock.monotonic_s()
         try:
             await beat(engine)
             is_failing = False
@@ -33,7 +35,8 @@ async def run(engine: Engine) -> None:
                 _log.warning("cluster_out_of_reach", reason=str(error))
             is_failing = True
         is_calm = is_failing or engine.cluster.membership.is_settled
-        await engine.clock.sleep((HEARTBEAT_MS if is_calm else UNSETTLED_MS) / 1_000)
+        period_s = (HEARTBEAT_MS if is_calm else UNSETTLED_MS) / 1_000
+        await engine.clock.sleep(max(0, period_s - (engine.clock.monotonic_s() - began_s)))
 
 
 async def run_work(engine: Engine) -> None:

@@ -82,10 +82,14 @@ class ReadPath:
     is_leases_on: bool
     """Whether the leases of standard queues are stored, too."""
 
-    async def take(self, queue: Queue, request: TakeRequest, is_cache_only: bool = False) -> Taken | FromStore:
+    async def take(
+        self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, is_retry: bool = False
+    ) -> Taken | FromStore:
         """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
         expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
-        `is_cache_only`: nothing is taken from the store. Raises ServiceUnavailable on a node that may not serve."""
+        `is_cache_only`: nothing is taken from the store. `is_retry`: the store has been given up for the cache once,
+        and is not again, since a cache that looks ready may refuse every take. Raises ServiceUnavailable on a node that
+        may not serve."""
         self.check_serving()
         if self.deadlines.is_outdated():
             await self.deadlines.correct()
@@ -119,7 +123,9 @@ class ReadPath:
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        received = await self._take_from_store(queue, request, is_usable)
+        received = await self._take_from_store(queue, request, not is_retry)
+        if received is None:
+            return await self.take(queue, request, is_retry=True)
         if received or not is_usable:
             return FromStore(received)
         return await self.take(queue, request, is_cache_only=True)  # The fill may have ended meanwhile.
@@ -133,7 +139,7 @@ class ReadPath:
         that receives until the first empty response then drains a deep queue."""
         return taken.is_low and not taken.is_over_limit and await self.top_ups.wait(queue)
 
-    async def _take_from_store(self, queue: Queue, request: TakeRequest, is_filling: bool) -> list[Received]:
+    async def _take_from_store(self, queue: Queue, request: TakeRequest, may_give_up: bool) -> list[Received] | None:
         """Returns nothing where others may deliver the same messages without checking the store: nodes that still reach
         the cache, or another data centre. A shard is also absent if another node has just purged or deleted the queue,
         whose messages may remain in the store for some time."""
@@ -144,7 +150,7 @@ class ReadPath:
             return []
         if not await self.registry_sync.is_current(queue):
             return []
-        return await self.fallback.take(queue, request.count_max, request.visibility_ms, is_filling)
+        return await self.fallback.take(queue, request.count_max, request.visibility_ms, may_give_up)
 
     async def lease(self, queue: Queue, taken: list[Received], attempt_id: str, is_replay: bool) -> list[Received]:
         """Returns those of the messages just taken that may be delivered, with their contents. On an error all are

@@ -40,8 +40,8 @@ ready in the cache, and undoes its lease in the store, which would otherwise hid
                                    fill m … last page: ready
     lease of m written                                          takes m: without the entry, both would have it
 
-Choosing takes several reads for each row, one after another. On a busy store that lasts many times as long as a fill,
-so it is given up when the fill has ended.
+Choosing takes several reads for each row, one after another. On a busy store that lasts many times as long as a fill
+or a repair, so it is given up when the cache is ready again.
 """
 
 from __future__ import annotations
@@ -67,13 +67,15 @@ from cqs.coherence.recovery.row_heads import HEAD_MAX, READ_AHEAD, RowHeads
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.rendezvous import Ring
-from cqs.sharding.shard import shard_of
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease, Store, Stored
 from cqs.util.aio import run_until
 
 EXPIRY_S = 60.0
 RIVALS_S_MAX = 0.25
-FILL_POLL_S = 0.1
+CACHE_POLL_S = 0.1
+CHOOSE_S = 2.0
+"""After so long a take makes do with the messages that it has, whose visibility timeouts are running."""
 CHOICES_MAX = 3
 """A take chooses again if all that it chose turns out to be deleted or damaged."""
 Held = list[Received]
@@ -104,9 +106,9 @@ class Fallback:
             await self.clock.sleep(EXPIRY_S)
             self.leases.expire(self.clock.now_ms())
 
-    async def take(self, queue: Queue, count_max: int, visibility_ms: int, is_filling: bool) -> Held:
+    async def take(self, queue: Queue, count_max: int, visibility_ms: int, may_give_up: bool) -> Held | None:
         """Up to `count_max` messages from the store, hidden from every node that reads leases there. After an error
-        none stays hidden. `is_filling`: the cache lacks only its fill; none are taken if that ends first."""
+        none stays hidden. With `may_give_up`, returns None if the cache is ready before the messages are chosen."""
         if queue.settings.is_fifo:
             return []
         shard = shard_of(queue)
@@ -119,11 +121,11 @@ class Fallback:
             leased: Held = []
             try:
                 choosing = self._choose_some(queue, k, count_max, visibility_ms, held)
-                if not is_filling:
+                if not may_give_up:
                     await choosing
-                elif not await run_until(choosing, partial(self._is_filled, queue), FILL_POLL_S):
+                elif not await run_until(choosing, partial(self._is_cache_ready, shard), CACHE_POLL_S):
                     self.leases.discard(shard, [one.address for one in held])
-                    return []
+                    return None
                 chosen, began_s = len(held), self.clock.monotonic_s()
                 held = leased = await self._filter_free(queue, held)
                 if held:
@@ -169,9 +171,9 @@ class Fallback:
         leases = await self.store.leases(queue, [ticket.address for ticket in tickets])
         return [_check_lease(ticket, lease, now_ms) for ticket, lease in zip(tickets, leases, strict=True)]
 
-    async def _is_filled(self, queue: Queue) -> bool:
+    async def _is_cache_ready(self, shard: Shard) -> bool:
         with suppress(CacheUnavailable):
-            return (await self.cache.state(shard_of(queue))).residency is Residency.READY
+            return shard not in self.marks.dirty and (await self.cache.state(shard)).residency is Residency.READY
         return False
 
     async def _choose_some(self, queue: Queue, k: int | None, count_max: int, visibility_ms: int, held: Held) -> None:
@@ -183,7 +185,7 @@ class Fallback:
         """Adds up to `count_max` messages to `held`: random ones of the queue's K oldest; without K the oldest of each
         row, this node's rows first. Returns whether any seemed free."""
         shard = shard_of(queue)
-        rows = await self.store.occupied(queue, range(self.store.rows))
+        rows = await self.row_heads.list_occupied(queue)
         if k is not None:
             ahead = max(READ_AHEAD * count_max, self.hints.count_wanted(shard) + count_max)
             oldest = await self.row_heads.read_oldest(queue, rows, min(HEAD_MAX, k + ahead))
@@ -193,13 +195,13 @@ class Fallback:
             await self._hold(queue, picked, visibility_ms, held)
             return bool(picked)
         self.rng.shuffle(rows)
-        is_any_free = False
+        is_any_free, end_s = False, self.clock.monotonic_s() + CHOOSE_S
         for row in self.sort_own_rows_first(queue, rows):
             hidden = len(self.leases.get_active(shard, self.clock.now_ms()))
             free = (await self.row_heads.read(queue, row, min(HEAD_MAX, READ_AHEAD * count_max + hidden))).free
             await self._hold(queue, free[: count_max - len(held)], visibility_ms, held)
             is_any_free |= bool(free)
-            if len(held) >= count_max:
+            if len(held) >= count_max or (held and self.clock.monotonic_s() >= end_s):
                 break
         return is_any_free
 

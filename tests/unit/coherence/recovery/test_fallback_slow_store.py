@@ -1,0 +1,140 @@
+"""A receive that has turned to a slow store goes back to the cache once that is ready."""
+
+import asyncio
+
+import pytest
+
+from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
+from cqs.errors import CacheUnavailable, StoreUnavailable
+from cqs.sharding.shard import shard_of
+from tests.cluster import two_nodes
+from tests.engine import PATIENCE_S, make_bench, until
+
+BODIES = ["one", "two", "three"]
+
+
+async def receive_until(step):
+    """Node a receives while the cache lacks the queue, up to this call of the store, which waits for the event."""
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, *BODIES)
+    await town.cache.drop(shard_of(queue))
+    a.engine.coherence.filler.start = lambda queue: None
+    call, has_begun, may_end = getattr(town.store, step), asyncio.Event(), asyncio.Event()
+
+    async def hang_once(*arguments):
+        setattr(town.store, step, call)
+        has_begun.set()
+        await may_end.wait()
+        return await call(*arguments)
+
+    setattr(town.store, step, hang_once)
+    receiving = asyncio.create_task(a.receive(queue))
+    await until(has_begun.is_set)
+    return a, b, queue, receiving, may_end
+
+
+@pytest.mark.parametrize("step", ["occupied", "head", "leases", "read"])
+async def test_a_read_that_never_ends_does_not_hold_up_what_the_cache_has(step):
+    _, b, queue, receiving, _ = await receive_until(step)
+
+    await b.engine.coherence.filler.fill(queue)
+
+    deliveries = await asyncio.wait_for(receiving, PATIENCE_S)
+    assert [(one.message.body, one.received.receive_count) for one in deliveries] == [(body, 1) for body in BODIES]
+
+
+async def test_a_receive_that_loses_its_messages_to_the_fill_takes_them_from_the_cache():
+    _, b, queue, receiving, may_end = await receive_until("lease")
+    await b.engine.coherence.filler.fill(queue)
+
+    may_end.set()
+
+    assert [one.message.body for one in await receiving] == BODIES
+
+
+async def test_a_receive_that_fails_before_it_has_leased_anything_releases_nobody_elses_lease():
+    a, b, queue, receiving, may_end = await receive_until("read")
+    a.store.fail("leases", StoreUnavailable("behind"))
+
+    may_end.set()
+
+    with pytest.raises(StoreUnavailable):
+        await receiving
+    assert await a.store.leases(queue, [one.address for one in await a.stored(queue)]) == [None] * 3
+    await b.engine.coherence.filler.fill(queue)
+    assert sorted(await b.bodies(queue)) == sorted(BODIES)
+
+
+async def test_a_receive_returns_to_a_cache_that_was_out_of_reach_once_it_is_repaired():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await bench.send(queue, BODIES[0])
+    bench.cache.cut()
+    await bench.send(queue, *BODIES[1:])
+    has_begun = asyncio.Event()
+
+    async def hang(*_):
+        has_begun.set()
+        await asyncio.Event().wait()
+
+    bench.store.occupied = hang
+    receiving = asyncio.create_task(bench.bodies(queue))
+    await until(has_begun.is_set)
+    bench.cache.mend()
+    await bench.engine.coherence.repair.step()
+
+    assert sorted(await asyncio.wait_for(receiving, PATIENCE_S)) == sorted(BODIES)
+
+
+async def test_a_slow_store_serves_while_a_cache_that_looks_ready_refuses_every_take():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    await bench.send(queue, *BODIES)
+    for call in ("take", "put"):
+        bench.cache.fail(call, CacheUnavailable("refused"), times=1_000)
+    occupied = bench.store.occupied
+
+    async def slowly(*arguments):
+        await asyncio.sleep(2 * CACHE_POLL_S)
+        return await occupied(*arguments)
+
+    bench.store.occupied = slowly
+
+    assert sorted(await bench.bodies(queue)) == sorted(BODIES)
+
+
+async def test_a_receive_from_a_slow_store_makes_do_with_the_rows_that_it_has_read():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    bench.cache.cut()
+    await bench.send(queue, *BODIES)
+    stored = await bench.store.head(queue, 0, len(BODIES))
+
+    async def list_rows(*_):
+        return list(range(len(stored)))
+
+    async def read_row_slowly(queue, row, limit, start):
+        await bench.clock.sleep(CHOOSE_S)
+        return [stored[row]]
+
+    bench.store.occupied, bench.store.head = list_rows, read_row_slowly
+
+    assert sorted([await bench.bodies(queue) for _ in BODIES]) == [[body] for body in sorted(BODIES)]
+
+
+async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    bench.cache.cut()
+    await bench.send(queue, *BODIES)
+    occupied, looks = bench.store.occupied, []
+
+    async def count(*arguments):
+        looks.append(arguments)
+        return await occupied(*arguments)
+
+    bench.store.occupied = count
+    received = await asyncio.gather(*(bench.receive(queue, 1) for _ in BODIES))
+
+    assert sorted(one.message.body for (one,) in received) == sorted(BODIES)
+    assert len(looks) == 1
