@@ -65,6 +65,7 @@ def test_workers_are_replaced_and_all_ends_with_their_parent(keyspace, tmp_path,
         until(lambda: not any(map(runs, family)))
 
 
+@pytest.mark.extended
 def test_the_code_uses_no_name_that_macos_lacks():
     words = ["--platform", "darwin", "--cache-dir", ".mypy_cache/darwin", "cqs", "admin", "spark_jobs"]
     done = subprocess.run([sys.executable, "-m", "mypy", *words], cwd=ROOT, capture_output=True, text=True)

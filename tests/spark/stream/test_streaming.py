@@ -28,6 +28,7 @@ from tests.spark.golden import Golden
 from tests.spark.streams import run
 
 
+@pytest.mark.extended
 def test_parts_give_the_figures_of_the_whole(spark: SparkSession, tmp_path: Path) -> None:
     golden = Golden(tmp_path / "journal", seed=3)
     orders = golden.queue("orders")
