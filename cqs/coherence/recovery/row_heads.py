@@ -76,24 +76,25 @@ class RowHeads:
     def __post_init__(self) -> None:
         self._skipped: LRUCache[tuple[int, int], _Skipped] = LRUCache(_REMEMBERED_MAX)
         self._unreadable: LRUCache[int, None] = LRUCache(_REMEMBERED_MAX)
-        self._listing: dict[int, asyncio.Task[list[int]]] = {}
+        self._listing: dict[int, asyncio.Future[list[int]]] = {}
 
     async def list_occupied(self, queue: Queue) -> list[int]:
         """The rows that may hold messages. Looking at all rows is a receive's costliest read, and one for each receive
         would keep a store busy that has only been slow. So concurrent callers share it, and may miss a row that has got
         its first message since it began."""
-        key = queue.storage_id
-        listing = self._listing.get(key)
-        if listing is None or listing.done():
-            listing = self._listing[key] = asyncio.create_task(self.store.occupied(queue, range(self.store.rows)))
-            listing.add_done_callback(partial(self._forget_listing, key))
-        return list(await asyncio.shield(listing))
-
-    def _forget_listing(self, key: int, listing: asyncio.Task[list[int]]) -> None:
-        if self._listing.get(key) is listing:
-            del self._listing[key]
-        if not listing.cancelled():
-            listing.exception()  # All callers may have left.
+        while (listing := self._listing.get(queue.storage_id)) is not None:
+            await asyncio.wait((listing,))
+            if not listing.cancelled():
+                return list(listing.result())
+        listing = self._listing[queue.storage_id] = asyncio.get_running_loop().create_future()
+        try:
+            listing.set_result(await self.store.occupied(queue, range(self.store.rows)))
+        except Exception as error:
+            listing.set_exception(error)
+        finally:
+            del self._listing[queue.storage_id]
+            listing.cancel()  # If this caller was cancelled, another one reads.
+        return list(listing.result())
 
     def pass_over(self, addresses: Sequence[int]) -> None:
         """These messages could not be read. They are deleted or damaged, and no longer count as free."""

@@ -61,7 +61,6 @@ async def test_a_receive_that_fails_before_it_has_leased_anything_releases_nobod
     with pytest.raises(StoreUnavailable):
         await receiving
     assert await a.store.leases(queue, [one.address for one in await a.stored(queue)]) == [None] * 3
-    await b.engine.coherence.filler.fill(queue)
     assert sorted(await b.bodies(queue)) == sorted(BODIES)
 
 
@@ -131,6 +130,7 @@ async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
 
     async def count(*arguments):
         looks.append(arguments)
+        await asyncio.sleep(0)
         return await occupied(*arguments)
 
     bench.store.occupied = count
@@ -138,3 +138,15 @@ async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
 
     assert sorted(one.message.body for (one,) in received) == sorted(BODIES)
     assert len(looks) == 1
+
+
+async def test_a_receive_that_is_cancelled_leaves_the_shared_look_to_another():
+    a, _, queue, first, _ = await receive_until("occupied")
+    second = asyncio.create_task(a.bodies(queue))
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert not second.done()
+
+    first.cancel()
+
+    assert sorted(await asyncio.wait_for(second, PATIENCE_S)) == sorted(BODIES)
