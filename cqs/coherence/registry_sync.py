@@ -37,6 +37,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import structlog
+from msgspec.structs import replace
 
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
@@ -153,6 +154,21 @@ class RegistrySync:
         `drop_cached`; nodes that share the cache then find the shard absent."""
         if not self.cluster.is_standalone and not (is_dropped and self.cluster.homes is None):
             await self.clock.sleep(SYNC_MS / 1_000)
+
+    async def finish_purge(self, queue: Queue) -> None:
+        """For a delete that found nothing: returns when no node delivers from a generation that was purged just now.
+
+        node A                                     node B, which has not heard of the purge
+        ──────                                     ────────────────────────────────────────
+        purges: generation 4; the drop of 3 fails
+                                                   delivers m from 3
+        deletes m in 4: nothing, acknowledged
+                                                   without this, delivers m again
+        """
+        is_recent = queue.generation > 0 and abs(self.clock.now_ms() - queue.purged_ms) < 2 * SYNC_MS
+        if is_recent and not self.cluster.is_standalone:
+            purged = replace(queue, generation=queue.generation - 1, purged_ms=0)
+            await self.wait_until_synced(await self.drop_cached(purged))
 
     async def apply(self, announcements: Iterable[Announcement], began_s: float) -> None:
         """Updates the registry from all announcements that a read begun at `began_s` found."""

@@ -298,6 +298,7 @@ class WritePath:
                     "It is safe to delete again."
                 ):
                     current = await self.registry_sync.reread(queue)
+                await self.registry_sync.finish_purge(queue)
         finally:
             if current.storage_id == queue.storage_id:
                 self.listener.deleted(queue, addresses, begun_ms)

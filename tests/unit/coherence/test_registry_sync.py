@@ -319,6 +319,27 @@ async def test_send_past_the_cache_to_a_queue_that_another_node_has_just_purged_
     assert [message.body for message in await a.stored(a.engine.registry.find(queue.key))] == ["again"]
 
 
+@pytest.mark.parametrize("failed_drops", [2, 3])
+async def test_message_deleted_during_a_purge_that_could_not_drop_the_shard_does_not_return(failed_drops: int) -> None:
+    town, a, b, queue = await two_nodes()
+    town.cache.fail("drop", CacheUnavailable("lost"), times=failed_drops)
+    again = []
+
+    async def beat(_: int) -> None:
+        await town.beat()
+
+    async def delete_meanwhile(_: int) -> None:
+        await b.send(queue, "one")
+        (delivery,) = await b.receive(queue, visibility_ms=0)
+        purged = a.engine.registry.find(ORDERS)
+        await sleeping(a.engine, beat, a.engine.coherence.write_path.delete(purged, [delivery.received.address]))
+        again.append(await b.bodies(queue))
+
+    await sleeping(a.engine, delete_meanwhile, queues.purge(a.engine, queue))
+
+    assert again == [[]]
+
+
 async def test_purge_that_could_not_drop_the_shard_returns_when_all_nodes_have_heard_of_it() -> None:
     town, a, b, queue = await two_nodes()
     town.cache.fail("drop", CacheUnavailable("lost"), times=2)
