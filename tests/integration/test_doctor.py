@@ -202,8 +202,7 @@ def test_redis_with_one_fault(
     folder: str, options: list[str], login: str, level: str, words: str | tuple[str, ...]
 ) -> None:
     """The cluster bus takes port + 10,000, so that must be free too, and none that Linux gives to clients."""
-    free = set(free_ports(["127.0.0.1"], 1_500))
-    port = next(port for port in free if port + 10_000 in free)
+    (port,) = free_ports(["127.0.0.1"], 1, offset=10_000)
     with RedisProcess(*options, port=port):
         told = doctor("--data-dir", folder, "--redis", f"redis://{login}127.0.0.1:{port}")
 

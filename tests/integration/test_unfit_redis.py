@@ -23,8 +23,7 @@ pytestmark = [pytest.mark.slow, needs("redis-server")]
 @contextmanager
 def in_cluster_mode(_: Path) -> Iterator[str]:
     """With all slots, so that it takes any command of one key. Its bus takes port + 10,000."""
-    free = set(free_ports(["127.0.0.1"], 1_500))
-    port = next(port for port in free if port + 10_000 in free)
+    (port,) = free_ports(["127.0.0.1"], 1, offset=10_000)
     with RedisProcess("--cluster-enabled", "yes", port=port) as process, redis.Redis("127.0.0.1", port) as admin:
         admin.execute_command("CLUSTER", "ADDSLOTS", *range(16_384))
         yield process.url
