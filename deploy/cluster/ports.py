@@ -45,8 +45,9 @@ def free_ports(addresses: Sequence[str], count: int, offset: int = 0) -> list[in
 def _reserve(port: int) -> bool:
     """Locks the port's byte of a file that this user's processes share."""
     if port not in _reserved:
+        lock_file = _open_lock_file()
         with contextlib.suppress(BlockingIOError, PermissionError):
-            fcntl.lockf(_open_lock_file(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+            fcntl.lockf(lock_file, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
             _reserved.add(port)
             return True
     return False
