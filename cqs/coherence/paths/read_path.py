@@ -83,13 +83,13 @@ class ReadPath:
     """Whether the leases of standard queues are stored, too."""
 
     async def take(
-        self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, is_retry: bool = False
+        self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, may_give_up: bool = True
     ) -> Taken | FromStore:
         """Hides the next messages and returns them. Those of a `Taken` must pass `lease` before they are delivered; its
         expired ones are being deleted. A FIFO queue returns nothing while its cache may lack a message.
-        `is_cache_only`: nothing is taken from the store. `is_retry`: the store has been given up for the cache once,
-        and is not again, since a cache that looks ready may refuse every take. Raises ServiceUnavailable on a node that
-        may not serve."""
+        `is_cache_only`: nothing is taken from the store. `may_give_up`: a take from the store may be given up for the
+        cache. That happens only once, since a cache that looks ready may refuse every take. Raises ServiceUnavailable
+        on a node that may not serve."""
         self.check_serving()
         if self.deadlines.is_outdated():
             await self.deadlines.correct()
@@ -123,9 +123,9 @@ class ReadPath:
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        received = await self._take_from_store(queue, request, not is_retry)
+        received = await self._take_from_store(queue, request, may_give_up)
         if received is None:
-            return await self.take(queue, request, is_retry=True)
+            return await self.take(queue, request, may_give_up=False)
         if received or not is_usable:
             return FromStore(received)
         return await self.take(queue, request, is_cache_only=True)  # The fill may have ended meanwhile.

@@ -75,7 +75,8 @@ EXPIRY_S = 60.0
 RIVALS_S_MAX = 0.25
 CACHE_POLL_S = 0.1
 CHOOSE_S = 2.0
-"""After so long a take makes do with the messages that it has, whose visibility timeouts are running."""
+"""After so long a take that goes row by row makes do with the messages that it has, whose visibility timeouts are
+running. With a consistency hint, a take holds nothing until it has read all rows."""
 CHOICES_MAX = 3
 """A take chooses again if all that it chose turns out to be deleted or damaged."""
 Held = list[Received]
