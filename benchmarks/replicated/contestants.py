@@ -61,6 +61,10 @@ class Deployments(contextlib.ExitStack):
         stores = [*target.pids["Redis"], *target.pids["Cassandra"]]
         return calls.Target(target.flags, {"CQS": target.pids["API"], "store": stores})
 
+    @cached_property
+    def _rabbitmq(self) -> tuple[Sequence[str], Sequence[int]]:
+        return self.enter_context(rabbitmq.run_cluster(self._folder))
+
     def start_pair(self, kind: str) -> Measure:
         return partial(_load_cqs, _describe_pair(self._pair), kind)
 
@@ -88,9 +92,9 @@ class Deployments(contextlib.ExitStack):
         url = database.build_url([database.primary.port])
         return partial(_load_broker, "pgmq", url, [database.primary.pid, database.standby.pid])
 
-    def start_rabbitmq(self) -> Measure:
-        urls, pids = self.enter_context(rabbitmq.run_cluster(self._folder))
-        return partial(_load_broker, "rabbitmq", ",".join(urls), pids)
+    def start_rabbitmq(self, command: str) -> Measure:
+        urls, pids = self._rabbitmq
+        return partial(_load_broker, command, ",".join(urls), pids)
 
 
 CONTESTANTS: dict[str, Callable[[Deployments], Measure]] = {
@@ -98,7 +102,8 @@ CONTESTANTS: dict[str, Callable[[Deployments], Measure]] = {
     "pair-1ms": Deployments.start_delayed_pair,
     "sqlite": Deployments.start_sqlite,
     "pgmq": Deployments.start_pgmq,
-    "rabbitmq": Deployments.start_rabbitmq,
+    "rabbitmq": partial(Deployments.start_rabbitmq, command="rabbitmq"),
+    "rabbitmq-prefetch": partial(Deployments.start_rabbitmq, command="rabbitmq-prefetch"),
     "cluster": partial(Deployments.start_cluster, kind="standard"),
     "pair-fifo": partial(Deployments.start_pair, kind="FIFO"),
     "cluster-fifo": partial(Deployments.start_cluster, kind="FIFO"),

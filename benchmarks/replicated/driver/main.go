@@ -2,6 +2,7 @@
 //
 //	driver pgmq URL WARMUP DURATION       loads a PostgreSQL database that has pgmq
 //	driver rabbitmq URLS WARMUP DURATION  loads RabbitMQ; each queue has its clients on one node, its leader
+//	driver rabbitmq-prefetch ...          the same with a prefetch of 100 in place of one
 //	driver delay FROM TO DELAY            forwards one port of 127.0.0.1 to another, and delays the answers
 //
 // A load prints the lines that benchmarks/load does, with only the rates in its result. Any error ends the program.
@@ -43,7 +44,9 @@ func main() {
 	case "pgmq":
 		measure(pgmq(os.Args[2]), must(time.ParseDuration(os.Args[3])), last)
 	case "rabbitmq":
-		measure(rabbitmq(strings.Split(os.Args[2], ",")), must(time.ParseDuration(os.Args[3])), last)
+		measure(rabbitmq{strings.Split(os.Args[2], ","), 1}, must(time.ParseDuration(os.Args[3])), last)
+	case "rabbitmq-prefetch":
+		measure(rabbitmq{strings.Split(os.Args[2], ","), 100}, must(time.ParseDuration(os.Args[3])), last)
 	case "delay":
 		forward("127.0.0.1:"+os.Args[2], "127.0.0.1:"+os.Args[3], last)
 	default:

@@ -6,16 +6,19 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// rabbitmq is the nodes' URLs. A sender waits for each confirm. A receiver has a prefetch of one, so its next message
-// comes when its ack has been committed.
-type rabbitmq []string
+// A sender waits for each confirm. With a prefetch of one, a receiver's next message comes when its ack has been
+// committed.
+type rabbitmq struct {
+	urls     []string
+	prefetch int
+}
 
 func (r rabbitmq) connect(queue int) *amqp.Channel {
-	return must(must(amqp.Dial(r[queue%len(r)])).Channel())
+	return must(must(amqp.Dial(r.urls[queue%len(r.urls)])).Channel())
 }
 
 func (r rabbitmq) create(queue int) {
-	arguments := amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": len(r)}
+	arguments := amqp.Table{"x-queue-type": "quorum", "x-quorum-initial-group-size": len(r.urls)}
 	must(r.connect(queue).QueueDeclare(nameOf(queue), true, false, false, false, arguments))
 }
 
@@ -37,7 +40,7 @@ func (r rabbitmq) connectSender(queue int) func() {
 // RabbitMQ chooses who gets a message, so the returned function waits for an ack by any receiver of the queue.
 func (r rabbitmq) connectReceiver(queue int) func() {
 	channel := r.connect(queue)
-	check(channel.Qos(1, 0, false))
+	check(channel.Qos(r.prefetch, 0, false))
 	deliveries := must(channel.Consume(nameOf(queue), "", false, false, false, false, nil))
 	go func() {
 		for delivery := range deliveries {
