@@ -81,14 +81,14 @@ def pgmq_sql() -> Path:
 
 
 def python_with(name: str, *requirements: str) -> Path:
-    """Returns the Python interpreter of an environment with these packages."""
+    """Returns the interpreter of an environment with these packages, on the version of Python that runs CQS."""
 
     def fetch(folder: Path) -> None:
         _call(folder, sys.executable, "-m", "venv", str(folder / "env"))
         pip = [str(folder / "env" / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
         _call(folder, *pip, *requirements)
 
-    return _kept(name, fetch) / "env" / "bin" / "python"
+    return _kept(f"{name}-{sys.implementation.cache_tag}", fetch) / "env" / "bin" / "python"
 
 
 def load_generator() -> Path:
