@@ -40,8 +40,8 @@ virtual machine with two cores**, which also ran the clients and any replicas. N
 
 The servers take turns in rounds. A figure is the median of the rounds, and a ratio is the median of the rounds' ratios,
 so it can differ from the ratio of two figures. Rounds can differ twofold, and machines fourfold: compare only within a
-table, and read ratios from 0.8 to 1.25 as a tie. The runs with Python 3.11 used an unoptimized build, which is slower
-than the Python 3.14 of the Docker image.
+table, and read ratios from 0.8 to 1.25 as a tie. CQS and the Python libraries ran on Python 3.14, the version of the
+Docker image, in conda-forge's build.
 
 ## One server
 
@@ -52,8 +52,7 @@ client waits for its own. ElasticMQ {elasticmq} and goaws {goaws} work in memory
 ![Throughput and send latency of CQS and other SQS-compatible servers](../images/core.svg)
 
 A ratio is CQS's figure divided by the other server's, and is **bold where CQS did worse**. The scenario "sends at 2,000
-messages/s" times only the sends. In the run `matrix`, ElasticMQ was not yet warm in the first one or two of five
-rounds, which favours CQS a little.
+messages/s" times only the sends.
 
 {comparisons}
 
@@ -70,7 +69,8 @@ There are 10 queues, each with two senders and two receivers, and a call carries
   `pair-1ms`, a proxy adds at least a millisecond to each round trip to the database. `sqlite` is one server.
 - `pgmq` is version 1.13.0 on the same PostgreSQL. Each call is one prepared statement and one commit.
 - `rabbitmq` is version 3.10 with quorum queues on three nodes. Clients use their queue's leader. A sender waits for
-  each confirm, and a receiver has a prefetch of one and acknowledges each message. A larger prefetch was not measured.
+  each confirm, and a receiver acknowledges each message. Its prefetch is one, or 100 in `rabbitmq-prefetch`. Senders
+  that do not wait for each confirm were not measured.
 - `cluster` is described [below](#cluster). The FIFO rows have 101 groups, and their ratio is to `pair-fifo`.
 
 A message counts when it has been deleted. All clients are written in Go. Those of pgmq and RabbitMQ never ask an empty
@@ -104,7 +104,8 @@ job also records its completion in a transaction.
 
 `make cluster` runs three Cassandra nodes, two Redis servers and two API nodes, here under the load of the replicated
 queues. The µs columns are CPU time per call at full load, and the ms columns are median latencies at half of that load.
-Each FIFO send costs a conditional write (Paxos).
+Each FIFO send costs a conditional write (Paxos). Cassandra was still speeding up when its warm-up ended, here and among
+the replicated queues, so a cluster that has run for longer is probably faster.
 
 {calls}
 
@@ -272,7 +273,8 @@ def _quick_paper() -> list[str]:
     row = _find(measured, load="Pareto", queue="pool")
     result = (
         f"In a [pool](../guides/pools.md) of 150,000 zones, work waits {row['item p50 ms']} ms for a worker, and "
-        f"{row['item p99.9 ms']} ms at p99.9. The paper's cluster took 193 ms and 8.2 s, at twelve times the load."
+        f"{row['item p99.9 ms']} ms at p99.9, which includes the slow first second after the server's start. The "
+        "paper's cluster took 193 ms and 8.2 s, at twelve times the load."
     )
     return ["QuiCK", result, _cite(measured.command, measured.machine)]
 
