@@ -40,8 +40,8 @@ virtual machine with two cores**, which also ran the clients and any replicas. N
 
 The servers take turns in rounds. A figure is the median of the rounds, and a ratio is the median of the rounds' ratios,
 so it can differ from the ratio of two figures. Rounds can differ twofold, and machines fourfold: compare only within a
-table, and read ratios from 0.8 to 1.25 as a tie. CQS and the Python libraries ran on Python 3.14, the version of the
-Docker image, in conda-forge's build.
+table, and read ratios from 0.8 to 1.25 as a tie. Each table names the Python that CQS and the Python libraries ran on.
+Python 3.14 is the version of the Docker image, and is measured in conda-forge's build.
 
 ## One server
 
