@@ -77,6 +77,7 @@ if TYPE_CHECKING:
     from cqs.tracing import Tracing
 
 RETRY_S = 1.0
+_NOT_APPLIED = "Declared queues or topics were not applied: "
 _log = structlog.get_logger("cqs.server")
 
 
@@ -205,7 +206,8 @@ class _Pair:
     is_starting: bool = True
     """It has not stood by yet, so its operator is still watching, and a wrong setting may end it."""
     is_declared: bool = False
-    declaration_trouble: str = ""
+    refused: list[str] = field(default_factory=list)
+    """Why declared queues or topics were not applied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,16 +224,15 @@ class _Server:
     readiness: Readiness
     webhook_client: WebhookClient
     journal: Journal | None
+    reloader: declared_users.Reloader
 
-    def loops(self, stop: Shutdown) -> list[Coroutine[object, object, None]]:
+    def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
         config = self.process.loaded.config
         mode, timeout_ms = Mode(config.security.auth), config.notifications.webhook_timeout_ms
         post: Loop = partial(assignment.run, Outlet(self.engine, mode, self.webhook_client.post, timeout_ms))
         refresh: list[Loop] = [] if mode is Mode.OPEN else [self.auth.credentials.run]
-        reloader = declared_users.Reloader(config, self.auth.accounts, self.engine, stop.reload_requested)
-        self.readiness.sources["users file"] = lambda: reloader.trouble
-        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, reloader.run)]
+        own = [keep_running(SystemClock(), loop) for loop in (*refresh, self.readiness.run, post, self.reloader.run)]
         if self.journal is not None:
             own.append(keep_running(self.engine.clock, OldestRecorder(self.engine, self.journal).run))
         return [*build_loops(self.engine), *own]
@@ -375,8 +376,9 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         engine = await wiring.engine_of(
             config, backend, cache, clock, rng, journal, lately, tracing, rpc, auth.accounts
         )
+        reloader = declared_users.Reloader(config, auth.accounts, engine, stop.reload_requested)
         if (worker is None or worker.is_first) and (pair is None or pair.is_starting):
-            await declared_users.declare(config, auth.accounts, engine)
+            await reloader.start()
         else:  # As at SIGHUP, which it may have missed: a bad file must not keep it from replacing another.
             stop.reload_requested.set()
         engine.metrics.watch(CACHE_TROUBLE, cache.in_trouble)
@@ -384,11 +386,13 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         engine.metrics.watch(STORE_TROUBLE, lambda: int(bool(engine.cluster.membership.store_problem)))
         if pair is not None:
             pair.gateway.follow(engine)
-        is_interrupted = await stop.interrupts(_fill(engine, loaded, pair))
+        refused = pair.refused if pair else []
+        is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
         readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
-        readiness.sources["configuration"] = lambda: pair.declaration_trouble if pair else ""
+        readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""
+        readiness.sources["users file"] = lambda: reloader.trouble
         readiness.sources["access keys"] = lambda: auth.credentials.trouble if config.security.auth != Mode.OPEN else ""
         if pair is not None:
             readiness.sources["peers"] = lambda: pair.gateway.peers.trouble
@@ -401,7 +405,9 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             await rpc.start()
             await drain.join(engine)
         await readiness.check()
-        server = _Server(process, pair, backend, engine, auth, mounted, tracing, readiness, webhook_client, journal)
+        server = _Server(
+            process, pair, backend, engine, auth, mounted, tracing, readiness, webhook_client, journal, reloader
+        )
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
         await engine.background.drain()
@@ -431,7 +437,7 @@ async def _run(server: _Server, stop: Shutdown) -> int:
     """Serves while the loops run; returns 0, or 1 if serving itself failed."""
     try:
         async with asyncio.TaskGroup() as group:
-            loops = [group.create_task(loop) for loop in server.loops(stop)]
+            loops = [group.create_task(loop) for loop in server.loops()]
             await _accept(server, stop)
             for loop in loops:
                 loop.cancel()
@@ -508,23 +514,25 @@ def _reload(certificate: Certificate | None) -> None:
         _log.info("certificate_reloaded")
 
 
-async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None) -> None:
+async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None, refused: list[str]) -> None:
     await bootstrap.start(engine)
     if pair is None:
-        await _declare(engine, loaded)
+        await _declare(engine, loaded, refused)
     elif not pair.is_declared:
+        refused.clear()
         try:
-            await _declare(engine, loaded)
+            await _declare(engine, loaded, refused)
         except ConfigError as error:
             if pair.is_starting:
                 raise
-            pair.declaration_trouble = f"Declared queues or topics were not applied: {error}"
+            refused.append(str(error))
         pair.is_declared = True
 
 
-async def _declare(engine: Engine, loaded: Loaded[Config]) -> None:
-    actor = Actor(who="configuration", account=loaded.config.behaviour.account, via=Via.CONFIG)
-    record = partial(engine.change_log.record, actor, "ApplyConfig")
-    await record(declared_queues.declare(engine, loaded.queues))
-    for warning in await record(declared_topics.declare(engine, loaded.topics)):
+async def _declare(engine: Engine, loaded: Loaded[Config], refused: list[str]) -> None:
+    home = loaded.config.behaviour.account
+    record = partial(engine.change_log.record, Actor(who="configuration", account=home, via=Via.CONFIG), "ApplyConfig")
+    refused += await record(declared_queues.declare(engine, loaded.queues, home))
+    warnings = await record(declared_topics.declare(engine, loaded.topics, home, refused))
+    for warning in (*refused, *warnings):
         _log.warning("check_settings", reason=warning)

@@ -12,7 +12,8 @@ from ..views.users import find_user
 async def add(context: RequestContext, form: Form) -> ActionResult:
     """The next page shows the secret, once. Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     name = (await find_user(context, context.parts["user"])).user.name
-    key = await context.console.accounts.add_key(name)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    key = await accounts.add_key(name)
     path = context.links.to(f"/users/{name}")
     return ActionResult("The key is active.", path, key=(key.key_id, key.secret))
 
@@ -21,7 +22,8 @@ async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
     """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     name, key_id = await _own_key(context, form)
     is_enabled = form.is_on("enabled")
-    await context.console.accounts.set_key_enabled(key_id, is_enabled)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.set_key_enabled(key_id, is_enabled)
     state = "enabled" if is_enabled else "disabled"
     return ActionResult(f"{key_id} is {state}.", context.links.to(f"/users/{name}"))
 
@@ -29,7 +31,8 @@ async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
 async def drop(context: RequestContext, form: Form) -> ActionResult:
     """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     name, key_id = await _own_key(context, form)
-    await context.console.accounts.drop_key(key_id)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.drop_key(key_id)
     return ActionResult(f"{key_id} was deleted permanently.", context.links.to(f"/users/{name}"))
 
 

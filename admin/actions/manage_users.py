@@ -22,7 +22,8 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     name, role = form.word("name"), Role(form.chosen("role", "Role", _ROLES, Role.OPERATOR.value))
     password = form.text("password")
     _check_first(context, role, account, password)
-    await context.console.accounts.add_user(name, account, role, password)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.add_user(name, account, role, password)
     path = context.links.to("/login") if password and not context.is_locked else context.links.to(f"/users/{name}")
     return ActionResult(f"User {name} was added.", path)
 
@@ -34,7 +35,8 @@ async def set_password(context: RequestContext, form: Form) -> ActionResult:
     if not password and not form.is_on("none"):
         raise BadInput("Enter a password, or tick the box for no password.")
     _check_first(context, person.user.role, person.user.account, password)
-    await context.console.accounts.set_password(person.user.name, password)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.set_password(person.user.name, password)
     outcome = "has a new password" if password else "can no longer log in"
     return _done(context, person.user.name, f"{person.user.name} {outcome}.", is_new_password=bool(password))
 
@@ -45,7 +47,8 @@ async def set_role(context: RequestContext, form: Form) -> ActionResult:
     role = Role(form.chosen("role", "Role", _ROLES))
     if read_edit(form, "role", person.user.role.value, "this user") is None:
         return _done(context, person.user.name, "Nothing had changed.")
-    await context.console.accounts.set_role(person.user.name, role)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.set_role(person.user.name, role)
     return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.")
 
 
@@ -53,7 +56,8 @@ async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
     """Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
     person = await find_user(context, context.parts["user"])
     is_enabled = form.is_on("enabled")
-    await context.console.accounts.set_user_enabled(person.user.name, is_enabled)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.set_user_enabled(person.user.name, is_enabled)
     state = "enabled" if is_enabled else "disabled"
     return _done(context, person.user.name, f"{person.user.name} is {state}.")
 
@@ -65,7 +69,8 @@ async def drop(context: RequestContext, form: Form) -> ActionResult:
     name = person.user.name
     if form.word("typed") != name:
         raise BadInput(f"Nothing was done: type {name!r} to continue.")
-    await context.console.accounts.drop_user(name)
+    accounts = await context.console.accounts.admit(context.viewer.account)
+    await accounts.drop_user(name)
     return ActionResult(f"User {name} was deleted.", context.links.to("/users"))
 
 

@@ -81,8 +81,11 @@ async def find_user(context: RequestContext, name: str) -> UserWithKeys:
 
 async def _list_users(context: RequestContext) -> list[UserWithKeys]:
     everybody = await context.console.accounts.identities()
+    keys: dict[str, list[AccessKey]] = {}
+    for key in everybody.keys:
+        keys.setdefault(key.user, []).append(key)
     return [
-        UserWithKeys(user, tuple(key for key in everybody.keys if key.user == user.name))
+        UserWithKeys(user, tuple(keys.get(user.name, ())))
         for user in everybody.users
         if context.viewer.sees(user.account)
     ]

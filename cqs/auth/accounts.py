@@ -8,6 +8,7 @@ noted for the change log.
 
 from __future__ import annotations
 
+import copy
 import secrets
 from base64 import b32encode
 from collections.abc import Callable, Sequence
@@ -20,7 +21,7 @@ from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.passwords import Passwords, check_hash, is_unicode
 from cqs.changes.notes import Change, compare, join, note_write
 from cqs.clock import Clock
-from cqs.errors import CqsError, IdentityError, NoSuchIdentity
+from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
 from cqs.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
@@ -34,6 +35,8 @@ from cqs.identity import (
     User,
 )
 from cqs.store.identity import IdentityStore, Record
+from cqs.util.locks import KeyedLocks
+from cqs.util.token_bucket import TokenBuckets
 
 
 def is_administrating(user: User) -> bool:
@@ -91,7 +94,11 @@ def describe_key(key: AccessKey, detail: str) -> Change:
 
 
 KEYS_PER_USER_MAX = 10
+USERS_PER_ACCOUNT_MAX = 5_000
+"""As in IAM. After each change, every node reads all users."""
 SECRET_LENGTH_MIN, SECRET_LENGTH_MAX = 1, 128
+CHANGES_PER_S, CHANGES_AT_ONCE = 10, 100
+"""Of an account other than the server's own. All changes compete for one version, so a flood would starve the rest."""
 _TRIES_MAX = 10
 
 
@@ -124,6 +131,23 @@ class Accounts:
         self.passwords = passwords
         self.clock = clock
         self._credentials = credentials
+        self._only = ""
+        """If set, the users and keys of other accounts appear not to exist to a change."""
+        self._pace, self._turns = TokenBuckets(CHANGES_PER_S, CHANGES_AT_ONCE), KeyedLocks()
+
+    async def admit(self, account: str) -> Accounts:
+        """Waits until an administrator of this account may make one change, and returns what to make it with. Raises
+        RequestThrottled if another is waiting already."""
+        if account == self.home:
+            return self
+        if self._turns[account].locked():
+            raise RequestThrottled
+        async with self._turns[account]:
+            while wait_ms := self._pace.take(account, self.clock.now_ms()):
+                await self.clock.sleep(wait_ms / 1_000)
+        confined = copy.copy(self)
+        confined._only = account
+        return confined
 
     async def identities(self) -> Identities:
         """All accounts, users and keys, read from the store now."""
@@ -186,7 +210,11 @@ class Accounts:
         """Creates a user, and its account if that does not exist. A user without a password can't log in."""
         kept = check_hash(password_hash) if password_hash else ""
         user = self.build_user(name, account_id, role, await self.passwords.hash(password) if password else kept)
-        await self.add_account(account_id)
+        identities = await self._store.identities()
+        if sum(one.account == account_id for one in identities.users) >= USERS_PER_ACCOUNT_MAX:
+            raise IdentityError(f"Account {account_id} has {USERS_PER_ACCOUNT_MAX} users already: delete one first.")
+        if all(one.account_id != account_id for one in identities.accounts):
+            await self.add_account(account_id)
         if not await note_write(self._store.save_user(user), describe_user(None, user)):
             raise IdentityError(f"There is a user {name!r} already.")
         await self._credentials.refresh()
@@ -202,6 +230,8 @@ class Accounts:
 
     async def set_user_enabled(self, name: str, is_enabled: bool) -> None:
         """A disabled user can't log in, and none of its keys is accepted."""
+        if is_enabled:
+            await self._check_decryptable(lambda key: key.user == name and key.is_enabled)
         await self._change_user(name, lambda user: without_sessions(user, is_enabled=is_enabled))
 
     async def end_session(self, name: str, sid: str, until_ms: int) -> None:
@@ -216,11 +246,11 @@ class Accounts:
     async def drop_user(self, name: str) -> None:
         """Removes the user and its keys."""
         identities = await self._store.identities()
-        user = _find_user(identities, name)
+        user = _find_user(identities, name, self._only)
         check_not_last(identities, user, self.home)
         if is_administrating(user):
             await self.set_user_enabled(name, False)
-        if not await note_write(self._store.drop_user(name), Change(name, "deleted, with its keys")):
+        if not await note_write(self._store.drop_user(name, user.account), Change(name, "deleted, with its keys")):
             raise NoSuchIdentity(f"There is no user {name!r}.")
         await self._credentials.refresh()
 
@@ -253,24 +283,26 @@ class Accounts:
     async def add_key(self, name: str, key_id: str = "", secret: str = "") -> NewKey:
         """Creates an access key; an omitted id or secret is generated. The secret is never shown again."""
         identities = await self._store.identities()
-        _find_user(identities, name)
+        user = _find_user(identities, name, self._only)
         if sum(key.user == name for key in identities.keys) >= KEYS_PER_USER_MAX:
             raise IdentityError(f"{name!r} has {KEYS_PER_USER_MAX} access keys already: delete one first.")
         new = NewKey(key_id or "AKIA" + _letters(16), secret or secrets.token_urlsafe(30))
         key = self.build_key(name, new.key_id, new.secret)
-        if not await note_write(self._store.save_key(key), describe_key(key, "created")):
+        if not await note_write(self._store.save_key(key, user.account), describe_key(key, "created")):
             raise IdentityError(f"There is a key {new.key_id!r} already, or no user {name!r} any more.")
         await self._credentials.refresh()
         return new
 
     async def set_key_enabled(self, key_id: str, is_enabled: bool) -> None:
+        if is_enabled:
+            await self._check_decryptable(lambda key: key.key_id == key_id)
         detail = "enabled" if is_enabled else "disabled"
         await self._change_key(key_id, lambda key: msgspec.structs.replace(key, is_enabled=is_enabled), detail)
 
     async def drop_key(self, key_id: str) -> None:
         """Removes the key permanently."""
-        key = _find_key(await self._store.identities(), key_id)
-        if not await note_write(self._store.drop_key(key_id), describe_key(key, "deleted")):
+        key = _find_key(await self._store.identities(), key_id, self._only)
+        if not await note_write(self._store.drop_key(key_id, self._only), describe_key(key, "deleted")):
             raise NoSuchIdentity(f"There is no access key {key_id!r}.")
         await self._credentials.refresh()
 
@@ -299,10 +331,16 @@ class Accounts:
         secret = self.cipher.decrypt(key.sealed, key.key_id)
         return msgspec.structs.replace(key, sealed=self.cipher.encrypt(secret, key.key_id))
 
+    async def _check_decryptable(self, is_enabling: Callable[[AccessKey], bool]) -> None:
+        """A usable key that can't be decrypted stops a start, which is not for another account to bring about."""
+        for key in filter(is_enabling, (await self._store.identities()).keys if self._only else ()):
+            if self.read_secret(key.key_id, key.sealed) is None:
+                raise IdentityError(f"The secret of access key {key.key_id!r} can't be decrypted: delete the key.")
+
     async def _change_user(self, name: str, change: Callable[[User], User]) -> None:
         for _ in range(_TRIES_MAX):
             identities = await self._store.identities()
-            user = _find_user(identities, name)
+            user = _find_user(identities, name, self._only)
             changed = change(user)
             if not is_administrating(changed):
                 check_not_last(identities, user, self.home)
@@ -326,25 +364,26 @@ class Accounts:
 
     async def _change_key(self, key_id: str, change: Callable[[AccessKey], AccessKey], detail: str) -> None:
         for _ in range(_TRIES_MAX):
-            key = _find_key(await self._store.identities(), key_id)
+            key = _find_key(await self._store.identities(), key_id, self._only)
             changed = change(key)
-            write = self._store.save_key(msgspec.structs.replace(changed, version=key.version + 1))
+            write = self._store.save_key(msgspec.structs.replace(changed, version=key.version + 1), self._only)
             if await note_write(write, *([describe_key(key, detail)] if changed != key else [])):
                 await self._credentials.refresh()
                 return
         raise IdentityError(f"Access key {key_id!r} is being changed by others: try again.")
 
 
-def _find_user(identities: Identities, name: str) -> User:
+def _find_user(identities: Identities, name: str, account: str) -> User:
     for user in identities.users:
-        if user.name == name:
+        if user.name == name and account in ("", user.account):
             return user
     raise NoSuchIdentity(f"There is no user {name!r}.")
 
 
-def _find_key(identities: Identities, key_id: str) -> AccessKey:
+def _find_key(identities: Identities, key_id: str, account: str) -> AccessKey:
+    owners = {user.name for user in identities.users if account in ("", user.account)}
     for key in identities.keys:
-        if key.key_id == key_id:
+        if key.key_id == key_id and (not account or key.user in owners):
             return key
     raise NoSuchIdentity(f"There is no access key {key_id!r}.")
 

@@ -11,6 +11,10 @@
 Whatever still differs afterwards is reported. All writes are one conditional write, so a bad file changes nothing, and
 of several nodes with the same file one applies it.
 
+Names and key ids are unique on the whole server, and any account's administrator may take a free one. So an entry is
+about a record only in the entry's own account. Where another account has the name, that one entry is refused and the
+rest is applied: only a mistake of the file, or of the server's own account, raises.
+
 The nodes of a cluster get a new file one after another. So an entry remembers the time of the file that last changed
 it, and an older file leaves it alone:
 
@@ -21,8 +25,6 @@ it, and an older file leaves it alone:
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple, TypeVar
 
@@ -51,7 +53,7 @@ from cqs.identity import (
     User,
     UserDeclaration,
 )
-from cqs.store.identity import Record
+from cqs.store.identity import Record, is_user_of
 
 CLOCK_SKEW_MS_MAX = 60_000
 """A remembered time that is further in the future came from a wrong clock, and holds up no edit."""
@@ -74,28 +76,38 @@ class UsersFile:
 
 
 class Difference(NamedTuple):
-    """Where file and store disagree, and what to do about it."""
+    """Where file and store disagree, and what to do about it. `is_refusal`: an entry can't be applied."""
 
     text: str
     to_do: str
+    is_refusal: bool = False
+
+
+class Contended(StoreUnavailable):
+    """Others kept changing users or keys."""
 
 
 async def apply(accounts: Accounts, file: UsersFile) -> list[Difference]:
     """All or nothing; may be repeated. Raises ConfigError, StoreUnavailable, OutcomeUnknown."""
+    hashes: dict[tuple[str, str], str] = {}
     for _ in range(_TRIES_MAX):
         stored = await accounts.identities()
-        merge = _Merge(accounts, file, stored)
+        merge = _Merge(accounts, file, stored, hashes)
         await merge.run()
         records = merge.list_records()
         if not records or await accounts.save_all(stored.version, records, merge.changes):
+            await merge.compare_passwords()
             return merge.differences
-    raise StoreUnavailable("The users file was not applied, because others kept changing users or keys. Try again.")
+    raise Contended("The users file was not applied, because others kept changing users or keys. Try again.")
 
 
 class _Merge:
-    """Works out, without writing, what one file makes of one state of the store."""
+    """Works out, without writing, what one file makes of one state of the store. `hashes` is kept from one try to the
+    next, which then takes too little time to lose against every other change."""
 
-    def __init__(self, accounts: Accounts, file: UsersFile, stored: Identities) -> None:
+    def __init__(
+        self, accounts: Accounts, file: UsersFile, stored: Identities, hashes: dict[tuple[str, str], str]
+    ) -> None:
         self.changes: list[Change] = []
         self.differences: list[Difference] = []
         self._accounts = accounts
@@ -106,6 +118,9 @@ class _Merge:
         self._keys = {key.key_id: key for key in stored.keys}
         self._declared_users = dict(stored.declarations.users)
         self._declared_keys = dict(stored.declarations.keys)
+        self._hashes = hashes
+        self._reset: set[str] = set()
+        self._other_passwords: list[tuple[DeclaredUser, User]] = []
 
     async def run(self) -> None:
         """Raises ConfigError."""
@@ -114,8 +129,11 @@ class _Merge:
             for one in users:
                 place = f"{self._file.origin}: user {one.name!r}"
                 await self._merge_user(one)
+            for one in users:
+                place = f"{self._file.origin}: user {one.name!r}"
                 for key in one.keys:
-                    self._merge_key(one.name, key)
+                    self._merge_key(one, key)
+                self._check_keys(one)
             place = self._file.origin
             for name in sorted(self._declared_users.keys() - {one.name for one in users}):
                 self._remove_user(name)
@@ -124,6 +142,11 @@ class _Merge:
             self._check_result()
         except IdentityError as error:
             raise ConfigError(f"{place}: {error}") from error
+
+    async def compare_passwords(self) -> None:
+        for one, user in self._other_passwords:
+            if not (one.password and await self._accounts.passwords.is_right(user.password_hash, one.password)):
+                self._differ(f"the password of user {one.name} is not as the file says", _MAKE_EQUAL)
 
     def list_records(self) -> list[Record]:
         """Those to write."""
@@ -141,17 +164,28 @@ class _Merge:
 
     async def _merge_user(self, one: DeclaredUser) -> None:
         last, user = self._declared_users.get(one.name), self._users.get(one.name)
-        now = UserDeclaration(account=one.account, role=one.role, password_hash=await self._hash(one, last, user))
-        if last is None or replace(last, file_ms=0) != now:
-            if self._is_outdated(f"user {one.name}", last):
-                return
+        account = self._accounts.build_account(one.account or self._accounts.home).account_id
+        known = one.name, last.password_hash if last else ""
+        if known not in self._hashes:
+            self._hashes[known] = await self._hash(one, last, user)
+        now = UserDeclaration(account=one.account, role=one.role, password_hash=self._hashes[known])
+        is_edited = last is None or replace(last, file_ms=0) != now
+        if is_edited and self._is_outdated(f"user {one.name}", last):
+            return
+        if user and user.account != account and not (last and _is_about(last, user) and self._is_in(last, user.name)):
+            self._differ(
+                f"user {one.name} is not applied, because account {user.account} has that name",
+                f'choose another name; or, if that user is meant, write account = "{user.account}"',
+                is_refusal=True,
+            )
+            return
+        if is_edited:
             self._declared_users[one.name] = replace(now, file_ms=self._file_ms)
-            account = one.account or self._accounts.home
             if user is None:
                 self._put_user(self._accounts.build_user(one.name, account, one.role, now.password_hash))
             elif last is not None and _is_about(last, user):
                 self._edit_user(user, last, now)
-        await self._compare_user(one, now.password_hash)
+        self._compare_user(one, now.password_hash)
 
     async def _hash(self, one: DeclaredUser, *known: UserDeclaration | User | None) -> str:
         """A known hash of the file's password if there is one, so that equal passwords compare equal."""
@@ -163,62 +197,71 @@ class _Merge:
         return await self._accounts.passwords.hash(one.password)
 
     def _edit_user(self, user: User, last: UserDeclaration, now: UserDeclaration) -> None:
-        home = self._accounts.home
-        is_moved = now.account != last.account and user.account == (last.account or home)
+        account = now.account or self._accounts.home
+        is_reset = user.account not in (account, self._accounts.home)  # The account that it leaves keeps no way in.
         edited = replace(
             user,
-            account=self._accounts.build_account(now.account or home).account_id if is_moved else user.account,
-            role=user.role if now.role == last.role else now.role,
-            password_hash=user.password_hash if now.password_hash == last.password_hash else now.password_hash,
+            account=account,
+            role=now.role if is_reset or now.role != last.role else user.role,
+            password_hash=(now if is_reset or now.password_hash != last.password_hash else user).password_hash,
         )
+        if is_reset:
+            self._reset.add(user.name)
         if edited != user:
             self._put_user(without_sessions(edited, version=user.version + 1))
 
-    async def _compare_user(self, one: DeclaredUser, password_hash: str) -> None:
+    def _compare_user(self, one: DeclaredUser, password_hash: str) -> None:
         what, user = f"user {one.name}", self._users.get(one.name)
         if user is None:
             self._differ(f"{what} was deleted, but is still in the file", "remove it, or edit it to create it again")
             return
-        if one.account and user.account != one.account:
-            raise IdentityError(f"it belongs to account {user.account}, not {one.account}.")
         if not user.is_enabled:
             self._differ(f"{what} is disabled, but still in the file", "remove it from the file, or enable it")
         if user.role != one.role:
             self._differ(f"{what} has the role {user.role}, but the file says {one.role}", _MAKE_EQUAL)
-        if user.password_hash != password_hash and not (
-            one.password and await self._accounts.passwords.is_right(user.password_hash, one.password)
-        ):
-            self._differ(f"the password of {what} is not as the file says", _MAKE_EQUAL)
+        if user.password_hash != password_hash:
+            self._other_passwords.append((one, user))
 
-    def _merge_key(self, owner: str, one: DeclaredKey) -> None:
-        last, key = self._declared_keys.get(one.id), self._keys.get(one.id)
+    def _merge_key(self, entry: DeclaredUser, one: DeclaredKey) -> None:
+        owner, last, key = entry.name, self._declared_keys.get(one.id), self._keys.get(one.id)
+        new = self._accounts.build_key(owner, one.id, one.secret)  # First: a mistake is one whatever the store has.
         secret = self._accounts.read_secret(one.id, key.sealed) if key else None
         if key is not None and secret is None:
             return  # This node lacks the master key, which is reported at its start, and must not replace it.
         last_secret = self._accounts.read_secret(one.id, last.sealed) if last else None
+        is_known = bool(key and last and last_secret and _is_about(last, key) and self._is_files(last, key))
+        if owner in self._users and not self._is_in(entry, owner) and not (is_known and key and key.user == owner):
+            return  # Reported with the user. A key that the file gave it earlier can still be rotated.
         if last is None or (last.presence, last.user, last_secret) != (Presence.LISTED, owner, one.secret):
             if self._is_outdated(f"access key {one.id}", last):
                 return
             if owner not in self._users:
                 return  # Reported with the user. The edit is applied when the user is back.
-            new = self._accounts.build_key(owner, one.id, one.secret)
+            if (
+                key is not None
+                and key.user != owner
+                and not (is_known and (one.secret != last_secret or one.secret == secret))
+            ):
+                to_do = "choose another id, or delete that key"
+                self._differ(f"access key {one.id} is not applied, because {key.user} has it", to_do, is_refusal=True)
+                return
             self._declared_keys[one.id] = KeyDeclaration(user=owner, sealed=new.sealed, file_ms=self._file_ms)
             if key is None:
                 if one.secret != last_secret:
                     self._put_key(new, "created")
-            elif last is not None and last_secret is not None and _is_about(last, key):
-                self._edit_key(key, new, last, is_new_secret=one.secret not in (secret, last_secret))
+            elif is_known:
+                self._edit_key(key, new, is_new_secret=one.secret not in (secret, last_secret))
             else:
                 is_older = key.created_ms <= self._file.changed_ms
-                self._edit_key(key, new, None, is_new_secret=is_older and one.secret != secret)
+                self._edit_key(key, new, is_new_secret=is_older and one.secret != secret)
         self._compare_key(owner, one)
 
-    def _edit_key(self, key: AccessKey, new: AccessKey, last: KeyDeclaration | None, *, is_new_secret: bool) -> None:
+    def _edit_key(self, key: AccessKey, new: AccessKey, *, is_new_secret: bool) -> None:
         edited, details = key, []
         if is_new_secret:
             edited = replace(edited, sealed=new.sealed)
             details.append("new secret")
-        if last is not None and last.user == key.user != new.user:
+        if key.user != new.user:
             edited = replace(edited, user=new.user)
             details.append(f"moved from {key.user}")
         if details:
@@ -230,26 +273,48 @@ class _Merge:
             self._differ(f"{what} was deleted, but is still in the file", "remove it, or give it a new secret")
             return
         if key.user != owner:
-            raise IdentityError(f"access key {one.id!r} is {key.user!r}'s.")
+            self._differ(f"{what} belongs to {key.user}, but the file says {owner}", "give it a new secret or id")
+            return
         if not key.is_enabled:
             self._differ(f"{what} is disabled, but still in the file", "remove it from the file, or enable it")
         if self._accounts.read_secret(one.id, key.sealed) != one.secret:
             self._differ(f"the secret of {what} is not the file's", "write the one in use, or a new one, into the file")
 
+    def _check_keys(self, one: DeclaredUser) -> None:
+        """Those that the file does not declare never count against it."""
+        if one.name in self._reset:
+            for key in [key for key in self._keys.values() if key.user == one.name and key.is_enabled]:
+                if DeclaredKey(key.key_id, self._accounts.read_secret(key.key_id, key.sealed) or "") not in one.keys:
+                    self._put_key(replace(key, is_enabled=False, version=key.version + 1), "disabled")
+        declared_before = self._stored.declarations.keys
+        if len(one.keys) > KEYS_PER_USER_MAX and any(key.id not in declared_before for key in one.keys):
+            raise IdentityError(f"it has more than {KEYS_PER_USER_MAX} access keys: take one out.")
+
+    def _is_in(self, entry: DeclaredUser | UserDeclaration, name: str) -> bool:
+        """Whether there is such a user in the entry's account."""
+        return is_user_of(entry.account or self._accounts.home, self._users.get(name))
+
+    def _is_files(self, last: KeyDeclaration, key: AccessKey) -> bool:
+        """False for a key that another account has made under this id."""
+        secrets = {self._accounts.read_secret(key.key_id, one.sealed) for one in (last, key)}
+        return self._is_in(self._declared_users[last.user], key.user) or (len(secrets) == 1 and None not in secrets)
+
     def _remove_user(self, name: str) -> None:
-        self._declared_users[name], user = self._remove(f"user {name}", self._declared_users[name], self._users, name)
+        last = self._declared_users[name]
+        user = self._users[name] if self._is_in(last, name) else None
+        self._declared_users[name], user = self._remove(f"user {name}", last, user)
         if user is not None:
             self._put_user(without_sessions(user))
 
     def _remove_key(self, key_id: str) -> None:
-        last = self._declared_keys[key_id]
-        self._declared_keys[key_id], key = self._remove(f"access key {key_id}", last, self._keys, key_id)
+        last, key = self._declared_keys[key_id], self._keys.get(key_id)
+        key = key if key and self._is_files(last, key) else None
+        self._declared_keys[key_id], key = self._remove(f"access key {key_id}", last, key)
         if key is not None:
             self._put_key(key, "disabled")
 
-    def _remove(self, what: str, last: D, records: Mapping[str, R], name: str) -> tuple[D, R | None]:
+    def _remove(self, what: str, last: D, record: R | None) -> tuple[D, R | None]:
         """For an entry that is not in the file: what to remember, and its disabled record if that is to be written."""
-        record = records.get(name)
         if last.presence is Presence.LISTED:
             if self._is_outdated(what, last):
                 return last, None
@@ -280,11 +345,12 @@ class _Merge:
         result = replace(self._stored, users=tuple(self._users.values()))
         for before in filter(is_administrating, self._stored.users):
             after = self._users[before.name]
-            if not is_administrating(after) or after.account != before.account:
+            if before.account == self._accounts.home and not (
+                is_administrating(after) and after.account == before.account
+            ):
                 check_not_last(result, before, self._accounts.home)
-        for name, count in Counter(key.user for key in self._keys.values()).items():
-            if count > KEYS_PER_USER_MAX and count > sum(key.user == name for key in self._stored.keys):
-                raise IdentityError(f"{name!r} would have more than {KEYS_PER_USER_MAX} access keys: delete one first.")
+        if any(map(is_administrating, self._stored.users)) and not any(map(is_administrating, result.users)):
+            self._differ("no administrator can log in to the console any more", "declare one with a password")
 
     def _put_user(self, user: User) -> None:
         self.changes.append(describe_user(self._users.get(user.name), user))
@@ -294,8 +360,8 @@ class _Merge:
         self.changes.append(describe_key(key, detail))
         self._keys[key.key_id] = key
 
-    def _differ(self, text: str, to_do: str) -> None:
-        self.differences.append(Difference(text, to_do))
+    def _differ(self, text: str, to_do: str, *, is_refusal: bool = False) -> None:
+        self.differences.append(Difference(text, to_do, is_refusal))
 
 
 def _is_about(last: Declaration, record: User | AccessKey) -> bool:

@@ -130,6 +130,10 @@ account = "111122223333"
 The server creates these queues at startup, or applies the given attributes and tags to existing ones. Removing a queue
 from the file does not delete it. If SQS's default attributes are enough, you can use `CQS_QUEUES=orders,payments.fifo`
 instead of a file. A FIFO queue declared that way has no content-based deduplication.
+
+An entry that can't be applied stops the start, unless another account could be the cause: the queue or topic is not of
+the server's own account, or another account has subscribed to the topic. Then the entry is left out, and the server is
+degraded until its next start.
 """
 
 _TOPICS = """

@@ -124,7 +124,8 @@ async def _check_users_file(config: Config, stored: Identities, clock: Clock) ->
         return [_to_finding(refused)]
     to_do = "send SIGHUP to the server, or restart it"
     pending = [f"an edit is not in effect yet: user {one.target}: {one.detail}" for one in changes if stored.version]
-    return [warning("users_file", *one) for one in (*((text, to_do) for text in pending), *differences)]
+    found = [warning("users_file", text, to_do) for text in pending]
+    return found + [(error if one.is_refusal else warning)("users_file", one.text, one.to_do) for one in differences]
 
 
 async def _try_tracing(config: Config) -> None:
@@ -147,5 +148,6 @@ async def _try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: 
     for queue in stored:
         await engine.store.create(queue)
     await bootstrap.start(engine)
-    await declared_queues.declare(engine, loaded.queues)
-    return await declared_topics.declare(engine, loaded.topics)
+    refused = await declared_queues.declare(engine, loaded.queues, loaded.config.behaviour.account)
+    ignored = await declared_topics.declare(engine, loaded.topics, loaded.config.behaviour.account, refused)
+    return [*(f"not applied: {text}" for text in refused), *ignored]

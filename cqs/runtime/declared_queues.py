@@ -14,25 +14,36 @@ from cqs.service import queues, tags
 from cqs.service.engine import Engine
 
 
-async def declare(engine: Engine, declared: Sequence[DeclaredQueue]) -> None:
-    """Creates or updates the declared queues, in order. Raises ConfigError, naming the queue and the reason."""
+async def declare(engine: Engine, declared: Sequence[DeclaredQueue], home: str = "") -> list[str]:
+    """Creates or updates the declared queues, in order. Raises ConfigError, naming the queue and the reason. What an
+    account other than `home`, if given, may have caused is returned as such a text instead."""
+    refused = []
     for queue in declared:
-        key = QueueName(queue.account, queue.name)
+        key, changes = QueueName(queue.account, queue.name), None
         try:
-            await _declare(engine, key, queue)
-        except SqsError as error:
-            raise ConfigError(f"queue {queue.name!r}: ({queue.origin}) {error}") from error
+            changes = _read_changes(queue)
+            await _declare(engine, key, queue, changes)
+        except (SqsError, ConfigError) as error:
+            text = f"queue {queue.name!r}: ({queue.origin}) {error}" if isinstance(error, SqsError) else str(error)
+            if changes is None or home in ("", queue.account):
+                raise ConfigError(text) from error
+            refused.append(text)
+    return refused
 
 
-async def _declare(engine: Engine, key: QueueName, declared: DeclaredQueue) -> None:
+def _read_changes(declared: DeclaredQueue) -> dict[str, object]:
     changes = parse_changes(declared.attributes)
-    if key.name.endswith(".fifo"):
+    if declared.name.endswith(".fifo"):
         changes.setdefault("is_fifo", True)
+    if declared.dead_letter and "redrive" in changes:
+        raise ConfigError(
+            f"queue {declared.name!r}: ({declared.origin}) has both dead_letter and RedrivePolicy; keep one of them"
+        )
+    return changes
+
+
+async def _declare(engine: Engine, key: QueueName, declared: DeclaredQueue, changes: dict[str, object]) -> None:
     if declared.dead_letter:
-        if "redrive" in changes:
-            raise ConfigError(
-                f"queue {key.name!r}: ({declared.origin}) has both dead_letter and RedrivePolicy; keep one of them"
-            )
         if declared.dead_letter == key.name and not engine.registry.has(key):
             await queues.create(engine, key, changes, dict(declared.tags))
         changes["redrive"] = Redrive(_dead_letter_queue(engine, key, declared).arn, declared.receive_count_max)

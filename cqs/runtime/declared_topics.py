@@ -22,21 +22,38 @@ from cqs.service.topics import rules, subscriptions, topics
 from cqs.topic import Topic, TopicName, infer_attributes
 
 
-async def declare(engine: Engine, declared: Sequence[DeclaredTopic]) -> list[str]:
+async def declare(
+    engine: Engine, declared: Sequence[DeclaredTopic], home: str = "", refused: list[str] | None = None
+) -> list[str]:
     """The queues must exist. Raises ConfigError, naming the topic, the subscription and the reason; for each optional
-    subscription that is refused, returns such a text instead."""
+    subscription that is refused, returns such a text instead. If an account other than `home` owns the topic or one of
+    its subscriptions, and so may be the cause, the text is added to `refused`, if that is given."""
     warnings = []
+
+    async def refuse(wanted: DeclaredTopic, error: ConfigError) -> None:
+        topic = await topics.find(engine, TopicName(wanted.account, wanted.name))
+        if refused is None or {wanted.account, *(one.owner for one in (topic.subscriptions if topic else ()))} == {
+            home
+        }:
+            raise error
+        refused.append(str(error))
+
     for wanted in declared:
-        with _blaming(f"topic {wanted.name!r}", wanted.origin):
-            topic = await _declare_topic(engine, wanted)
+        try:
+            with _blaming(f"topic {wanted.name!r}", wanted.origin):
+                topic = await _declare_topic(engine, wanted)
+        except ConfigError as error:
+            await refuse(wanted, error)
+            continue
         for subscription in wanted.subscriptions:
             try:
                 with _blaming(f"topic {wanted.name!r}, subscription {subscription.label!r}", wanted.origin):
                     await _declare_subscription(engine, topic, subscription)
             except ConfigError as error:
-                if not subscription.is_optional:
-                    raise
-                warnings.append(f"config: ignored: {error}")
+                if subscription.is_optional:
+                    warnings.append(f"config: ignored: {error}")
+                else:
+                    await refuse(wanted, error)
     return warnings
 
 

@@ -10,7 +10,7 @@ import structlog
 
 from cqs.auth import users_file, users_sync
 from cqs.auth.accounts import Accounts
-from cqs.auth.users_sync import Difference, UsersFile
+from cqs.auth.users_sync import Contended, Difference, UsersFile
 from cqs.changes.log import Actor, Via
 from cqs.changes.notes import Change
 from cqs.config import Config
@@ -37,18 +37,9 @@ async def apply(config: Config, accounts: Accounts, *, is_shared: bool = False) 
     return await users_sync.apply(accounts, file)
 
 
-async def declare(config: Config, accounts: Accounts, engine: Engine) -> None:
-    """As `apply`, and logs what it changes and what still differs."""
-    applying = apply(config, accounts, is_shared=find_backend(config).is_shared)
-    for one in await engine.change_log.record(_build_actor(accounts), _ACTION, applying):
-        _log.warning("users_file_differs", reason=one.text, hint=one.to_do)
-    if config.security.auth != "open" and not (await accounts.identities()).keys:
-        _log.warning("no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`")
-
-
 @dataclass
 class Reloader:
-    """Reloads the file, if there is one, whenever that is `requested`. `trouble` says why the last reload failed."""
+    """Reloads the file, if there is one, whenever that is `requested`. `trouble` says what is not in effect."""
 
     config: Config
     accounts: Accounts
@@ -56,13 +47,20 @@ class Reloader:
     requested: asyncio.Event
     trouble: str = ""
 
+    async def start(self) -> None:
+        """Applies the file, or leaves that to `run` if others keep changing users. Raises as `apply`."""
+        try:
+            await self._declare()
+        except Contended:
+            self.requested.set()
+
     async def run(self) -> None:
         """A bad file is reported and changes nothing; a store that fails is tried again."""
         while self.config.security.users_file:
             await self.requested.wait()
             self.requested.clear()
             try:
-                await declare(self.config, self.accounts, self.engine)
+                await self._declare()
             except CqsError as error:
                 self.trouble = f"The users file was not reloaded, so its edits are not in effect: {error}"
                 _log.error("users_file_not_reloaded", reason=str(error))
@@ -72,8 +70,21 @@ class Reloader:
                     await asyncio.sleep(RETRY_S)
                     self.requested.set()
             else:
-                self.trouble = ""
                 _log.info("users_file_reloaded")
+
+    async def _declare(self) -> None:
+        """As `apply`, and logs what it changes and what still differs."""
+        applying = apply(self.config, self.accounts, is_shared=find_backend(self.config).is_shared)
+        differences = await self.engine.change_log.record(_build_actor(self.accounts), _ACTION, applying)
+        for one in differences:
+            _log.warning("users_file_differs", reason=one.text, hint=one.to_do)
+        self.trouble = next(
+            (f"In the users file, {one.text}; {one.to_do}." for one in differences if one.is_refusal), ""
+        )
+        if self.config.security.auth != "open" and not (await self.accounts.identities()).keys:
+            _log.warning(
+                "no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`"
+            )
 
 
 def _build_actor(accounts: Accounts) -> Actor:

@@ -17,7 +17,7 @@ Record = Account | User | AccessKey | Declarations
 
 
 class IdentityStore(Protocol):
-    """Accounts, users and keys, durable."""
+    """Accounts, users and keys, durable. Where an `account` is given, a user of another counts as not existing."""
 
     async def identities_version(self) -> int:
         """Grows with each change to any record; 0 before the first."""
@@ -31,17 +31,17 @@ class IdentityStore(Protocol):
     async def save_user(self, user: User) -> bool:
         """False when the condition does not hold or the account does not exist."""
 
-    async def save_key(self, key: AccessKey) -> bool:
+    async def save_key(self, key: AccessKey, account: str = "") -> bool:
         """False when the condition does not hold or the user does not exist."""
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         """Writes these, at least one, in one step. The only condition is that `identities_version` is still `version`;
         False otherwise."""
 
-    async def drop_user(self, name: str) -> bool:
+    async def drop_user(self, name: str, account: str = "") -> bool:
         """Removes the user and all their keys in one step; False when there is no such user."""
 
-    async def drop_key(self, key_id: str) -> bool:
+    async def drop_key(self, key_id: str, account: str = "") -> bool:
         """False when there is no such key."""
 
 
@@ -63,7 +63,14 @@ def may_replace(new: Account | User | AccessKey, old: Account | User | AccessKey
         return old is None and new.version == 0
     if isinstance(new, User) and isinstance(old, User) and new.user_id != old.user_id:
         return False
+    if isinstance(new, AccessKey) and isinstance(old, AccessKey) and new.user != old.user:
+        return False
     return new.version == old.version + 1
+
+
+def is_user_of(account: str, record: Account | User | AccessKey | None) -> bool:
+    """Whether it is a user of this account; "" = of any."""
+    return isinstance(record, User) and account in ("", record.account)
 
 
 class MemoryIdentities:
@@ -103,8 +110,8 @@ class MemoryIdentities:
         self._version += 1
         return True
 
-    async def save_key(self, key: AccessKey) -> bool:
-        if key.user not in self._users or not may_replace(key, self._keys.get(key.key_id)):
+    async def save_key(self, key: AccessKey, account: str = "") -> bool:
+        if not is_user_of(account, self._users.get(key.user)) or not may_replace(key, self._keys.get(key.key_id)):
             return False
         self._keys[key.key_id] = key
         self._version += 1
@@ -126,15 +133,18 @@ class MemoryIdentities:
         self._version += 1
         return True
 
-    async def drop_user(self, name: str) -> bool:
-        if self._users.pop(name, None) is None:
+    async def drop_user(self, name: str, account: str = "") -> bool:
+        if not is_user_of(account, self._users.get(name)):
             return False
+        del self._users[name]
         self._keys = {key_id: key for key_id, key in self._keys.items() if key.user != name}
         self._version += 1
         return True
 
-    async def drop_key(self, key_id: str) -> bool:
-        if self._keys.pop(key_id, None) is None:
+    async def drop_key(self, key_id: str, account: str = "") -> bool:
+        key = self._keys.get(key_id)
+        if key is None or (account and not is_user_of(account, self._users.get(key.user))):
             return False
+        del self._keys[key_id]
         self._version += 1
         return True

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import signal
 import stat
+from urllib.request import urlopen
 
 import pytest
 from click.testing import CliRunner
@@ -129,6 +130,36 @@ def test_key_that_left_the_file_is_named_in_the_log_and_by_the_doctor(file, flag
         assert [(level, "AKIASHOP" in text) for level, text in doctor(*flags).about("users_file")] == [
             ("warning", True)
         ]
+
+
+def test_another_account_stops_neither_a_reload_nor_a_start(file, flags, tmp_path):
+    theirs, config = "222233334444", tmp_path / "cqs.toml"
+    boss = f'''[[user]]\nname = "boss"\naccount = "{theirs}"\nrole = "administrator"\n'''
+    boss += 'keys = [{ id = "AKIABOSS", secret = "s" }, { id = "AKIAMOVED", secret = "s" }]\n'
+    billing = '[[user]]\nname = "billing"\nkeys = [{ id = "AKIABILLING", secret = "s" }]\n'
+    config.write_text(
+        f'[[queue]]\nname = "q"\naccount = "{theirs}"\ntags = {{ team = "a" }}\n'
+        f'[[topic]]\nname = "t"\naccount = "{theirs}"\n[[topic.subscription]]\nqueue = "q"\n'
+    )
+    file.write_text(USERS + boss)
+    with serving(*flags, "--config", str(config)) as server, connect(server, "s", "AKIABOSS") as client:
+        keys = {"AWS_ACCESS_KEY_ID": "AKIABOSS", "AWS_SECRET_ACCESS_KEY": "s"}
+        for words in ("user add billing", "key delete AKIAMOVED --yes", "key add billing --id AKIAMOVED"):
+            told(*words.split(), "--endpoint", server.endpoint, **keys)
+        url = client.get_queue_url(queue_name="q")
+        client.untag_queue(queue_url=url, tag_keys=["team"])
+        client.tag_queue(queue_url=url, tags={str(number): "" for number in range(50)})
+        file.write_text(USERS.replace("first secret", "second secret") + boss + billing)
+        server.process.send_signal(signal.SIGHUP)
+        read_until(server, "users_file_reloaded")
+        assert (accepts(server, "first secret"), accepts(server, "second secret")) == (False, True)
+        server.stop()
+
+    with serving(*flags, "--config", str(config)) as server, urlopen(server.endpoint + "/ready") as answer:
+        queue, user = sorted(json.load(answer)["troubles"])
+        assert "queue 'q'" in queue and f"user billing is not applied, because account {theirs}" in user
+        assert accepts(server, "second secret") and not accepts(server, "s", "AKIABILLING")
+    assert [level for level, _ in doctor(*flags).about("users_file")] == ["error", "warning"]
 
 
 def test_changes_through_the_api_are_in_the_log_and_the_console(flags):

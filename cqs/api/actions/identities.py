@@ -22,7 +22,7 @@ from cqs.errors import (
     ResourceNotFound,
     UnsupportedOperation,
 )
-from cqs.identity import Mode, Role
+from cqs.identity import Mode, Role, User
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Shape
 from cqs.util.net import parse_address
@@ -47,8 +47,8 @@ async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shap
     if not admin.manages(account):
         raise AccessDenied(f"You may add users only to your own account ({admin.account}).")
     await _check_password(admin, request.password)
-    await admin.accounts.add_user(request.user_name, account, _parse_role(request.role), request.password)
-    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+    user = await admin.accounts.add_user(request.user_name, account, _parse_role(request.role), request.password)
+    return shapes.UserResult(user=_to_entry(user, []))
 
 
 async def set_password(admin: Administrator, request: shapes.SetPasswordRequest) -> shapes.UserResult:
@@ -121,6 +121,8 @@ def for_requests(act: Act) -> Callable[[Context, Shape], Awaitable[Shape | None]
                 f"{context.action} carries a secret, so it needs HTTPS or a call from the server's own machine. A "
                 "proxy that ends TLS must be listed in the setting trusted_proxies."
             )
+        if act is not list_users:
+            accounts = await accounts.admit(context.caller.account)
         try:
             return await act(Administrator(accounts, context.caller.account), request)
         except NoSuchIdentity as error:
@@ -176,17 +178,17 @@ async def _list_users(admin: Administrator) -> list[shapes.UserEntry]:
     for key in everybody.keys:
         entry = shapes.KeyEntry(key_id=key.key_id, enabled=key.is_enabled, created_at=key.created_ms)
         keys.setdefault(key.user, []).append(entry)
-    return [
-        shapes.UserEntry(
-            user_name=user.name,
-            user_id=user.user_id,
-            account=user.account,
-            role=user.role.value,
-            enabled=user.is_enabled,
-            has_password=bool(user.password_hash),
-            created_at=user.created_ms,
-            keys=keys.get(user.name, []),
-        )
-        for user in everybody.users
-        if admin.manages(user.account)
-    ]
+    return [_to_entry(user, keys.get(user.name, [])) for user in everybody.users if admin.manages(user.account)]
+
+
+def _to_entry(user: User, keys: list[shapes.KeyEntry]) -> shapes.UserEntry:
+    return shapes.UserEntry(
+        user_name=user.name,
+        user_id=user.user_id,
+        account=user.account,
+        role=user.role.value,
+        enabled=user.is_enabled,
+        has_password=bool(user.password_hash),
+        created_at=user.created_ms,
+        keys=keys,
+    )

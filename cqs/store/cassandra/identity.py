@@ -18,7 +18,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.split_read import AFTER_NAMES, read_range, split_names
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.definitions import Definitions
-from cqs.store.identity import Record, locate, may_replace
+from cqs.store.identity import Record, is_user_of, locate, may_replace
 
 REALM = "cluster"
 ATTEMPTS_MAX = 20
@@ -70,8 +70,8 @@ class CassandraIdentities:
     async def save_user(self, user: User) -> bool:
         return await self._save("user", user.name, user.account, user)
 
-    async def save_key(self, key: AccessKey) -> bool:
-        return await self._save("key", key.key_id, key.user, key)
+    async def save_key(self, key: AccessKey, account: str = "") -> bool:
+        return await self._save("key", key.key_id, key.user, key, account)
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         async def plan() -> Sequence[Write] | None:
@@ -85,9 +85,9 @@ class CassandraIdentities:
 
         return await self._change(plan, is_done)
 
-    async def drop_user(self, name: str) -> bool:
+    async def drop_user(self, name: str, account: str = "") -> bool:
         async def plan() -> Sequence[Write] | None:
-            if await self._find("user", name) is None:
+            if not is_user_of(account, await self._find("user", name)):
                 return None
             keys = await self._read_all("key")
             owned = [Write(cql.DROP_IDENTITY, (REALM, "key", key_id)) for key_id, owner, _ in keys if owner == name]
@@ -95,17 +95,24 @@ class CassandraIdentities:
 
         return await self._change(plan, lambda: self._is("user", name, None))
 
-    async def drop_key(self, key_id: str) -> bool:
+    async def drop_key(self, key_id: str, account: str = "") -> bool:
         async def plan() -> Sequence[Write] | None:
             known = await self._find("key", key_id)
+            if (
+                account
+                and isinstance(known, AccessKey)
+                and not is_user_of(account, await self._find("user", known.user))
+            ):
+                return None
             return None if known is None else [Write(cql.DROP_IDENTITY, (REALM, "key", key_id))]
 
         return await self._change(plan, lambda: self._is("key", key_id, None))
 
-    async def _save(self, kind: str, name: str, owner: str, record: _Versioned) -> bool:
+    async def _save(self, kind: str, name: str, owner: str, record: _Versioned, account: str = "") -> bool:
         async def plan() -> Sequence[Write] | None:
-            owner_kind = {"user": "account", "key": "user"}.get(kind)
-            if owner_kind is not None and await self._find(owner_kind, owner) is None:
+            if kind == "user" and await self._find("account", owner) is None:
+                return None
+            if kind == "key" and not is_user_of(account, await self._find("user", owner)):
                 return None
             if not may_replace(record, await self._find(kind, name)):
                 return None

@@ -55,14 +55,14 @@ class PostgresIdentities:
     async def save_user(self, user: User) -> bool:
         return await self._change(partial(MemoryIdentities.save_user, user=user))
 
-    async def save_key(self, key: AccessKey) -> bool:
-        return await self._change(partial(MemoryIdentities.save_key, key=key))
+    async def save_key(self, key: AccessKey, account: str = "") -> bool:
+        return await self._change(partial(MemoryIdentities.save_key, key=key, account=account))
 
-    async def drop_user(self, name: str) -> bool:
-        return await self._change(partial(MemoryIdentities.drop_user, name=name))
+    async def drop_user(self, name: str, account: str = "") -> bool:
+        return await self._change(partial(MemoryIdentities.drop_user, name=name, account=account))
 
-    async def drop_key(self, key_id: str) -> bool:
-        return await self._change(partial(MemoryIdentities.drop_key, key_id=key_id))
+    async def drop_key(self, key_id: str, account: str = "") -> bool:
+        return await self._change(partial(MemoryIdentities.drop_key, key_id=key_id, account=account))
 
     async def save_all(self, version: int, records: Sequence[identity.Record]) -> bool:
         return await self._write(version, records, ())

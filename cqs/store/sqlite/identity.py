@@ -20,7 +20,7 @@ from cqs.errors import StoreUnavailable
 from cqs.identity import AccessKey, Account, Declarations, Identities, User
 from cqs.store.definitions import Definitions
 from cqs.store.group_commit import CLOSED
-from cqs.store.identity import Record, locate, may_replace
+from cqs.store.identity import Record, is_user_of, locate, may_replace
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
@@ -72,17 +72,19 @@ class SqliteIdentities:
     async def save_user(self, user: User) -> bool:
         return await self._store.executors.write(partial(_save, kind="user", name=user.name, record=user))
 
-    async def save_key(self, key: AccessKey) -> bool:
-        return await self._store.executors.write(partial(_save, kind="key", name=key.key_id, record=key))
+    async def save_key(self, key: AccessKey, account: str = "") -> bool:
+        return await self._store.executors.write(
+            partial(_save, kind="key", name=key.key_id, record=key, account=account)
+        )
 
     async def save_all(self, version: int, records: Sequence[Record]) -> bool:
         return await self._store.executors.write(partial(_save_all, version=version, records=records))
 
-    async def drop_user(self, name: str) -> bool:
-        return await self._store.executors.write(partial(_drop, kind="user", name=name))
+    async def drop_user(self, name: str, account: str = "") -> bool:
+        return await self._store.executors.write(partial(_drop, kind="user", name=name, account=account))
 
-    async def drop_key(self, key_id: str) -> bool:
-        return await self._store.executors.write(partial(_drop, kind="key", name=key_id))
+    async def drop_key(self, key_id: str, account: str = "") -> bool:
+        return await self._store.executors.write(partial(_drop, kind="key", name=key_id, account=account))
 
 
 class IdentityFile:
@@ -162,10 +164,12 @@ def _make_tables(connection: sqlite3.Connection) -> None:
     connection.execute(_TABLES).close()
 
 
-def _save(db: sqlite3.Connection, *, kind: str, name: str, record: Account | User | AccessKey) -> bool:
+def _save(
+    db: sqlite3.Connection, *, kind: str, name: str, record: Account | User | AccessKey, account: str = ""
+) -> bool:
     if isinstance(record, User) and _find(db, "account", record.account) is None:
         return False
-    if isinstance(record, AccessKey) and _find(db, "user", record.user) is None:
+    if isinstance(record, AccessKey) and not is_user_of(account, _find(db, "user", record.user)):
         return False
     if not may_replace(record, _find(db, kind, name)):
         return False
@@ -181,7 +185,11 @@ def _save_all(db: sqlite3.Connection, *, version: int, records: Sequence[Record]
     return True
 
 
-def _drop(db: sqlite3.Connection, *, kind: str, name: str) -> bool:
+def _drop(db: sqlite3.Connection, *, kind: str, name: str, account: str) -> bool:
+    if account:
+        record = _find(db, kind, name)
+        if not is_user_of(account, _find(db, "user", record.user) if isinstance(record, AccessKey) else record):
+            return False
     if db.execute("DELETE FROM identities WHERE kind = ? AND name = ?", (kind, name)).rowcount == 0:
         return False
     if kind == "user":

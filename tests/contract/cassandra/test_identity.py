@@ -29,6 +29,7 @@ from tests.unit.store.test_identity import (
     test_user_needs_an_account_and_a_key_a_user,
     test_version_grows_with_every_change_and_with_no_other_call,
     test_what_was_saved_is_read_back_whole,
+    test_write_for_one_account_does_not_reach_the_users_of_another,
 )
 
 __all__ = [
@@ -43,6 +44,7 @@ __all__ = [
     "test_user_needs_an_account_and_a_key_a_user",
     "test_version_grows_with_every_change_and_with_no_other_call",
     "test_what_was_saved_is_read_back_whole",
+    "test_write_for_one_account_does_not_reach_the_users_of_another",
 ]
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]

@@ -109,20 +109,16 @@ def test_mistake_in_the_file_is_named(text: str, reason: str) -> None:
         ("[[user]]\nname = 'a b'", "boot.toml: user 'a b': 'a b' is not a valid user name"),
         ("[[user]]\nname = 'a'\npassword = 'short'", "8 to 256 characters"),
         ("[[user]]\nname = 'a'\naccount = '1'", "twelve digits"),
-        ("[[user]]\nname = 'alice'\naccount = '222233334444'", f"it belongs to account {OURS}"),
         ("[[user]]\nname = 'a'\n[[user]]\nname = 'a'", "boot.toml: user 'a': it is declared twice."),
         ("[[user]]\nname = 'b'\nkeys = [{id = 'A', secret = ''}]", "1 to 128 characters"),
         (
             "[[user]]\nname = 'b'\nkeys = [{id = 'A', secret = 's'}, {id = 'A', secret = 't'}]",
             "'A': it is declared twice",
         ),
-        ("[[user]]\nname = 'b'\nkeys = [{id = 'AKIAALICE', secret = 's'}]", "access key 'AKIAALICE' is 'alice''s"),
     ],
 )
 async def test_user_that_can_not_be_made_is_named(text: str, reason: str) -> None:
     auth = make_auth_node()
-    await auth.accounts.add_user("alice", OURS, Role.OPERATOR)
-    await auth.accounts.add_key("alice", "AKIAALICE")
 
     with pytest.raises(ConfigError) as error:
         await declare(auth.accounts, users_file.read(text.encode(), "boot.toml"), "boot.toml")

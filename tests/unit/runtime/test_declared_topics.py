@@ -9,10 +9,13 @@ from dataclasses import replace
 
 import pytest
 
+from cqs import limits
 from cqs.config.queues import read_queues
 from cqs.config.topics import read_topics
 from cqs.errors import ConfigError
+from cqs.identity import Caller
 from cqs.runtime import declared_queues, declared_topics
+from cqs.service.topics import subscriptions
 from cqs.service.topics.registry import TopicRegistry
 from tests.engine import ACCOUNT, make_bench
 
@@ -130,3 +133,21 @@ async def test_mistake_is_one_line_that_names_its_place(engine, text, told):
         await declare(engine, text)
 
     assert "file q.toml" in str(raised.value) and "\n" not in str(raised.value)
+
+
+async def test_account_that_fills_a_topic_with_subscriptions_stops_no_start(engine, monkeypatch):
+    monkeypatch.setattr(limits, "SUBSCRIPTIONS_MAX", 1)
+    topic, _ = await declare(engine, '[[topic]]\nname = "t"')
+    theirs = subscriptions.draft(engine, topic, Caller(account="222233334444"), "arn:aws:sqs:x:222233334444:q", {})
+    await subscriptions.subscribe(engine, topic, theirs)
+    wanted = [{"name": name, "subscription": [{"queue": "a"}]} for name in "tu"]
+    refused = []
+
+    await declared_topics.declare(engine, read_topics(wanted, "", ACCOUNT), ACCOUNT, refused)
+
+    assert [text.partition(":")[0] for text in refused] == ["topic 't', subscription 'a'"]
+    assert [len(one.subscriptions) for one in await engine.store.list_topics()] == [1, 1]
+    await subscriptions.unsubscribe(engine, topic, theirs.id)
+    wanted[0]["subscription"] = [{"queue": "missing"}]
+    with pytest.raises(ConfigError, match="no queue 'missing'"):
+        await declared_topics.declare(engine, read_topics(wanted, "", ACCOUNT), ACCOUNT, refused)

@@ -36,3 +36,15 @@ async def test_reload_that_the_store_refuses_is_tried_again(tmp_path, monkeypatc
     await asyncio.wait([running])
 
     assert [user.name for user in (await node.accounts.identities()).users] == ["shop"]
+
+
+async def test_start_that_loses_against_other_changes_leaves_the_file_to_a_reload(tmp_path):
+    file = tmp_path / "users.toml"
+    file.write_text('[[user]]\nname = "shop"\n')
+    file.chmod(0o600)
+    config, node, requested = load({"users_file": str(file)}, {}).config, make_auth_node(), asyncio.Event()
+    node.store.save_all = AsyncMock(return_value=False)
+
+    await declared_users.Reloader(config, node.accounts, (await make_bench()).engine, requested).start()
+
+    assert requested.is_set()

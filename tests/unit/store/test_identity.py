@@ -60,6 +60,19 @@ async def test_what_was_saved_is_read_back_whole(store: IdentityStore) -> None:
     assert await store.identities() == Identities(version=3, accounts=(ACCOUNT,), users=(ALICE,), keys=(KEY,))
 
 
+async def test_write_for_one_account_does_not_reach_the_users_of_another(store: IdentityStore) -> None:
+    await with_alice(store)
+    assert await store.save_user(msgspec.structs.replace(ALICE, name="bob"))
+    before, other = await store.identities(), "222233334444"
+    new, changed = msgspec.structs.replace(KEY, key_id="AKIA2"), msgspec.structs.replace(KEY, user="bob", version=1)
+
+    assert not await store.save_key(new, other) and not await store.save_key(changed)
+    assert not await store.drop_key(KEY.key_id, other) and not await store.drop_user("alice", other)
+    assert await store.identities() == before
+    assert await store.save_key(new, ALICE.account)
+    assert await store.drop_key(KEY.key_id, ALICE.account) and await store.drop_user("alice", ALICE.account)
+
+
 async def test_many_records_are_saved_in_one_step_unless_anything_has_changed(store: IdentityStore) -> None:
     keys = tuple(msgspec.structs.replace(KEY, key_id=f"AKIA{number:04}") for number in range(1_000))
     declarations = Declarations(keys={key.key_id: KeyDeclaration(user="alice", sealed=key.sealed) for key in keys})
