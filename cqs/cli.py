@@ -37,6 +37,7 @@ _COMMANDS = {
     "set": ("queues.set", "Show or change the attributes and tags of a queue."),
     "resend": ("messages.resend", "Send copies of messages, to the same or another queue."),
     "change": ("messages.change", "Delete, hide or reveal messages by id."),
+    "damaged": ("messages.damaged", "List and delete damaged messages."),
     "delete": ("queues.delete", "Delete received messages, or a queue."),
     "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
     "purge": ("queues.purge", "Delete all messages of a queue."),

@@ -178,6 +178,7 @@ def build_loops(engine: Engine) -> list[Coroutine[object, object, None]]:
         coherence.idle.run,
         coherence.expiry.run,
         coherence.deadlines.run,
+        coherence.damaged.run,
     ]
     return [keep_running(engine.clock, loop) for loop in loops]
 
@@ -369,6 +370,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             await store.open()
         elif await stop.interrupts(store.open()):  # It may take long.
             return 0
+        if backend.mark is not None:
+            backend.mark.confirm(await store.secret())
         await cache.start()
         await wiring.open_journal(journal, config, clock, rng)
         auth = await load_identities(config, backend, SystemClock())
@@ -389,6 +392,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         refused = pair.refused if pair else []
         is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
         readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""

@@ -13,6 +13,7 @@ from cqs.clock import Clock, SystemClock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
 from cqs.coherence.clock_guard import ClockGuard
+from cqs.coherence.damaged import DamagedMessages
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import Entries
@@ -117,6 +118,7 @@ class Coherence:
             move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
             reload=lambda queue: self.filler.reload(queue),
         )
+        self.damaged = DamagedMessages(clock=clock, store=store, registry=registry, expiry=self.expiry, idle=self.idle)
         loader = Loader(
             store=store,
             cache=cache,

@@ -41,6 +41,7 @@ from cqs.event_listener import EventListener
 from cqs.failure import Failure
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
+from cqs.store.damage import Damaged
 from cqs.store.interface import Store, Stored
 from cqs.store.scans import StoreScans
 from cqs.util.tasks import Background
@@ -269,6 +270,11 @@ class Expiry:
         return True
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown."""
-        await delete_from_store(self.store, self.listener, queue, addresses)
+        """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown.
+        One that a damaged database can't delete is left, since it would hold up all that expire after it."""
+        try:
+            await delete_from_store(self.store, self.listener, queue, addresses)
+        except Damaged:
+            left = await self.store.filter_stored(queue, addresses)
+            addresses = [address for address in addresses if address not in left]
         self.listener.expired(queue, addresses)

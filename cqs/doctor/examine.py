@@ -15,6 +15,7 @@ from cqs.errors import ConfigError, StoreUnavailable
 from cqs.identity import Mode
 from cqs.runtime.backends import build_backend
 from cqs.runtime.wiring import build_webhook_hosts
+from cqs.store.served import StoreLost
 from cqs.util.finding import Finding, error, warning
 
 
@@ -27,8 +28,12 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         backend = build_backend(config, clock)
     findings += check_host(config, backend)
     if backend is not None:
-        with suppress(StoreUnavailable):  # The backend's own checks explain it.
+        try:
             stored = await backend.read_catalog()
+        except StoreLost as lost:
+            findings.append(error("store", lost.problem, lost.remedy))
+        except StoreUnavailable:  # The backend's own checks explain it.
+            pass
     findings += await check_start(loaded, stored, clock)
     if stored is not None:
         findings += check_queues(stored.queues)

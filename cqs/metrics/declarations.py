@@ -188,6 +188,12 @@ QUEUE_STALLED = _declare(
     "queues).",
     labels=QUEUE_LABELS,
 )
+QUEUE_DAMAGED = _declare(
+    "cqs_messages_damaged",
+    Kind.GAUGE,
+    "Stored messages that this node has found damaged and set aside (only queues that have any).",
+    labels=QUEUE_LABELS,
+)
 QUEUES = _declare("cqs_queues", Kind.GAUGE, "Number of queues.", scope=Scope.SHARED)
 MOVE_TASKS = _declare("cqs_move_tasks", Kind.GAUGE, "Unfinished message move tasks.", scope=Scope.SHARED)
 STORE_SIZE = _declare(

@@ -9,11 +9,12 @@ from cqs.queue import Queue, QueueName
 
 
 class Waiting(NamedTuple):
-    """A deliverable message. It is another one once somebody has received it."""
+    """A deliverable message. It is another one once somebody has received it, but not after a receive that failed."""
 
     shard: int
     address: int
-    receive_number: int
+    receive_count: int
+    visible_ms: int
 
 
 @dataclass(slots=True)
@@ -30,6 +31,8 @@ class Unserved:
     waiting: Waiting | None = None
     """A message that each check since `waiting_s` has found."""
     waiting_s: float = 0.0
+    unreadable_s: float | None = None
+    """Since when each check has failed to read the store."""
     is_stalled: bool = False
     withheld: set[int] = field(default_factory=set)
     """Addresses that only look deliverable: the messages are damaged, or do not count as sent."""

@@ -5,7 +5,8 @@ the signal for faults that nothing else knows of, so it looks at no cause.
                                                            STALL_S or more later
 
 Since nobody has received m in between, that receive should have got it or another message. So other nodes that are
-merely faster raise no alarm. Any delivery by this node ends a stall.
+merely faster raise no alarm. Any delivery by this node ends a stall. A check that can't read the store counts as one
+that finds m, unless the cache has nothing ready or in flight.
 
 The store says which messages there are, since the cache may be the broken part. The cache can only excuse: it may know
 of a lease that the store lacks. A check reads a shard's oldest SCANNED_MAX messages, and misses a stall behind them.
@@ -20,7 +21,7 @@ from contextlib import suppress
 import structlog
 
 from cqs.cache.interface import SURVEYED_MAX, Entry, Residency, Sight, State
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.metrics.unserved import Unserved, Waiting
 from cqs.pool import Pool, tenant_of
 from cqs.queue import Queue, QueueName
@@ -57,13 +58,15 @@ async def run(engine: Engine) -> None:
 
 
 async def step(engine: Engine) -> None:
-    """One round. A queue whose messages can't be read keeps its verdict."""
+    """One round."""
     clock, due, unsuspected = engine.clock, _list_due(engine), 0
     for start in range(0, len(due), SURVEYED_MAX):
         batch = due[start : start + SURVEYED_MAX]
         sights = await _survey(engine, [shard for queue, _ in batch for shard in queue.list_readable()])
         for queue, unserved in batch:
-            if unserved.waiting is None and all(_is_calm(sights[one.storage_id]) for one in queue.list_readable()):
+            own = [sights[one.storage_id] for one in queue.list_readable()]
+            is_calm = unserved.waiting is None and all(map(_is_calm, own))
+            if is_calm and unserved.unreadable_s is None:
                 unsuspected += 1
                 if unsuspected > UNSUSPECTED_MAX:
                     continue
@@ -71,9 +74,22 @@ async def step(engine: Engine) -> None:
             unserved.is_checked = True
             try:
                 await _check(engine, queue, unserved)
+                unserved.unreadable_s = None
+            except StoreUnavailable:
+                is_empty = is_calm and not any(sight and sight.counts.in_flight for sight in own)
+                _note_unreadable(unserved, began_s, is_empty=is_empty)
             except Exception as error:
                 report_failure(error, queue.name)
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))
+
+
+def _note_unreadable(unserved: Unserved, now_s: float, *, is_empty: bool) -> None:
+    if is_empty:
+        unserved.unreadable_s, unserved.is_stalled = None, False
+    elif unserved.unreadable_s is None:
+        unserved.unreadable_s = now_s
+    elif not unserved.is_stalled and unserved.asked_s - unserved.unreadable_s >= STALL_S:
+        unserved.waiting_s, unserved.is_stalled = unserved.unreadable_s, True
 
 
 def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
@@ -83,7 +99,11 @@ def _list_due(engine: Engine) -> list[tuple[Queue, Unserved]]:
         queue = engine.registry.get(one.name)
         if queue is None or queue.uid != uid or now_s - one.asked_s > ASKED_S:
             del by_uid[uid]
-        elif one.waiting or now_s - one.checked_s >= (RECHECK_S if one.is_checked else CHECK_S):
+        elif (
+            one.waiting
+            or one.unreadable_s is not None
+            or now_s - one.checked_s >= (RECHECK_S if one.is_checked else CHECK_S)
+        ):
             due.append((queue, one))
     return sorted(due, key=lambda pair: pair[1].checked_s)
 
@@ -135,7 +155,7 @@ async def _list_deliverable(engine: Engine, shard: Queue) -> list[Waiting]:
         heads = {one.group: one for one in sorted(entries, key=lambda one: one.sequence, reverse=True)}
         entries = list(heads.values())
     ready = [one for one in entries if one.state is State.READY and not _may_wait(shard.pool, one, in_flight)]
-    return [Waiting(shard.shard, one.address, one.receive_number) for one in ready]
+    return [Waiting(shard.shard, one.address, one.receive_count, one.visible_ms) for one in ready]
 
 
 async def _read_oldest(engine: Engine, shard: Queue) -> list[Entry]:

@@ -291,6 +291,7 @@ async def snapshot(engine: Engine) -> Snapshot:
         d.CACHE_MEMORY: {(name,): server.memory_ratio for name, server in router.servers.items()} if router else {},
         d.TROUBLE: {(reason,): 1 for reason in metrics.list_troubles()},
         d.QUEUE_STALLED: _measure_stalls(engine),
+        d.QUEUE_DAMAGED: _count_damaged(engine),
     }
     if depths is not None:
         gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
@@ -311,6 +312,14 @@ def _measure_stalls(engine: Engine) -> dict[tuple[str, ...], float]:
         (key.account, key.name) if engine.metrics.queues.get(key) else ("", OTHER): found[key]
         for key in sorted(found, key=found.__getitem__)
     }
+
+
+def _count_damaged(engine: Engine) -> dict[tuple[str, ...], float]:
+    counts: dict[tuple[str, ...], float] = {}
+    for key, count in engine.coherence.damaged.count().items():
+        labels = (key.account, key.name) if engine.metrics.queues.get(key) else ("", OTHER)
+        counts[labels] = counts.get(labels, 0) + count
+    return counts
 
 
 def _reports_depths(engine: Engine) -> bool:

@@ -164,8 +164,9 @@ async def change(
     missed: list[str] = []
     for index, message_id in enumerate(message_ids):
         try:
-            found = await find(engine, queue, message_id, is_acting=True)
-            await _change_one(engine, queue, found, what, sender_id, hide_ms)
+            if not (what is Change.DELETE and await _discard_damaged(engine, queue, message_id)):
+                found = await find(engine, queue, message_id, is_acting=True)
+                await _change_one(engine, queue, found, what, sender_id, hide_ms)
         except (ResourceNotFound, InvalidParameterValue):
             missed.append(message_id)
         except CqsError as error:
@@ -176,6 +177,21 @@ async def change(
             )
             raise OutcomeUnknown(f"{done}: {error}") from error
     return missed
+
+
+async def _discard_damaged(engine: Engine, queue: Queue, message_id: str) -> bool:
+    """Whether that was the address of a damaged message, which `find` can't return."""
+    store, address = engine.store, ids.parse(message_id.lower())
+    for shard in queue.list_shards():
+        if (
+            address is not None
+            and not await store.read(shard, [address])
+            and (shard.storage_id, address) in store.damage
+        ):
+            await discard(engine, shard, address)
+            store.damage.forget(shard.storage_id, [address])
+            return True
+    return False
 
 
 async def _change_one(engine: Engine, queue: Queue, found: Peeked, what: Change, sender_id: str, hide_ms: int) -> None:

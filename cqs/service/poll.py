@@ -158,7 +158,11 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
         taken = await read_path.take(queue, take)
         if isinstance(taken, FromStore):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
-        may_have_more = await redrive.dead_letter(engine, queue, taken.dead) if taken.dead else taken.is_unfinished
+        if taken.dead:
+            may_have_more = await redrive.dead_letter(engine, queue, taken.dead)
+            taken = await redrive.stop_at_damage(engine, queue, taken, request.attempt_id)
+        else:
+            may_have_more = taken.is_unfinished
         if taken.received:
             leasing = read_path.lease(queue, taken.received, request.attempt_id, taken.is_replay)
             received = await (_lend_room(request, taken.received, leasing) if queue.settings.is_fifo else leasing)

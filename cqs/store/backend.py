@@ -24,6 +24,7 @@ from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.store.interface import Backups, ChangeTable, Store, StoreReport
 from cqs.store.memory import MemoryStore
 from cqs.store.scans import StoreScans
+from cqs.store.served import ServedMark
 from cqs.topic import Topic
 from cqs.util.finding import Finding
 
@@ -86,6 +87,8 @@ class Backend(ABC):
     """Where the data is, for display; "" = nowhere."""
     election: Election | None = None
     """Where only one of several servers may serve at a time."""
+    mark: ServedMark | None = None
+    """Where the store is not in the data directory, and outlasts the process."""
 
     def __init__(self, config: Config, clock: Clock) -> None:
         self._config, self._clock = config, clock
@@ -157,7 +160,7 @@ class Backend(ABC):
 
     @abstractmethod
     async def read_catalog(self) -> Catalogued:
-        """Changes nothing. Raises StoreUnavailable."""
+        """Changes nothing. Raises StoreUnavailable, also StoreLost."""
 
     def check_files(self) -> Sequence[Finding]:
         """The doctor's checks of what the store keeps in the data folder."""

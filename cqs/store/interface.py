@@ -20,6 +20,7 @@ from cqs.identity import Identities
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.coordination import FEATURES_OF_FIRST_PAIRS
+from cqs.store.damage import Damage
 from cqs.topic import Topic, TopicName
 
 
@@ -122,8 +123,8 @@ class MessageStore(Protocol):
         target has been purged or deleted since it was looked up."""
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
-        """The messages that exist, in the requested order; damaged ones (checksum) are left out and logged. Each may
-        have 1 MiB, so callers ask for READ_AT_ONCE at most."""
+        """The messages that exist, in the requested order; damaged ones (checksum) are left out, logged and
+        recorded in `damage`. Each may have 1 MiB, so callers ask for READ_AT_ONCE at most."""
 
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         """The messages that exist, in the requested order, without contents and leases."""
@@ -161,6 +162,10 @@ class MessageStore(Protocol):
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         """The last lease of each message, even if expired; None = never received, or deleted. Includes all leases for
         which `lease` has returned; those passed to `lease_soon` may be missing."""
+
+    @property
+    def damage(self) -> Damage:
+        """What its reads have met."""
 
     @property
     def rows(self) -> int:
@@ -277,6 +282,10 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     messages: int
     damaged: int
     identities: Identities
+    fault: str = ""
+    """What was wrong with the file that it was copied from. More may be missing or changed then than `damaged` says."""
+    is_unsealed: bool = False
+    """The file that was restored has no checksum of the whole."""
 
 
 class Backups(Protocol):

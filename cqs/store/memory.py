@@ -17,6 +17,7 @@ from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue, QueueName
+from cqs.store.damage import Damage
 from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED
 from cqs.store.interface import (
@@ -46,6 +47,7 @@ class MemoryStore:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self.damage = Damage()
         self._is_open = False
         self._secret = os.urandom(32)
         self._messages: dict[int, SortedDict[int, Message]] = {}

@@ -10,6 +10,7 @@ The checksum covers every other column, so that a bit flip on the disk is detect
 from __future__ import annotations
 
 import struct
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -22,6 +23,9 @@ from cqs.util.crc import crc32
 COLUMNS = "id, queue, tail, sequence, sent_ms, visible_ms, grp, checksum, meta, body"
 
 Row = tuple[int, int, int, int, int | None, int, str | None, int, bytes | None, bytes]
+
+decode_text = partial(str, encoding="utf-8", errors="replace")
+"""For a driver, so that a damaged group fails the checksum of its row, and not the whole query."""
 
 _HEAD = struct.Struct("<qqqqqq")
 

@@ -8,7 +8,8 @@
     {"Type":"Message","Queue":…,"Message":{…}}                         as ExportMessages shows it
     {"Type":"Copy","Topic":…,"Endpoint":…,"Message":{…}}               one that a subscription has not delivered
     {"Type":"End","Queues":2,"Messages":5,"Topics":1,"Copies":1}       missing if the export was interrupted; its
-                                                                       "Digest" covers the messages and their order
+                                                                       "Digest" covers the messages and their order,
+                                                                       and its "Checksum" all lines before it
 
 Older readers refuse a newer version.
 
@@ -18,7 +19,8 @@ It is written in ASCII, which no shell's redirection damages and no terminal obe
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from hashlib import sha256
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -105,6 +107,7 @@ class End(_Line, frozen=True, tag="End", omit_defaults=True):
     topics: int = 0
     copies: int = 0
     digest: str = ""
+    checksum: str = ""
 
     def describe(self) -> str:
         topics = f", {counted(self.topics, 'topic')}" if self.topics else ""
@@ -112,7 +115,11 @@ class End(_Line, frozen=True, tag="End", omit_defaults=True):
         return f"{counted(self.queues, 'queue')}{topics}{copies} and {counted(self.messages, 'message')}"
 
     def to_counts(self) -> dict[str, int]:
-        return {name: count for name, count in msgspec.to_builtins(self).items() if name not in ("Type", "Digest")}
+        return {
+            name: count
+            for name, count in msgspec.to_builtins(self).items()
+            if name not in ("Type", "Digest", "Checksum")
+        }
 
 
 Line = Header | QueueLine | TopicLine | MessageLine | CopyLine | End
@@ -137,9 +144,15 @@ def encode_line(line: Line) -> bytes:
     return json.dumps(msgspec.to_builtins(line), separators=(",", ":")).encode() + b"\n"
 
 
-def decode_lines(texts: Iterable[str]) -> Iterator[tuple[int, Line]]:
+def normalize(text: str | bytes) -> bytes:
+    """What the checksum takes from a line: all its members, however they are spaced, ordered and escaped."""
+    return json.dumps(json.loads(text), sort_keys=True).encode()
+
+
+def decode_lines(texts: Iterable[str], on_change: Callable[[int], None] | None = None) -> Iterator[tuple[int, Line]]:
     """Yields the lines after the header with their numbers. Raises BadLine at the first that is invalid or out of
-    place, and at the end of an incomplete export."""
+    place, and at the end of an incomplete export. `on_change` gets the last line's number if the checksum is wrong."""
+    checksum = sha256()
     previous: Line | None = None
     number = 0
     for number, text in enumerate(texts, 1):
@@ -154,11 +167,15 @@ def decode_lines(texts: Iterable[str]) -> Iterator[tuple[int, Line]]:
             raise BadLine(number, fault)
         if not isinstance(line, Header):
             yield number, line
+        if on_change and not isinstance(line, End):
+            checksum.update(normalize(text))
         previous = line
     if previous is None:
         raise BadLine(1, "it is empty")
     if not isinstance(previous, End):
         raise BadLine(number, "the export stops here, without its End line: it was interrupted or cut off")
+    if on_change and previous.checksum not in ("", checksum.hexdigest()):
+        on_change(number)
 
 
 def _find_fault(previous: Line | None, line: Line) -> str:

@@ -23,12 +23,14 @@ from cqs.transfer.export_format import (
     CopyLine,
     End,
     Header,
+    Line,
     MessageLine,
     QueueLine,
     TopicLine,
     choose_version,
     encode_line,
     identify,
+    normalize,
 )
 from cqs.transfer.listing import Lister
 from cqs.transfer.pool_calls import read_own_limits
@@ -80,19 +82,25 @@ class Exporter:
 
     def write(self, plan: ExportPlan, file: BinaryIO, show: Notify) -> End:
         """Returns the last line, which has the counts. After a CqsError or an OSError, the file lacks that line."""
-        file.write(encode_line(Header(choose_version(plan.topics, has_copies=bool(plan.undelivered)))))
-        file.writelines(map(encode_line, plan.queues.values()))
-        file.writelines(map(encode_line, plan.topics))
         counts: Counter[type] = Counter()
-        digest = sha256()
+        digest, checksum = sha256(), sha256()
+
+        def add(*lines: Line) -> None:
+            for text in map(encode_line, lines):
+                file.write(text)
+                checksum.update(normalize(text))
+
+        add(Header(choose_version(plan.topics, has_copies=bool(plan.undelivered))), *plan.queues.values(), *plan.topics)
         with _explaining_other_servers():
             for line in self._list_messages(plan) if plan.has_messages else ():
-                file.write(encode_line(line))
+                add(line)
                 counts[type(line)] += 1
                 digest.update(identify(line.message))
                 show(f"exporting: {counted(counts.total(), 'message')}")
         end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine])
-        file.write(encode_line(replace(end, digest=digest.hexdigest() if counts else "")))
+        file.write(
+            encode_line(replace(end, digest=digest.hexdigest() if counts else "", checksum=checksum.hexdigest()))
+        )
         return end
 
     def _list_queues(self) -> list[str]:

@@ -41,8 +41,8 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
             if warn is None and (part := _find_change(line.message)):
                 raise BadLine(number, f"the checksum of the message's {part} is wrong. {_IF_EDITED}")
         elif isinstance(line, End):
-            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine], line.digest)
-            if found != line:
+            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine])
+            if found.to_counts() != line.to_counts():
                 difference = f"the export had {line.describe()}, but this file has {found.describe()}"
                 if warn is None:
                     raise BadLine(number, f"{difference}. {_IF_EDITED}")

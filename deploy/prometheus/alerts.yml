@@ -243,8 +243,18 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.queue }} delivers nothing"
-          description: "It holds messages that could be delivered, and consumers ask for them, but get none."
+          description: "Consumers ask for messages and get none, although it holds some or its store can't be read."
           runbook: docs/guides/alerts.md#cqsqueuestalled
+      - alert: CqsMessagesDamaged
+        expr: >-
+          max by (account, queue) (cqs_messages_damaged) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.queue }} holds {{ $value }} damaged messages"
+          description: "They can't be delivered, and in a FIFO queue their groups wait. A disk may be failing."
+          runbook: docs/guides/alerts.md#cqsmessagesdamaged
       - alert: CqsOldestMessageNearRetention
         expr: >-
           cqs_oldest_message_age_seconds > 0.8 * cqs_retention_seconds

@@ -141,12 +141,13 @@ class TestBackup(StoredSample):
     @pytest.fixture(scope="class", params=BACKED_UP)
     @staticmethod
     def opened(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Opened]:
-        """Of the data directory, only the master key is left."""
-        directory = tmp_path_factory.mktemp("restored")
-        server, expected = copy_release(request.param, directory)
+        """Of the data directory, only the master key is left. RELEASE.sealed is a later backup of that release's data,
+        in the format with a checksum."""
+        directory, release = tmp_path_factory.mktemp("restored"), request.param.removesuffix(".sealed")
+        server, expected = copy_release(release, directory)
         shutil.rmtree(directory / "data")
         (directory / "data").mkdir(0o700)
-        key = shutil.copy(record.RELEASES / request.param / "data" / "master.key", directory / "data")
+        key = shutil.copy(record.RELEASES / release / "data" / "master.key", directory / "data")
         Path(key).chmod(0o600)
         server.run("restore", shutil.copy(record.BACKUPS / f"{request.param}.db", str(directory)))
         with server:

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from cqs.transfer.export_format import decode_lines
 from tests.compat.job_sample import EXPORTS, check_jobs
 from tests.compat.server import Server
 
@@ -15,6 +16,7 @@ def summarize(export):
     lines = list(map(json.loads, export.splitlines()))
     for line in lines:
         line.pop("Digest", None)  # of the messages' ids
+        line.pop("Checksum", None)
         line.get("Subscriptions", []).sort(key=lambda one: one["Endpoint"])
         if message := line.get("Message"):
             kept = [message["Attributes"].get(name) for name in ("MessageGroupId", "ApproximateReceiveCount")]
@@ -34,3 +36,11 @@ def test_export_has_its_pools_shards_topics_and_jobs(release, tmp_path):
 
         assert summarize(server.run("export")) == summarize(export)
         check_jobs(server)
+
+
+def test_export_with_a_checksum_still_matches_it():
+    lines, changed = (EXPORTS / "checksum.jsonl").read_text().splitlines(), []
+
+    *_, (_, end) = decode_lines(lines, changed.append)
+
+    assert end.checksum and not changed

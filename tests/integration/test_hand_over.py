@@ -217,7 +217,7 @@ def summarize(exported):
         if message := line.pop("Message", None):
             members = message | message["Attributes"]
             line |= {name: members.get(name) for name in KEPT_BY_IMPORT}
-        found.append(json.dumps(line | {"Digest": None}, sort_keys=True))
+        found.append(json.dumps(line | {"Digest": None, "Checksum": None}, sort_keys=True))
     return sorted(found)
 
 

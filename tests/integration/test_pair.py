@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.error import HTTPError
 
+import psycopg
 import pytest
 
 from tests.integration.process import refused, serving, until
@@ -99,6 +100,26 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
     until(lambda: "cqs_standby_servers 0.0" in second.get("/metrics")[1])
     assert "No server stands by" in second.get("/ADMIN")[1]
     assert "No standby could take over" in run({}, "drain", "--endpoint", second.endpoint)[1]
+
+
+@pytest.mark.extended
+def test_a_schema_that_was_dropped_is_not_served_empty_until_the_operator_says_so(start, settings, tmp_path):
+    own = settings | {"CQS_DATA_DIR": str(tmp_path / "second")}
+    first = start("first")
+    with serving("--node-name", "second", **own) as second:
+        until(lambda: any((tmp_path / "second").glob("served-*")))
+        first.stop()
+        with psycopg.connect(settings["CQS_POSTGRES"], autocommit=True) as connection:
+            connection.execute("DROP SCHEMA cqs CASCADE")
+
+        (mark,) = tmp_path.glob("served-*")
+        for code, told in (refused("--port", "0", **settings), run(settings, "doctor"), run(settings, "user", "list")):
+            assert code == 1 and "schema cqs is missing" in told and f"delete {mark}" in told
+        mark.unlink()
+        until_active(start("first"))
+        until(lambda: "was created anew" in second.get("/ready")[1])
+
+    assert "was created anew" in refused("--port", "0", **own)[1]
 
 
 @pytest.mark.extended

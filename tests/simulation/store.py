@@ -16,6 +16,7 @@ from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
 from cqs.store.cassandra.lease_buffers import LeaseBuffers
+from cqs.store.damage import Damage
 from cqs.store.interface import check_target
 from cqs.store.memory import SCAN_PAGE
 from tests.simulation.keyspace import Keyspace, Replica
@@ -87,6 +88,7 @@ class SimulatedStore:
         self.reads_confirm = not link.keyspace.is_each
         self._is_open = False
         self._buffers = LeaseBuffers(self._write_leases)
+        self.damage = Damage()
         self._handed_us = 0
         self._claimed: dict[int, tuple] = {}
         """The queue and time of each new claim whose message is not stored yet."""

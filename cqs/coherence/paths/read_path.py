@@ -51,6 +51,8 @@ RELEASE_POLL_S, RELEASE_POLLS_MAX = 0.1, 600
 RELEASE_WAIT_S = 2.0
 """How long a receive with an attempt id waits for its messages to be ready again, for the sake of its repeat."""
 FILL_WAIT_S = 2.0
+DAMAGED_MS = 60_000
+"""After so long, a damaged message that stops its group is read again."""
 _DELIVER, _RELEASE = "deliver", "release"
 
 
@@ -182,6 +184,7 @@ class ReadPath:
         try:
             if not is_complete:
                 leased = await self._load_contents(queue, taken)
+                leased = await self.hold_damaged(queue, leased, attempt_id)
             if queue.settings.is_fifo:
                 await self.store.lease(queue, to_leases(leased))
                 leased = await self._filter_still_held(queue, leased, attempt_id)
@@ -198,6 +201,17 @@ class ReadPath:
             return leased
         await self.write_path.remove_from_cache(queue, [one.address for one in leased if one.message is None])
         return [one for one in leased if one.message is not None]
+
+    async def hold_damaged(self, queue: Queue, read: list[Received], attempt_id: str) -> list[Received]:
+        """On a FIFO queue, keeps in flight the damaged ones among the messages without contents, so that none of their
+        group overtakes them, and releases those behind them. Returns the others."""
+        if not queue.settings.is_fifo:
+            return read
+        damaged = [one for one in read if one.message is None and (queue.storage_id, one.address) in self.store.damage]
+        for one in damaged:
+            with contextlib.suppress(CacheUnavailable):
+                await self.cache.hide(shard_of(queue), one.ticket, self.clock.now_ms() + DAMAGED_MS)
+        return await self._skip(queue, read, {one.address for one in damaged}, attempt_id)
 
     def _must_store_lease(self, pool: Pool) -> bool:
         """The server that takes over counts the messages in flight by their leases."""

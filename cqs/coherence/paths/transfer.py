@@ -111,7 +111,7 @@ class Transfer:
 
     async def read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> AsyncIterator[list[Message]]:
         """The messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no longer
-        in the store are removed from the cache."""
+        in the store are removed from the cache, and so are damaged ones, unless they stop a FIFO group."""
         part: list[Message] = []
         for start in range(0, len(received), READ_AT_ONCE):
             part += await self._read_contents(source, received[start : start + READ_AT_ONCE])
@@ -127,6 +127,8 @@ class Transfer:
         if wanted:
             known.update((message.address, message) for message in await self.store.read(source, wanted))
             vanished = [address for address in wanted if address not in known]
+            if source.settings.is_fifo:
+                vanished = [address for address in vanished if (source.storage_id, address) not in self.store.damage]
             if vanished:
                 await self.cache.remove(shard_of(source), vanished)
         return [known[one.address] for one in received if one.address in known]

@@ -134,7 +134,8 @@ class Repair:
         wanted = addresses
         if queue.settings.is_fifo:
             intact = await self.entries.filter_intact(queue, addresses)
-            wanted = sorted(await self.scans.filter_confirmed(queue, intact))
+            damaged = [one for one in addresses if (queue.storage_id, one) in self.entries.store.damage]
+            wanted = sorted(await self.scans.filter_confirmed(queue, [*intact, *damaged]))
         stored = {entry.address: entry for entry in await self.entries.load(queue, wanted)}
         gone = [address for address in addresses if address not in stored]
         if stored and not await self._put(queue, shard, list(stored.values()), observed):

@@ -21,7 +21,7 @@ from cqs.util.plural import counted
 @click.argument("file", type=click.Path(dir_okay=False, readable=False, path_type=Path))
 @click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
 @click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
-@click.option("--allow-damaged", is_flag=True, help="Go on if the server has damaged messages or queues.")
+@click.option("--allow-damaged", is_flag=True, help="If the server's data is damaged, save all that can be read.")
 def command(file: Path, allow_damaged: bool, **given: object) -> None:
     """Copy all queues, topics, messages and users of an embedded server to FILE, also while it runs.
 
@@ -44,6 +44,10 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
 
 
 def check_damage(contents: BackupContents, *, is_allowed: bool) -> None:
+    if contents.fault and not is_allowed:
+        raise CqsError(f"{contents.fault}. Nothing was replaced; --allow-damaged goes on with what can be read.")
+    if contents.fault:
+        click.echo(f"cqs: {contents.fault}. Anything in it may be missing or changed: check the queues.", err=True)
     if contents.damaged and not is_allowed:
         damaged = counted(contents.damaged, "message or queue is", "messages or queues are")
         raise CqsError(f"{damaged} damaged. Nothing was replaced; --allow-damaged goes on with the rest.")

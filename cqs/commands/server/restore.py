@@ -23,7 +23,7 @@ from cqs.store.interface import BackupContents
 @click.option("--master-key-file", metavar="FILE", help="Master key of the server, if it is not in the data directory.")
 @click.option("--replace", is_flag=True, help="If the data directory has data, move that into a folder inside it.")
 @click.option("--without-master-key", is_flag=True, help="Go on if the master key is lost: no access key will work.")
-@click.option("--allow-damaged", is_flag=True, help="Go on if the backup has damaged messages or queues.")
+@click.option("--allow-damaged", is_flag=True, help="If the backup is damaged, restore all that can be read.")
 def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: bool, **given: object) -> None:
     """Make FILE, written by `cqs backup`, the data of an embedded server. Stop the server first.
 
@@ -42,6 +42,8 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
     backend = build_backend(config, SystemClock())
     contents, kept = backend.open_backups().restore(file, check, may_replace=replace)
     click.echo(f"restored {describe(contents)} to {backend.location}")
+    if contents.is_unsealed:
+        click.echo(f"cqs: {file} has no checksum, so only its structure and its messages were verified", err=True)
     if keys := [key.key_id for key in contents.identities.keys if key.is_enabled]:
         click.echo(f"cqs: revoke again what you have revoked since the backup; enabled are {' '.join(keys)}", err=True)
     if given["master_key_file"]:

@@ -21,6 +21,8 @@ from cqs.transfer.importer import Importer
 from cqs.transfer.verification import check_lines
 from cqs.util.text import read_lines
 
+_CHANGED = "the export's checksum is wrong, so something in it has changed"
+
 
 @retrying_command
 @click.argument("path", metavar="[FILE]", default=STDIN)
@@ -36,11 +38,14 @@ def command(session: Session, path: str, skip: int, restart: bool, no_verify: bo
     """
     name = STDIN_NAME if path == STDIN else path
     with click.open_file(path, "rb") as file, showing_progress() as show:
-        if not no_verify and _is_regular(file):
+        is_regular = _is_regular(file)
+        if not no_verify and is_regular:
             _verify(file, name, show)
+        # A pipe has been imported when its checksum comes, and has often been edited on its way.
+        on_change = None if no_verify or is_regular else lambda _: session.warn(f"{_CHANGED}: check the queues")
         importer = Importer(session.client, show, session.warn, skip, is_restart=restart)
         try:
-            lines = _warning_of_lockouts(decode_lines(read_lines(file, name)), session)
+            lines = _warning_of_lockouts(decode_lines(read_lines(file, name), on_change), session)
             done = importer.run(check_lines(lines, warn=session.warn if no_verify else None))
         except (BadLine, UnreadableText) as error:
             raise _explain(error, name, importer.describe_state()) from error
@@ -68,12 +73,16 @@ def _verify(file: IO[bytes], name: str, show: Notify) -> None:
     """Reads the file to its end, and goes back."""
     start = file.tell()
     try:
-        for number, _ in check_lines(decode_lines(read_lines(file, name))):
+        for number, _ in check_lines(decode_lines(read_lines(file, name), _refuse_change)):
             if number % 100 == 0:
                 show(f"verifying: line {number}")
     except (BadLine, UnreadableText) as error:
         raise _explain(error, name, "Nothing was imported.") from error
     file.seek(start)
+
+
+def _refuse_change(number: int) -> None:
+    raise BadLine(number, f"{_CHANGED}. If it was edited on purpose, say --no-verify")
 
 
 def _explain(error: CqsError, name: str, state: str) -> CqsError:

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import structlog
+from msgspec.structs import replace
 
-from cqs.cache.interface import Received
+from cqs.cache.interface import Received, Taken
 from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -26,6 +27,17 @@ async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) ->
     with an unknown outcome takes as long as the store's outage. False: the move is still in progress."""
     target = engine.registry.dead_letter_queue(queue)
     return target is None or await engine.background.wait_for("dead_letter", _move(engine, queue, target, dead), WAIT_S)
+
+
+async def stop_at_damage(engine: Engine, queue: Queue, taken: Taken, attempt_id: str) -> Taken:
+    """A damaged message can't be moved, so on a FIFO queue those that were taken behind it are released."""
+    stuck = [
+        one for one in taken.dead if one.message is None and (queue.storage_id, one.address) in engine.store.damage
+    ]
+    if not (stuck and queue.settings.is_fifo):
+        return taken
+    received = await engine.coherence.read_path.hold_damaged(queue, [*stuck, *taken.received], attempt_id)
+    return replace(taken, received=received)
 
 
 async def _move(engine: Engine, queue: Queue, target: Queue, dead: Sequence[Received]) -> None:

@@ -22,7 +22,7 @@ from typing import TypeVar
 import msgspec
 import structlog
 
-from cqs import limits
+from cqs import ids, limits
 from cqs.cache.interface import Received, TakeRequest
 from cqs.errors import CqsError
 from cqs.failure import remove_failure
@@ -205,12 +205,21 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
     try:
         async with transfer.movers:
             async for messages in transfer.read_contents(source, received):
+                if _explain_damage(engine, source, pending, messages):
+                    break
                 failure = await _move_part(engine, source, task, messages, pending) or failure
     except CqsError:
         await transfer.release(source, pending.values())
         raise
     await transfer.release(source, pending.values())
-    return failure
+    return _explain_damage(engine, source, pending, ()) or failure
+
+
+def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received], read: Sequence[Message]) -> str:
+    """Why nothing more may leave a FIFO queue; "" = it may."""
+    unread = pending.keys() - {one.address for one in read} if source.settings.is_fifo else ()
+    damaged = [address for address in unread if (source.storage_id, address) in engine.store.damage]
+    return f"Message {ids.text_of(min(damaged))} is damaged, and its group may not overtake it." if damaged else ""
 
 
 async def _move_part(

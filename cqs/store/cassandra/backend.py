@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from cqs.clock import Clock
 from cqs.config import Config
+from cqs.config.data_dir import resolve_data_dir
 from cqs.config.settings import Backends
 from cqs.config.tls_files import build_cassandra_context
 from cqs.errors import CqsError
@@ -17,6 +18,7 @@ from cqs.store.cassandra.store import CassandraStore
 from cqs.store.identity import IdentityStore
 from cqs.store.interface import Backups, StoreReport
 from cqs.store.scans import StoreScans
+from cqs.store.served import ServedMark
 from cqs.util.finding import Finding
 
 
@@ -40,11 +42,13 @@ class CassandraBackend(Backend):
     is_shared = True
     is_local = False
     store: CassandraStore
+    mark: ServedMark
 
     def __init__(self, config: Config, clock: Clock) -> None:
         super().__init__(config, clock)
         self._options = build_options(config.backends)
         self.location = f"Cassandra at {', '.join(self._options.hosts)}"
+        self.mark = ServedMark(resolve_data_dir(config.storage), f"{self.location}, keyspace {self._options.keyspace}")
         self.store = CassandraStore(self._options, clock)
 
     async def open_identities(self) -> IdentityStore:
@@ -77,7 +81,7 @@ class CassandraBackend(Backend):
         )
 
     async def read_catalog(self) -> Catalogued:
-        return Catalogued(*await probe.read_definitions(self._options, self._clock))
+        return Catalogued(*await probe.read_definitions(self._options, self._clock, self.mark))
 
     async def check_servers(self) -> list[Finding]:
         return await checks.check_cassandra(self._options, self._clock)

@@ -30,6 +30,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LATE_MS, LowWaterMarks
 from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
+from cqs.store.damage import Damage
 from cqs.store.interface import LATE_MS_MAX, Stored
 
 LANE_MS = 32
@@ -47,6 +48,7 @@ class Messages:
         self._partitions = partitions
         self._marks = marks
         self._clock = clock
+        self.damage = Damage()
 
     async def append(self, storage_id: int, messages: Sequence[Message], *, confirmed_s: int = 0) -> None:
         """Durable when it returns. `confirmed_s`: how many seconds to keep the proof that these were stored; 0 = write
@@ -104,7 +106,7 @@ class Messages:
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
         """The messages that exist, in the requested order."""
         found = await self._bodies.read(storage_id, addresses, profile)
-        messages = {address: _decode(storage_id, address, columns) for address, columns in found.items()}
+        messages = {address: _decode(storage_id, address, columns, self.damage) for address, columns in found.items()}
         return [message for address in addresses if (message := messages.get(address)) is not None]
 
     async def existing(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
@@ -172,7 +174,7 @@ def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
     return Write(cql.INSERT_MESSAGE, values)
 
 
-def _decode(storage_id: int, address: int, columns: Row) -> Message | None:
+def _decode(storage_id: int, address: int, columns: Row, damage: Damage) -> Message | None:
     _, _, sent_ms, visible_ms, group, sequence, checksum, meta, body = columns
     key, tail = ids.key_of(address), ids.tail_of(address)
     message = rows.decode(
@@ -180,4 +182,5 @@ def _decode(storage_id: int, address: int, columns: Row) -> Message | None:
     )
     if message is None:
         _log.error("damaged_message", queue=storage_id, message=ids.text_of(address))
+        damage.record(storage_id, address)
     return message

@@ -19,6 +19,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.topics import Topics
+from cqs.store.served import ServedMark
 from cqs.topic import Topic
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"
@@ -78,16 +79,19 @@ async def look(options: Options, clock: Clock) -> ProbeResult:
 
 
 async def read_definitions(
-    options: Options, clock: Clock
+    options: Options, clock: Clock, mark: ServedMark
 ) -> tuple[list[Queue], Identities, list[Topic], ServerList | None]:
     """Queues, identities, topics and the list of cache servers, without opening the store, which would write. Raises
     StoreUnavailable."""
     session = Session(options)
     await session.connect()
     try:
+        if not (tables := await schema.graces_of(session, options)):
+            mark.check(None)
         await schema.check(session, options)
         await session.prepare()
-        has_topics = schema.TOPICS in await schema.graces_of(session, options)
+        mark.check(await schema.secret(session, options))
+        has_topics = schema.TOPICS in tables
         return (
             await Catalog(session, clock).queues(),
             await CassandraIdentities(session).identities(),

@@ -53,6 +53,7 @@ class CassandraStore:
         time = EarlierClock(self.session, clock)
         self.marks = LowWaterMarks(self.session, clock, time)
         self.messages = Messages(self.session, self.partitions, self.marks, clock)
+        self.damage = self.messages.damage
         self.scanner = Scanner(self.session, self.messages, self.marks, clock, options.rows)
         self._leases = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)

@@ -25,6 +25,7 @@ from cqs.store.postgres.records import Records
 from cqs.store.postgres.store import PostgresStore
 from cqs.store.postgres.term import Term
 from cqs.store.scans import StoreScans
+from cqs.store.served import ServedMark
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.util.finding import Finding, warning
 
@@ -34,6 +35,7 @@ class PostgresBackend(Backend):
     is_shared = True
     store: PostgresStore
     election: PostgresElection
+    mark: ServedMark
 
     def __init__(self, config: Config, clock: Clock) -> None:
         super().__init__(config, clock)
@@ -47,6 +49,7 @@ class PostgresBackend(Backend):
             password_command=config.backends.postgres_password_command,
         )
         self.location = f"PostgreSQL at {database.place}, schema {database.schema}"
+        self.mark = ServedMark(resolve_data_dir(config.storage), self.location)
         self.election = PostgresElection(database, SystemClock(), config.pairing.pair_lease_ms / 1_000)
         self.shared_clock = self._clock = self.election.clock
         self.store = PostgresStore(database, self.election.term, self._clock)
@@ -63,6 +66,7 @@ class PostgresBackend(Backend):
         store = PostgresStore(self._database, Term(0), self._clock)
         try:
             await store.rehearse()
+            self.mark.confirm(await store.secret())
             return await PostgresIdentities(store.pool).identities()
         finally:
             await store.close()
@@ -99,6 +103,8 @@ class PostgresBackend(Backend):
     @asynccontextmanager
     async def borrow_identities(self) -> AsyncIterator[IdentityStore]:
         async with self._connect() as connection:
+            if not await schema.has_tables(connection, self._database.schema):
+                self.mark.check(None)
             await schema.prepare(connection, self._database.schema)
             yield PostgresIdentities(connection)
 
@@ -120,8 +126,10 @@ class PostgresBackend(Backend):
     async def read_catalog(self) -> Catalogued:
         async with self._connect() as connection:
             if not await schema.has_tables(connection, self._database.schema):
+                self.mark.check(None)
                 return Catalogued([], Identities(version=0))
             catalog = PostgresCatalog(Records(connection.call, connection.call), self._clock)
+            self.mark.check(await catalog.secret())
             identities = await PostgresIdentities(connection).identities()
             return Catalogued(await catalog.queues(), identities, await catalog.list_topics())
 

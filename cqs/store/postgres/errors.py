@@ -8,10 +8,11 @@ import ssl
 import asyncpg
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.damage import Damaged
 
 DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
 WAITING = "If it has a synchronous replica, check that this is running: commits wait for it."
-_FENCED, _LOCKED, _DISK_FULL = "CQ001", "55P03", "53100"
+_FENCED, _LOCKED, _DISK_FULL, _CORRUPTED = "CQ001", "55P03", "53100", "XX001"
 _ADVICE = {
     "28P01": "Correct the user or the password.",
     "28000": "Correct the user, or let it in (pg_hba.conf, sslmode).",
@@ -68,6 +69,8 @@ def translate(error: Exception, host: object, *, is_write: bool) -> StoreUnavail
     text = f"PostgreSQL at {host}: {describe(error)}"
     if is_rolled_back(error):
         return _KINDS.get(getattr(error, "sqlstate", ""), StoreUnavailable)(text)
+    if not is_write and getattr(error, "sqlstate", "") == _CORRUPTED:
+        return Damaged(text)
     if is_write and isinstance(error, TimeoutError):
         text = f"{text} {WAITING}"
     return OutcomeUnknown(text) if is_write else StoreUnavailable(text)

@@ -16,6 +16,7 @@ from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store import rows
+from cqs.store.damage import Damage, Damaged
 from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, GroupCommit
 from cqs.store.interface import Claim, Held, Lease, Move, Stored, Wanted, check_target
@@ -67,6 +68,7 @@ class PostgresStore(PostgresCatalog):
         self._tasks: list[asyncio.Task[None]] = []
         self._is_open = False
         self.trouble = ""
+        self.damage = Damage()
 
     async def open(self) -> None:
         self._tasks.append(asyncio.create_task(self._break_off()))
@@ -269,11 +271,20 @@ class PostgresStore(PostgresCatalog):
                 return [one.message for one, is_there in zip(moves, arrived, strict=True) if is_there]
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
+        try:
+            stored = await self._read("read_messages", queue.storage_id, list(map(ids.key_of, addresses)))
+        except Damaged as error:
+            if len(addresses) > 1:
+                return [one for address in addresses for one in await self.read(queue, [address])]
+            _log.warning("message_damaged", id=ids.key_of(addresses[0]), storage_id=queue.storage_id, reason=str(error))
+            self.damage.record(queue.storage_id, addresses[0])
+            return []
         found: dict[int, Message] = {}
-        for row in await self._read("read_messages", queue.storage_id, list(map(ids.key_of, addresses))):
+        for row in stored:
             group = None if row[6] is None else row[6].decode(errors="replace")
             if (message := rows.decode(cast(rows.Row, (*row[:6], group, *row[7:])))) is None:
                 _log.warning("message_damaged", id=row[0], storage_id=row[1], reason="checksum")
+                self.damage.record(queue.storage_id, ids.pack(row[0], row[2]))
             else:
                 found[message.address] = message
         return [found[address] for address in addresses if address in found]

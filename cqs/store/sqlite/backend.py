@@ -17,11 +17,13 @@ from cqs.store.identity import IdentityStore
 from cqs.store.interface import StoreReport
 from cqs.store.sqlite import health, probe
 from cqs.store.sqlite.backup import SqliteBackups
-from cqs.store.sqlite.data_dir import LOCK_NAME, list_files, wal_fault
+from cqs.store.sqlite.data_dir import LOCK_NAME, list_files, list_marks, wal_fault
+from cqs.store.sqlite.errors import IF_DAMAGED
 from cqs.store.sqlite.identity import IdentityFile, SqliteIdentities
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 from cqs.util.finding import Finding, error, ok
+from cqs.util.plural import counted
 
 
 class SqliteBackend(Backend):
@@ -77,7 +79,7 @@ class SqliteBackend(Backend):
         return usage.total, usage.free
 
     def has_data(self) -> bool:
-        return self._file.exists()
+        return self._file.exists() or bool(list_marks(self._folder))
 
     @asynccontextmanager
     async def borrow_identities(self) -> AsyncIterator[IdentityStore]:
@@ -110,5 +112,8 @@ class SqliteBackend(Backend):
             to_do = "restore a copy; or delete it, if nothing was ever in it"
             return [error(part, found.problem or "it is empty", to_do)]
         if found.problem:
-            return [error(part, found.problem, f"restore a copy, or `sqlite3 {found.path} .recover` into a new file")]
+            return [error(part, found.problem, IF_DAMAGED)]
+        if found.damaged:
+            told = f"{counted(found.damaged, 'message or queue is', 'messages or queues are')} damaged"
+            return [error(part, told, "check the disk; `cqs damaged` lists and deletes such messages")]
         return [ok(part, f"{found.size_bytes / 1e6:.1f} MB, sound")]

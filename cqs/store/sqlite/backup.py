@@ -1,8 +1,10 @@
-"""Backups of a data directory's database. A backup is an SQLite file, made by `VACUUM INTO`.
+"""Backups of a data directory's database. A backup is an SQLite file, made by `VACUUM INTO`, and a checksum (`seal`).
 
-    back up    one read transaction, beside the server ──► FILE.partial ──► verify ──► sync, rename to FILE
-    restore    lock as a server does ──► verify FILE ──► messages.db.partial ──► link the old files into replaced-TIME/
-                                                         ──► sync, rename to messages.db ──► remove the old WAL
+    back up    one read transaction, beside the server ──► FILE.partial ──► verify, seal ──► sync, rename to FILE
+    restore    lock as a server does ──► messages.db.partial ──► verify ──► link the old files into replaced-TIME/
+               ──► sync, rename to messages.db ──► remove the old WAL
+
+A source whose structure is damaged is copied by `salvage`.
 
 What `VACUUM INTO` makes is not in WAL mode. So if a restore is killed before its last step, a server refuses the old
 WAL (`data_dir.wal_fault`), and does not apply it to the new file.
@@ -13,19 +15,23 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from shutil import disk_usage
+
+from msgspec.structs import replace
 
 from cqs.clock import Clock
 from cqs.errors import CqsError
 from cqs.store import rows
 from cqs.store.interface import BackupContents
-from cqs.store.sqlite import catalog, schema
+from cqs.store.sqlite import schema
 from cqs.store.sqlite.data_dir import FILE_MODE, FOLDER_MODE, LOCK_NAME, DataDirectory, list_files, wal_fault
 from cqs.store.sqlite.identity import read_identities
-from cqs.store.sqlite.probe import find_problem
+from cqs.store.sqlite.probe import count_contents, find_problem
+from cqs.store.sqlite.salvage import salvage
+from cqs.store.sqlite.seal import add_seal, check_seal
 from cqs.util import files
 from cqs.util.private_file import replacing
 
@@ -48,16 +54,16 @@ class SqliteBackups:
             return 0
 
     def write(self, file: Path, check: Callable[[BackupContents], None]) -> BackupContents:
-        if not self._file.exists():
-            raise CqsError(f"There is no data of a server in {self._folder}: give its --config or --data-dir.")
         if fault := wal_fault(self._file):
             raise CqsError("{}: {}.".format(*fault))
+        if not self._file.exists():
+            raise CqsError(f"There is no data of a server in {self._folder}: give its --config or --data-dir.")
         began_ms, file = self._clock.now_ms(), file.resolve()
         with _reading(self._file) as source:
             self._check_replaceable(file, schema.read_secret(source))
         with replacing(file) as partial:
-            _copy(self._file, Path(partial.name))
-            check(contents := _verify(Path(partial.name)))
+            check(contents := _copy(self._file, Path(partial.name)))
+            add_seal(partial)
         self._mark(file, began_ms)
         return contents
 
@@ -71,15 +77,20 @@ class SqliteBackups:
         try:
             files.give_to_owner(self._folder, self._folder / LOCK_NAME)
             old = [self._folder / Path(one.path).name for one in list_files(self._file)]
-            if old and not may_replace:
+            has_data = self._file in old or any(path.name.endswith("-wal") and path.stat().st_size for path in old)
+            if has_data and not may_replace:
                 raise CqsError(f"{self._folder} has data. --replace moves it aside; or choose another data directory.")
-            check(contents := _verify(file))
+            is_intact = check_seal(file)
             with replacing(self._file) as partial:
-                _copy(file, Path(partial.name))
+                contents = replace(_copy(file, Path(partial.name)), is_unsealed=is_intact is None)
+                if is_intact is False:
+                    contents = replace(contents, fault=f"{file} is damaged: its checksum is wrong")
+                check(contents)
                 files.give_to_owner(self._folder, Path(partial.name))
-                kept = self._keep(old) if old else None
+                kept = self._keep(old) if has_data else None
             for path in {*old, self._folder / MARK_NAME} - {self._file}:
                 path.unlink(missing_ok=True)
+            directory.mark_served()
             files.give_to_owner(self._folder, *files.list_root_only(self._folder))
             files.sync(self._folder)
         finally:
@@ -135,6 +146,8 @@ def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
         uri = f"{file.absolute().as_uri()}?mode=ro"
         with closing(sqlite3.connect(uri, timeout=schema.BUSY_MS / 1_000, uri=True)) as db:
             db.set_progress_handler(lambda: False, _STEPS_BETWEEN_SIGNALS)  # Python sees Ctrl-C only while it runs.
+            db.execute("PRAGMA writable_schema=ON")  # Otherwise nothing is read of a file that was cut off.
+            db.text_factory = rows.decode_text
             if problem := find_problem(db, check=None):
                 raise CqsError(f"{file} can't be used: {problem}.")
             yield db
@@ -144,18 +157,34 @@ def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
         raise CqsError(f"{file} can't be {purpose}: {error}.") from error
 
 
-def _copy(source: Path, empty: Path) -> None:
-    """The target has no SQLite locks: on NFS they would collide with the lock of `replacing`."""
-    with _reading(source, f"copied to {empty}") as db:
+def _copy(source: Path, empty: Path) -> BackupContents:
+    """Verifies the copy. It has no SQLite locks: on NFS they would collide with the lock of `replacing`."""
+    target = f"{empty.as_uri()}?nolock=1"
+    with ExitStack() as opened, _reading(source, f"copied to {empty}") as db:
+        damage = _find_damage(db)
         pages, unused, page_bytes = (
             db.execute(f"PRAGMA {name}").fetchone()[0] for name in ("page_count", "freelist_count", "page_size")
         )
         if (needed := (pages - unused) * page_bytes) > disk_usage(empty).free:
             raise CqsError(f"The disk of {empty.parent} has no room for {needed:,} bytes. Nothing was replaced.")
         try:
-            db.execute("VACUUM INTO ?", (f"{empty.as_uri()}?nolock=1",))
+            if damage:
+                salvage(db, source, target, opened)
+            else:
+                db.execute("VACUUM INTO ?", (target,))
         finally:
             Path(f"{empty}-journal").unlink(missing_ok=True)
+    return replace(_verify(empty), fault=damage and f"{source} is damaged: {damage}")
+
+
+def _find_damage(db: sqlite3.Connection) -> str:
+    """`VACUUM INTO` would leave out, without a word, the rows that some damage hides."""
+    try:
+        return " ".join(find_problem(db, check="integrity_check").split())
+    except sqlite3.DatabaseError as error:
+        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_INTERRUPT:
+            raise
+        return str(error)
 
 
 def _verify(file: Path) -> BackupContents:
@@ -163,12 +192,5 @@ def _verify(file: Path) -> BackupContents:
     with _reading(file) as db:
         if problem := find_problem(db, check="integrity_check"):
             raise CqsError(f"{file} is damaged: {problem}.")
-        queues, living = catalog.queues(db), catalog.read_storage_ids(db)
-        damaged = db.execute("SELECT count(*) FROM queues").fetchone()[0] - len(queues)
-        messages = 0
-        for row in db.execute(f"SELECT {rows.COLUMNS} FROM messages"):
-            if rows.decode(row) is None:
-                damaged += 1
-            elif row[1] in living:
-                messages += 1
-        return BackupContents(queues=len(queues), messages=messages, damaged=damaged, identities=read_identities(db))
+        queues, messages, damaged = count_contents(db)
+        return BackupContents(queues=queues, messages=messages, damaged=damaged, identities=read_identities(db))

@@ -9,23 +9,31 @@ from __future__ import annotations
 
 import os
 import sqlite3
+import struct
 import time
 from contextlib import suppress
 from pathlib import Path
 
 from cqs.errors import DataInUse, StoreUnavailable
 from cqs.store.interface import StoreFile
+from cqs.store.sqlite import disk_reserve
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.schema import FILE_NAME, make_file
 from cqs.util import files
 
-_WAL = "-wal"
-_SUFFIXES = ("", _WAL, "-shm")
+SERVED_NAME = "served"
+"""An empty file, which says that the directory has had a database."""
+_WAL, _INDEX = "-wal", "-shm"
+_SUFFIXES = ("", _WAL, _INDEX)
 """The database, the commits not yet in it (WAL), and the WAL's index."""
 _MAGIC = b"SQLite format 3\0"
 _VERSION_AT, _NOT_IN_WAL_MODE = 18, b"\x01"
 """Offset of the header's write version, and its value in a file that no store has opened yet: SQLite sets it to 2
 before it creates a WAL, but not in what `VACUUM INTO` and `.recover` make."""
+_INDEX_HEAD = struct.Struct("=16xI76xI")
+"""How many frames the WAL has, and how many of them are in the database."""
+_SIZE_MIN = 512
+"""The smallest page. SQLite takes a file of one byte for a new one."""
 
 
 def list_files(file: Path) -> tuple[StoreFile, ...]:
@@ -42,22 +50,47 @@ def list_files(file: Path) -> tuple[StoreFile, ...]:
 
 def wal_fault(file: Path) -> tuple[str, str] | None:
     """SQLite applies a WAL to whatever database it finds beside it, which damages any other than the one it was written
-    for. What is wrong and what to do if the database at this path is missing or another one; None = nothing. Raises
-    OSError."""
+    for. What is wrong and what to do if the database at this path is missing or another one, or its WAL is missing;
+    None = nothing. Raises OSError."""
     wal = file.with_name(file.name + _WAL)
     if not os.path.exists(file) and os.path.exists(partial := file.with_name(f"{file.name}.partial")):
         return f"a restore into {file.parent} did not finish", f"repeat `cqs restore`, or delete {partial.name}"
     if not _size_of(wal):
-        return None
+        return _find_loss(file, wal)
     if not file.exists():
         remedy = "put it back; or restore a copy into an empty data directory"
         return f"{file} is missing, but its latest commits are in {wal}", remedy
-    with file.open("rb") as opened:
-        header = opened.read(_VERSION_AT + 1)
-    if not header.startswith(_MAGIC) or header[_VERSION_AT:] != _NOT_IN_WAL_MODE:
+    if not _is_unopened(file):
         return None
     problem = f"{wal} belongs to the database that was there before {file.name}, and would damage this one"
     return problem, f"move {wal.name} away, or restore into an empty data directory"
+
+
+def list_marks(folder: Path) -> list[Path]:
+    """The files which show that it has had a database. CQS 0.4.0 leaves only the second."""
+    return [path for path in (folder / SERVED_NAME, folder / disk_reserve.FILE_NAME) if os.path.exists(path)]
+
+
+def _find_loss(file: Path, wal: Path) -> tuple[str, str] | None:
+    """For a database without a WAL. SQLite removes the WAL's index first, so one that is left knows what is lost."""
+    if not os.path.exists(file):
+        if not (marks := " and ".join(map(str, list_marks(file.parent)))):
+            return None
+        problem = f"{file} is missing, and with it the queues, messages and keys that this directory has had"
+        return problem, f"put it back, or run `cqs restore`; or, to begin anew without them, delete {marks}"
+    index = file.with_name(file.name + _INDEX)
+    with suppress(FileNotFoundError, struct.error), index.open("rb") as opened:
+        frames, copied = _INDEX_HEAD.unpack(opened.read(_INDEX_HEAD.size))
+        if frames > copied and not _size_of(wal) and index.exists() and not _is_unopened(file):
+            problem = f"{wal} is missing or empty, and with it the latest commits"
+            return problem, f"put it back, or run `cqs restore --replace`; or, to go on without them, delete {index}"
+    return None
+
+
+def _is_unopened(file: Path) -> bool:
+    with file.open("rb") as opened:
+        header = opened.read(_VERSION_AT + 1)
+    return header.startswith(_MAGIC) and header[_VERSION_AT:] == _NOT_IN_WAL_MODE
 
 
 def _size_of(path: Path) -> int:
@@ -128,11 +161,17 @@ class DataDirectory:
         except FileNotFoundError:
             make_file(self.file, FILE_MODE)
         self.file.chmod(FILE_MODE)
-        if self.file.stat().st_size == 0:
+        if self.file.stat().st_size < _SIZE_MIN:
             raise StoreUnavailable(
                 f"{self.file} is empty, which a data file never is: restore a copy of it, or delete it if nothing was "
                 "ever in it."
             )
+        self.mark_served()
+
+    def mark_served(self) -> None:
+        """Call when the database is durable. A full disk leaves it to the next start."""
+        with suppress(OSError):
+            (self.path / SERVED_NAME).touch(FILE_MODE, exist_ok=False)
 
     def _hold(self, lock: int) -> None:
         looks = 0

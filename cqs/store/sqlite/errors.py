@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.store.damage import Damaged
 from cqs.util import system
 
 _NOTHING_DONE_AT_COMMIT = frozenset(
@@ -17,6 +18,7 @@ _NOTHING_DONE_AT_COMMIT = frozenset(
 """Codes with which a COMMIT fails before its last frame is in the WAL; without that frame it did not happen. After
 other errors (a failed fsync) the frame may be there and take effect after a crash."""
 
+IF_DAMAGED = "restore a backup; `cqs backup --allow-damaged` makes one of all that can still be read"
 NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT})
 SPACE_BYTES = 32 << 20
 """More than a commit takes."""
@@ -45,10 +47,7 @@ def translate_error(error: sqlite3.Error, file: Path, *, is_commit: bool = False
     if is_full:
         return DiskFull(full_text(file))
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-        return StoreUnavailable(
-            f"{file} is damaged ({error}): restore a copy, or save what is readable with "
-            f"`sqlite3 {file} .recover` into a new file and put that in its place."
-        )
+        return Damaged(f"{file} is damaged ({error}): {IF_DAMAGED}.")
     if code in (sqlite3.SQLITE_READONLY, sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_PERM):
         return StoreUnavailable(_unwritable_text(file, error))
     return StoreUnavailable(f"{file} failed: {error}.")

@@ -91,7 +91,7 @@ class WriterState(Protocol):
 
     @property
     def failing(self) -> str:
-        """Why the last write failed; "" = it did not."""
+        """Why the last write failed, or any that met damage; "" = none did."""
 
     def is_gone(self) -> bool:
         """Whether the opened file is no longer at its path (deleted or replaced)."""
@@ -122,8 +122,10 @@ class Executors:
             first.close()
             self.writer = writing = WriterProcess(file, lock)
         self.commits: GroupCommit[Job, object] = GroupCommit(writing)
+        reader = Reader(reading, file)
+        self.damage = reader.damage
         self.reads: GroupCommit[ReadJob, object] = GroupCommit(
-            ThreadExecutor(Reader(reading, file).run, name="cqs-reader"),
+            ThreadExecutor(reader.run, name="cqs-reader"),
             jobs_max=READS_MAX,
             pending_weight_max=READS_PENDING_WEIGHT_MAX,
         )

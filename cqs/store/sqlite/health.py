@@ -19,6 +19,11 @@ def trouble(file: Path, executors: Executors) -> tuple[str, bool]:
     writer = executors.writer
     if writer.is_gone():
         return gone_text(file), True
+    if not os.path.exists(f"{file}-wal"):
+        return (
+            f"{file}-wal was deleted, so a crash would lose the latest commits: stop the server by SIGTERM now.",
+            True,
+        )
     busy_s = max(executors.commits.busy_s, executors.reads.busy_s)
     if busy_s > STUCK_S:
         return f"{file} has not answered for {busy_s:.0f} s: its disk or its writer hangs. Calls wait for it.", True
@@ -26,5 +31,5 @@ def trouble(file: Path, executors: Executors) -> tuple[str, bool]:
     if writer.is_reserve_spent or status.f_bavail * status.f_frsize < FREE_BYTES_MIN:
         return full_text(file).replace("Nothing was written.", "Sends are refused, deletes still work."), False
     if writer.failing:
-        return f"The last write failed. {writer.failing}", False
-    return "", False
+        return f"A write has failed. {writer.failing}", False
+    return executors.damage.of_file, False

@@ -12,6 +12,7 @@ from typing import Literal
 from cqs.errors import StoreUnavailable
 from cqs.identity import Identities
 from cqs.queue import Queue
+from cqs.store import rows
 from cqs.store.sqlite import catalog, topics
 from cqs.store.sqlite.data_dir import wal_fault
 from cqs.store.sqlite.identity import read_identities
@@ -21,15 +22,17 @@ from cqs.topic import Topic
 
 @dataclass(frozen=True, slots=True)
 class ProbeResult:
-    """The database of a data directory. `problem` says what is wrong with it; "" = nothing."""
+    """The database of a data directory. `problem` says what is wrong with it; "" = nothing. `damaged` is as in
+    `count_contents`."""
 
     path: Path
     size_bytes: int
     problem: str = ""
+    damaged: int = 0
 
 
 def look(folder: Path) -> ProbeResult | None:
-    """None when there is no database yet. Reads the whole file (PRAGMA quick_check): about a second a GB."""
+    """None when there is no database yet. Reads the whole file twice: a few seconds a GB."""
     path = folder / FILE_NAME
     try:
         size = path.stat().st_size
@@ -41,7 +44,8 @@ def look(folder: Path) -> ProbeResult | None:
         return ProbeResult(path, 0, "it is empty")
     try:
         with closing(_connect(path)) as connection:
-            return ProbeResult(path, size, find_problem(connection, check="quick_check"))
+            problem = find_problem(connection, check="quick_check")
+            return ProbeResult(path, size, problem, 0 if problem else count_contents(connection)[2])
     except sqlite3.Error as error:
         return ProbeResult(path, size, str(error))
 
@@ -64,6 +68,23 @@ def read_definitions(folder: Path) -> tuple[list[Queue], Identities, list[Topic]
 
 def _connect(path: Path) -> sqlite3.Connection:
     return sqlite3.connect(f"{path.absolute().as_uri()}?mode=ro", uri=True)
+
+
+def count_contents(connection: sqlite3.Connection) -> tuple[int, int, int]:
+    """The queues, their messages, and those of either that can't be read. Raises sqlite3.Error."""
+    connection.text_factory = rows.decode_text
+    connection.execute("BEGIN")
+    try:
+        queues, living = len(catalog.queues(connection)), catalog.read_storage_ids(connection)
+        messages, damaged = 0, len(catalog.list_names(connection)) - queues
+        for row in connection.execute(f"SELECT {rows.COLUMNS} FROM messages"):
+            if rows.decode(row) is None:
+                damaged += 1
+            elif row[1] in living:
+                messages += 1
+        return queues, messages, damaged
+    finally:
+        connection.rollback()
 
 
 def find_problem(connection: sqlite3.Connection, *, check: Literal["quick_check", "integrity_check"] | None) -> str:

@@ -17,6 +17,7 @@ from cqs import ids
 from cqs.errors import CqsError
 from cqs.message import Message
 from cqs.store import rows
+from cqs.store.damage import Damage
 from cqs.store.interface import Lease, Stored
 from cqs.store.sqlite import sql
 from cqs.store.sqlite.errors import is_damage, translate_error
@@ -47,7 +48,9 @@ class Reader:
 
     def __init__(self, connection: sqlite3.Connection, file: Path) -> None:
         self._db = connection
+        self._db.text_factory = rows.decode_text
         self._file = file
+        self.damage = Damage()
 
     def run(self, jobs: Sequence[ReadJob]) -> list[object]:
         """The body of the group commit."""
@@ -55,11 +58,15 @@ class Reader:
         reads = [(place, job) for place, job in enumerate(jobs) if isinstance(job, ReadBodies)]
         if reads:
             try:
-                found = self._messages({ids.key_of(address) for _, job in reads for address in job.addresses})
+                damaged: set[int] = set()
+                found = self._messages({ids.key_of(address) for _, job in reads for address in job.addresses}, damaged)
                 for place, job in reads:
                     results[place] = [
                         found[at] for at in ((job.storage_id, one) for one in job.addresses) if at in found
                     ]
+                    for address in job.addresses if damaged else ():
+                        if ids.key_of(address) in damaged:
+                            self.damage.record(job.storage_id, address)
             except sqlite3.Error as error:
                 failure = translate_error(error, self._file)
                 failure.__cause__ = error
@@ -75,21 +82,25 @@ class Reader:
         except sqlite3.Error as error:
             failure = translate_error(error, self._file)
             failure.__cause__ = error
+            if is_damage(error):
+                self.damage.of_file = str(failure)
             return failure
 
-    def _messages(self, keys: Iterable[int]) -> dict[tuple[int, int], Message]:
+    def _messages(self, keys: Iterable[int], damaged: set[int]) -> dict[tuple[int, int], Message]:
+        """Adds the keys of those that can't be read to `damaged`."""
         wanted = list(keys)
         try:
             found = self._rows(wanted)
         except sqlite3.DatabaseError as error:
             if not is_damage(error):
                 raise
-            found = self._rows_one_by_one(wanted)
+            found = self._rows_one_by_one(wanted, damaged)
         messages: dict[tuple[int, int], Message] = {}
         for row in found:
             message = rows.decode(row)
             if message is None:
                 _log.warning("message_damaged", id=row[0], storage_id=row[1], reason="checksum", file=str(self._file))
+                damaged.add(row[0])
             else:
                 messages[row[1], message.address] = message
         return messages
@@ -100,7 +111,7 @@ class Reader:
             found += cursor.fetchall()
         return found
 
-    def _rows_one_by_one(self, keys: Sequence[int]) -> list[rows.Row]:
+    def _rows_one_by_one(self, keys: Sequence[int], damaged: set[int]) -> list[rows.Row]:
         found: list[rows.Row] = []
         for key in keys:
             try:
@@ -109,6 +120,7 @@ class Reader:
                 if not is_damage(error):
                     raise
                 _log.warning("message_damaged", id=key, reason=str(error), file=str(self._file))
+                damaged.add(key)
         return found
 
 

@@ -19,6 +19,7 @@ from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue, QueueName
+from cqs.store.damage import Damage
 from cqs.store.dedup import Claims
 from cqs.store.group_commit import CLOSED, CommitStats
 from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted
@@ -50,6 +51,7 @@ class SqliteStore:
         self._leases_soon = LeaseBuffer(self._post_leases)
         self._nonempty: list[int] | None = None
         self._secret = b""
+        self.damage = Damage()
         self._is_open = False
         self._executors: Executors | None = None
         self._maintenance: Maintenance | None = None
@@ -72,6 +74,7 @@ class SqliteStore:
         try:
             writer_lock = self._folder.lock if self._has_writer_process else None
             self._executors = await asyncio.to_thread(Executors, self._folder.file, self._prepare, writer_lock)
+            self.damage = self._executors.damage
             await self._executors.open()
             await self._load(self._executors)
         except BaseException as error:

@@ -4,6 +4,7 @@
                                                                               │
                     disk full: checkpoint (frees the WAL), then deletes and the rest (if necessary in the space of
                     `disk_reserve`), then, unless the reserve had to go, appends in a commit of their own
+                    a damaged page: each job in a commit of its own, so that only those fail that need the page
 
 Nothing is reported as done that was not committed. After a failed statement everything was rolled back and nothing was
 written (StoreUnavailable); a failed COMMIT may have reached the disk (OutcomeUnknown). After any failure the next
@@ -22,17 +23,19 @@ from cqs import ids
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.store import rows
+from cqs.store.damage import Damaged
 from cqs.store.interface import Lease, TargetGone
 from cqs.store.sqlite import catalog, sql
 from cqs.store.sqlite.batch import Plan, Result, count_bytes
 from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.disk_reserve import DiskReserve
 from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, translate_error
-from cqs.store.sqlite.jobs import Append, Checkpoint, Job, Relocate, Trim, Work
+from cqs.store.sqlite.jobs import Append, Checkpoint, Delete, Job, Relocate, Trim, Work
 from cqs.store.sqlite.schema import PAGE_BYTES
 from cqs.store.tombstones import Tombstones
 
 LEASED_IDS_MAX = 1_000_000
+_RETRIED = (DiskFull, Damaged)
 
 _INSERT_MESSAGES = f"INSERT OR IGNORE INTO messages ({rows.COLUMNS})"
 _INSERT_LEASES = "INSERT INTO leases (id, hidden_until_ms, receive_count, first_receive_ms, receive_number)"
@@ -94,7 +97,9 @@ class Writer:
         self.wal_pages = 0
         """Roughly how many pages were written to the WAL since it last started over."""
         self.failing = ""
-        """Why the last write failed; "" = it did not. Deletes that work do not end the failing of sends."""
+        """Why the last write failed; "" = it did not. Deletes that work do not end the failing of sends, and
+        nothing ends that of a damaged file."""
+        self._damage = ""
         self._is_append_failing = False
 
     def run(self, jobs: Sequence[Job]) -> list[Result | Exception]:
@@ -106,8 +111,9 @@ class Writer:
         results: list[Result | Exception] = []
         if not self.reserve.is_spent:
             results = self._attempt(jobs)
-        if not results or any(isinstance(result, DiskFull) for result in results):
-            results = self._attempt_apart(jobs)
+        if not results or any(isinstance(result, _RETRIED) for result in results):
+            is_damaged = results and isinstance(results[0], Damaged)
+            results = list(map(self._attempt_alone, jobs)) if is_damaged else self._attempt_apart(jobs)
         for place, job in enumerate(jobs):
             if isinstance(job, Checkpoint):
                 results[place] = self._checkpoint()
@@ -132,12 +138,22 @@ class Writer:
             failure = translate_error(error, self._file, is_commit=self._is_at_commit)
             failure.__cause__ = error
             self.failing, self._is_append_failing = str(failure), bool(plan.rows)
+            if isinstance(failure, Damaged):
+                self._damage = self.failing
             return [failure] * len(jobs)
         finally:
             self._roll_back()
         if plan.rows or (plan.has_anything and not self._is_append_failing):
-            self.failing = ""
+            self.failing = self._damage
         return plan.results
+
+    def _attempt_alone(self, job: Job) -> Result | Exception:
+        """SQLite can't delete a row whose chain of pages is broken. The other messages of that job are deleted."""
+        (result,) = self._attempt([job])
+        if isinstance(result, Damaged) and isinstance(job, Delete) and (half := len(job.addresses) // 2):
+            self._attempt_alone(Delete(job.addresses[:half]))
+            self._attempt_alone(Delete(job.addresses[half:]))
+        return result
 
     def _attempt_apart(self, jobs: Sequence[Job]) -> list[Result | Exception]:
         self._checkpoint()

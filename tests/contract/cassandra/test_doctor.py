@@ -14,7 +14,7 @@ from tests.cassandra_server import Ring, options_of
 from tests.contract.cassandra.home import ask, make_keyspace
 from tests.engine import ACCOUNT, make_bench
 from tests.integration.doctor_case import Told, doctor
-from tests.integration.process import refused
+from tests.integration.process import refused, serving
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -46,6 +46,23 @@ def test_schema_that_is_missing(options: Options, tmp_path: Path) -> None:
     assert level == "error"
     assert "has no schema in keyspace examined: run `cqs schema apply`" in text
     assert (code, line) == (1, f"cqs: {text}\n")
+
+
+def test_keyspace_that_was_served_and_has_vanished(options: Options, tmp_path: Path) -> None:
+    asyncio.run(make_keyspace(options))
+    with serving(*flags(options, tmp_path)) as server:
+        server.stop()
+    (mark,) = tmp_path.rglob("served-*")
+    asyncio.run(ask(options, "DROP KEYSPACE examined"))
+    assert "keyspace examined is missing" in told(options, tmp_path).about("store")[0][1]
+
+    asyncio.run(make_keyspace(options))
+    code, line = refused("--port", "0", *flags(options, tmp_path))
+
+    assert code == 1 and "keyspace examined was created anew" in line and f"delete {mark}" in line
+    assert told(options, tmp_path).code == 1
+    mark.unlink()
+    assert told(options, tmp_path).code == 0
 
 
 def test_schema_of_another_version(options: Options, tmp_path: Path) -> None:

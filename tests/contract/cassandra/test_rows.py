@@ -154,6 +154,7 @@ class TestDamageAndPurge(OnCassandra):
         assert read == [first, last]
         assert {log["event"] for log in logs} == {"damaged_message"}
         assert logs[0]["message"] == damaged.message_id
+        assert store.damage.list_addresses() == {queue.storage_id: [damaged.address]}
 
     async def test_a_purge_deletes_the_old_partitions_in_the_background(
         self, store: CassandraStore, queue: Queue, make: Maker, home: CassandraHome

@@ -81,6 +81,22 @@ async def test_a_damaged_message_is_left_out(home, make):
     home.ask("UPDATE messages SET body = 'other' WHERE body = 'body 1'")
 
     assert await store.read(queue, addresses_of(messages)) == [messages[0], messages[2]]
+    assert store.damage.list_addresses() == {queue.storage_id: [messages[1].address]}
+
+
+async def test_a_body_that_postgres_cannot_read_costs_no_other_and_can_be_deleted(home, make):
+    store = await home.open()
+    queue, messages = await store.create(make.queue()), [make.message(letter * 20_000) for letter in "abc"]
+    await store.append(queue, messages)
+    ((chunks,),) = home.ask("SELECT reltoastrelid::regclass::text FROM pg_class WHERE oid = 'messages'::regclass")
+    home.ask("UPDATE pg_class SET relkind = 'r' WHERE oid = %s::regclass", chunks)
+    home.ask(f"DELETE FROM {chunks} WHERE chunk_seq = 1 AND position('bbb' IN chunk_data) > 0")
+    home.ask("UPDATE pg_class SET relkind = 't' WHERE oid = %s::regclass", chunks)
+
+    assert await store.read(queue, addresses_of(messages)) == [messages[0], messages[2]]
+    assert store.damage.list_addresses() == {queue.storage_id: [messages[1].address]}
+    await store.delete(queue, addresses_of(messages))
+    assert not await store.filter_stored(queue, addresses_of(messages))
 
 
 async def test_a_null_character_is_stored_like_any_other(home, make):

@@ -97,7 +97,7 @@ async def test_a_start_that_was_cut_off_leaves_nothing_in_the_way(tmp_path: Path
     await home.open()
     await home.close()
 
-    assert sorted(os.listdir(tmp_path)) == ["ballast", "lock", "messages.db"]
+    assert sorted(os.listdir(tmp_path)) == ["ballast", "lock", "messages.db", "served"]
 
 
 async def test_a_vanished_data_file_is_told(tmp_path: Path, clock: ManualClock) -> None:

@@ -123,7 +123,7 @@ async def test_a_file_that_is_no_database_is_named_with_what_to_do(home: SqliteH
     home.folder.mkdir()
     home.file.write_bytes(b"this is not a database at all, whatever its name says it is......" * 40)
 
-    with pytest.raises(StoreUnavailable, match=rf"{home.file} is damaged.*\.recover"):
+    with pytest.raises(StoreUnavailable, match=rf"{home.file} is damaged.*--allow-damaged"):
         await home.open()
 
 
@@ -195,7 +195,7 @@ async def test_a_store_with_a_damaged_page_does_not_open_and_says_what_to_do(
     await store.close()
     wreck_page_of(home, messages[20].body)
 
-    with pytest.raises(StoreUnavailable, match=rf"{home.file} is damaged .*restore a copy, or .*\.recover"):
+    with pytest.raises(StoreUnavailable, match=rf"{home.file} is damaged .*restore a backup.*--allow-damaged"):
         await home.open()
 
 

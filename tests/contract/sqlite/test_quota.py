@@ -45,7 +45,7 @@ async def test_deletes_go_on_beyond_the_quota_and_sends_come_back_with_it(
         told_of_deletes = trouble_of(home, store)
     await store.append(queue, [late])
 
-    assert told_of_sends.startswith("The last write failed. The disk of ")
+    assert told_of_sends.startswith("A write has failed. The disk of ")
     assert told_of_deletes.endswith("free space there. Sends are refused, deletes still work.")
     assert await held(store, queue) == addresses_of([there[2], late])
     assert trouble_of(home, store) == ""
@@ -64,7 +64,7 @@ async def test_sends_that_fail_are_told_until_one_succeeds(
     told = trouble_of(home, store)
     await store.append(queue, [make.message()])
 
-    assert told.startswith("The last write failed. Writing ")
+    assert told.startswith("A write has failed. Writing ")
     assert trouble_of(home, store) == ""
 
 
@@ -80,5 +80,5 @@ async def test_deletes_that_fail_are_told_until_a_write_succeeds(
     told = trouble_of(home, store)
     await store.delete(queue, [there.address])
 
-    assert told.startswith("The last write failed. Writing ")
+    assert told.startswith("A write has failed. Writing ")
     assert trouble_of(home, store) == ""

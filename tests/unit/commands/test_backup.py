@@ -195,6 +195,25 @@ async def test_a_restore_that_stops_after_its_rename_starts_no_server_and_can_be
     assert await site.count(site.new) == 3
 
 
+@pytest.mark.parametrize("text", [b'"name":"', b'"retention_ms":', b"cqs backup sha256 "])
+async def test_a_flipped_bit_that_sqlite_does_not_see_fails_a_restore_unless_that_is_allowed(site, text):
+    site.back_up()
+    raw = bytearray(site.file.read_bytes())
+    raw[raw.index(text) + len(text)] ^= 1
+    site.file.write_bytes(raw)
+
+    with pytest.raises(CqsError, match=r"cqs\.db is damaged: its checksum is wrong\. Nothing was replaced"):
+        site.restore(site.new)
+    assert [one.name for one in site.new.folder.iterdir()] == ["lock"]
+    assert "check the queues" in site.restore(site.new, "--allow-damaged")
+
+
+def test_a_file_without_a_checksum_is_restored_with_a_note(site):
+    site.back_up()
+    assert "no checksum" not in site.restore(site.new)
+    assert "has no checksum" in site.restore(site.new, "--replace", file=site.home.file)
+
+
 def set_version(file):
     with closing(sqlite3.connect(file)) as db, db:
         db.execute("UPDATE meta SET value = 99 WHERE name = 'schema_version'")
@@ -205,7 +224,8 @@ def set_version(file):
     [
         (lambda file: file.write_bytes(b""), "it is empty"),
         (lambda file: file.write_text('{"Type":"Export","Version":1}\n'), "not a database"),
-        (lambda file: file.write_bytes(file.read_bytes()[:-8_192]), "malformed"),
+        (lambda file: file.write_bytes(file.read_bytes()[:-8_192]), "checksum is wrong"),
+        (lambda file: os.truncate(file, (file.stat().st_size // 8_192 - 1) * 8_192), "is damaged"),
         (lambda file: file.write_bytes(file.read_bytes()[:-8_192] + bytes(8_192)), "damaged|malformed"),
         (set_version, "schema version 99"),
     ],

@@ -51,6 +51,30 @@ async def test_changed_attributes_fail_unless_the_file_is_said_to_be_edited(shel
     assert await bodies(shell, "orders") == ["tea", "tea"]
 
 
+@pytest.mark.parametrize(("old", "new"), [("345600", "145600"), ('"Attributes"', '"Attributer"'), ("acme", "acmd")])
+async def test_any_other_change_fails_a_file_and_is_told_of_a_pipe(shell, tmp_path, old, new):
+    await shell.text("send", "orders", "tea", "--group", "acme")
+    changed = (await shell.text("export", "orders")).replace(old, new, 1)
+    (file := tmp_path / "export").write_text(changed)
+
+    assert "line 4: the export's checksum is wrong" in await failure(shell, "import", str(file))
+    await shell.text("import", "--no-verify", str(file))
+    assert "checksum is wrong" in (await shell.run("import", given=changed)).stderr
+    assert await bodies(shell, "orders") == ["tea"] * 3
+
+
+async def test_an_export_that_was_only_formatted_anew_keeps_its_checksum(shell, tmp_path):
+    await shell.text("send", "orders", "thé")
+    lines = map(json.loads, (await shell.text("export")).splitlines())
+    (file := tmp_path / "export").write_bytes(
+        "".join(json.dumps(line, sort_keys=True, ensure_ascii=False) + "\r\n" for line in lines).encode()
+    )
+
+    await shell.text("import", str(file))
+
+    assert await bodies(shell, "orders") == ["thé", "thé"]
+
+
 async def test_lines_that_were_swapped_or_doubled_in_place_fail(shell):
     for body in "abc":
         await shell.text("send", "orders", body)
@@ -94,7 +118,7 @@ async def test_an_import_is_killed_after_every_call_and_repeated(shell, monkeypa
 
     async def describe(other):
         lines = list(map(json.loads, (await other.text("export")).replace(other.account, "ACCOUNT").splitlines()))
-        del lines[-1]["Digest"]  # of the messages' ids
+        del lines[-1]["Digest"], lines[-1]["Checksum"]  # of the messages' ids
         return [line["Message"]["Body"] if "Message" in line else line for line in lines]
 
     whole, left = Shell(shell.node, "999999999999"), 0

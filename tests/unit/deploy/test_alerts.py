@@ -199,6 +199,13 @@ CASES = {
         },
         {0: [], 1: [ORDERS], 60: [ORDERS], 61: []},
     ),
+    "CqsMessagesDamaged": Case(
+        {
+            f'cqs_messages_damaged{{{ORDERS}, instance="a"}}': "1x60 stale",
+            f'cqs_messages_damaged{{{ORDERS}, instance="b"}}': "2x60 stale",
+        },
+        {0: [], 1: [ORDERS], 60: [ORDERS], 61: []},
+    ),
     "CqsOldestMessageNearRetention": Case(
         {
             f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x60 0",

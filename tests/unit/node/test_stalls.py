@@ -105,7 +105,6 @@ class TestStalled:
         queue = await bench.create("orders.fifo")
         await bench.send(queue, "one")
         bench.store.fail("lease", StoreUnavailable("read-only"), times=1_000)
-        bench.store.lease_soon = lambda *_: None
 
         assert await ask(bench, queue) == ["orders.fifo"]
 
@@ -141,6 +140,25 @@ class TestStalled:
 
         bench.store.scan = scan
         assert await ask(bench, queue) == ["orders"]
+
+    @pytest.mark.parametrize("calls", [["read"], ["read", "scan"]], ids=["its bodies", "any of it"])
+    async def test_store_that_cannot_be_read_from_the_beginning(self, calls) -> None:
+        bench = await make_bench(body_budget_bytes=0)
+        queue, empty = await bench.create("orders"), await bench.create("empty")
+        await bench.send(queue, "one")
+
+        def fail(*_):
+            raise StoreUnavailable("gone")
+
+        for call in calls:
+            setattr(bench.store, call, fail)
+
+        assert await ask(bench, queue, empty, rounds=3) == []
+        assert await ask(bench, queue, empty) == ["orders"]
+        for call in calls:
+            delattr(bench.store, call)
+        assert await bench.bodies(queue) == ["one"]
+        assert list_stalled(bench) == []
 
     @pytest.mark.parametrize("end", [queues.purge, queues.delete, None], ids=["purged", "deleted", "not asked"])
     async def test_ends_without_a_delivery(self, end) -> None:

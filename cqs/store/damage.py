@@ -1,0 +1,49 @@
+"""The damage that the reads of a store have met. `cqs.coherence.damaged` reports it."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterable
+
+from cqs.errors import StoreUnavailable
+
+REMEMBERED_MAX = 10_000
+
+Place = tuple[int, int]
+"""A storage id and an address."""
+
+
+class Damaged(StoreUnavailable):
+    """The database itself has found one of its pages damaged. A call that needs other pages may work."""
+
+
+class Damage:
+    """The last REMEMBERED_MAX messages that were stored and could not be read. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self._places: dict[Place, None] = {}
+        self._lock = threading.Lock()
+        self.of_file = ""
+        """Why a read of anything else failed for damage, as a sentence."""
+
+    def __contains__(self, place: Place) -> bool:
+        return place in self._places
+
+    def record(self, storage_id: int, address: int) -> None:
+        with self._lock:
+            self._places[storage_id, address] = None
+            if len(self._places) > REMEMBERED_MAX:
+                del self._places[next(iter(self._places))]
+
+    def forget(self, storage_id: int, addresses: Iterable[int]) -> None:
+        with self._lock:
+            for address in addresses:
+                self._places.pop((storage_id, address), None)
+
+    def list_addresses(self) -> dict[int, list[int]]:
+        """By storage id."""
+        found: dict[int, list[int]] = {}
+        with self._lock:
+            for storage_id, address in self._places:
+                found.setdefault(storage_id, []).append(address)
+        return found

@@ -1,0 +1,55 @@
+"""A mark in the data directory that says which store has been served from it.
+
+A store that has vanished looks like one that was never used, and a server would serve it empty. The mark tells them
+apart. It holds a digest of the store's secret, which a restore brings back and a new store does not have.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+
+from cqs.errors import StoreUnavailable
+from cqs.util import files
+from cqs.util.private_file import make_private_file
+
+
+class StoreLost(StoreUnavailable):
+    """The store that was served is gone."""
+
+    def __init__(self, problem: str, remedy: str) -> None:
+        super().__init__(f"{problem}: {remedy}.")
+        self.problem, self.remedy = problem, remedy
+
+
+class ServedMark:
+    """For a store on other machines. Each place has a mark of its own, so that a server can be given another store."""
+
+    def __init__(self, folder: Path, place: str) -> None:
+        self._place, self._path = place, folder / f"served-{_digest(place.encode())[:12]}"
+
+    def check(self, secret: bytes | None) -> None:
+        """`secret` is that of the store which is there now; None = there is none. Raises StoreLost."""
+        try:
+            served = self._path.read_text(errors="replace").strip()
+        except OSError:
+            return
+        if secret is None or served != _digest(secret):
+            raise StoreLost(
+                f"{self._place} {'is missing' if secret is None else 'was created anew'}, and the queues, messages and "
+                "keys that this server has served from it are gone",
+                f"restore a backup; or, to go on without them, delete {self._path}",
+            )
+
+    def confirm(self, secret: bytes) -> None:
+        """As `check`, and then leaves the mark, if the data directory can be written."""
+        self.check(secret)
+        with suppress(OSError):
+            if not self._path.exists():
+                files.make(self._path.parent, 0o700)
+                make_private_file(self._path, f"{_digest(secret)}\n".encode())
+
+
+def _digest(data: bytes) -> str:
+    return sha256(b"served " + data).hexdigest()
