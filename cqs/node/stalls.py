@@ -6,7 +6,7 @@ the signal for faults that nothing else knows of, so it looks at no cause.
 
 Since nobody has received m in between, that receive should have got it or another message. So other nodes that are
 merely faster raise no alarm. Any delivery by this node ends a stall. A check that can't read the store counts as one
-that finds m, unless the cache has nothing ready or in flight.
+that finds m, unless the cache has nothing ready or in flight, and nothing was set aside as damaged.
 
 The store says which messages there are, since the cache may be the broken part. The cache can only excuse: it may know
 of a lease that the store lacks. A check reads a shard's oldest SCANNED_MAX messages, and misses a stall behind them.
@@ -77,7 +77,8 @@ async def step(engine: Engine) -> None:
                 unserved.unreadable_s = None
             except StoreUnavailable:
                 is_empty = is_calm and not any(sight and sight.counts.in_flight for sight in own)
-                _note_unreadable(unserved, began_s, is_empty=is_empty)
+                is_damaged = queue.key in engine.coherence.damaged.count()
+                _note_unreadable(unserved, began_s, is_empty=is_empty and not is_damaged)
             except Exception as error:
                 report_failure(error, queue.name)
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))

@@ -76,7 +76,7 @@ class Definitions(Generic[T]):
             if text is None:
                 raise msgspec.DecodeError("it is missing")
             return self._decode(text)
-        except (msgspec.DecodeError, RecursionError) as error:
+        except (msgspec.DecodeError, RecursionError, TypeError) as error:
             place = "/".join(map(str, key))
             raise Unreadable(f"The definition of {self._kind} {place} can't be read: {error}.") from error
 

@@ -151,7 +151,7 @@ def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
             if problem := find_problem(db, check=None):
                 raise CqsError(f"{file} can't be used: {problem}.")
             yield db
-    except sqlite3.Error as error:
+    except (sqlite3.Error, UnicodeDecodeError) as error:  # The second: the name of a column is damaged.
         if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_INTERRUPT:
             raise KeyboardInterrupt from None
         raise CqsError(f"{file} can't be {purpose}: {error}.") from error

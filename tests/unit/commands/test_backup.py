@@ -227,6 +227,7 @@ def set_version(file):
         (lambda file: file.write_bytes(file.read_bytes()[:-8_192]), "checksum is wrong"),
         (lambda file: os.truncate(file, (file.stat().st_size // 8_192 - 1) * 8_192), "is damaged"),
         (lambda file: file.write_bytes(file.read_bytes()[:-8_192] + bytes(8_192)), "damaged|malformed"),
+        (lambda file: file.write_bytes(file.read_bytes().replace(b"grp TEXT", b"gr\xf0 TEXT")), "can't be"),
         (set_version, "schema version 99"),
     ],
 )

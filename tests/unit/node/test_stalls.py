@@ -160,6 +160,17 @@ class TestStalled:
         assert await bench.bodies(queue) == ["one"]
         assert list_stalled(bench) == []
 
+    async def test_store_that_cannot_be_read_after_all_was_set_aside(self) -> None:
+        bench = await make_bench()
+        queue = await bench.create("orders")
+        bench.store.damage.record(queue.storage_id, 1)
+
+        def scan(*_):
+            raise StoreUnavailable("damaged")
+
+        bench.store.scan = scan
+        assert await ask(bench, queue) == ["orders"]
+
     @pytest.mark.parametrize("end", [queues.purge, queues.delete, None], ids=["purged", "deleted", "not asked"])
     async def test_ends_without_a_delivery(self, end) -> None:
         bench = await make_bench()
