@@ -28,6 +28,7 @@ from cqs.store import rows
 from cqs.store.interface import BackupContents
 from cqs.store.sqlite import schema
 from cqs.store.sqlite.data_dir import FILE_MODE, FOLDER_MODE, LOCK_NAME, DataDirectory, list_files, wal_fault
+from cqs.store.sqlite.errors import is_interrupt
 from cqs.store.sqlite.identity import read_identities
 from cqs.store.sqlite.probe import count_contents, find_problem
 from cqs.store.sqlite.salvage import salvage
@@ -152,7 +153,7 @@ def _reading(file: Path, purpose: str = "read") -> Iterator[sqlite3.Connection]:
                 raise CqsError(f"{file} can't be used: {problem}.")
             yield db
     except (sqlite3.Error, UnicodeDecodeError) as error:  # The second: the name of a column is damaged.
-        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_INTERRUPT:
+        if is_interrupt(error):
             raise KeyboardInterrupt from None
         raise CqsError(f"{file} can't be {purpose}: {error}.") from error
 
@@ -182,7 +183,7 @@ def _find_damage(db: sqlite3.Connection) -> str:
     try:
         return " ".join(find_problem(db, check="integrity_check").split())
     except sqlite3.DatabaseError as error:
-        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_INTERRUPT:
+        if is_interrupt(error):
             raise
         return str(error)
 

@@ -6,7 +6,8 @@ page is taken straight from the files, and each range between two of these bound
     ids     │ 1 … 40 │ 41 … 77 │ 78 … 130 │          the bounds of all tables are used for each, since
     pages     sound    damaged    sound              one too many only costs a query
 
-A message whose contents alone are unreadable is copied without them. It fails its checksum, so a server sets it aside.
+A message whose contents are unreadable, or of which only the index knows, is copied without them. It fails its
+checksum, so a server sets it aside.
 Rows below a damaged interior page are lost: without it, their pages can't be told from those of deleted rows.
 """
 
@@ -21,12 +22,13 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from cqs.store import rows
+from cqs.store.sqlite.errors import is_interrupt
 
 _LEAF = b"\x0d"
 _WAL_HEAD_BYTES, _FRAME_HEAD_BYTES, _PAGE_HEAD_BYTES = 32, 24, 8
 _LIST_PARTS = "SELECT type, name, sql FROM sqlite_master WHERE sql NOTNULL ORDER BY type != 'table'"
 _ID_MAX = (1 << 63) - 1
-_WITHOUT_CONTENTS = rows.COLUMNS.replace("meta, body", "NULL, x''")
+_WITHOUT_CONTENTS = rows.COLUMNS.replace("checksum, meta, body", "-1, NULL, x''")
 
 
 def salvage(source: sqlite3.Connection, file: Path, target_uri: str, opened: ExitStack) -> None:
@@ -49,9 +51,26 @@ def salvage(source: sqlite3.Connection, file: Path, target_uri: str, opened: Exi
             if kind == "table":
                 has_ids = "WITHOUT ROWID" not in sql
                 for row in _read_by_id(source, name, bounds) if has_ids else _read_from_both_ends(source, name):
-                    with suppress(sqlite3.IntegrityError):
-                        target.execute(f"INSERT OR IGNORE INTO {name} VALUES ({','.join('?' * len(row))})", row)
+                    _insert(target, name, row)
+        for row in _read_index(source):
+            _insert(target, "messages", row)
         target.execute("COMMIT")
+
+
+def _insert(target: sqlite3.Connection, table: str, row: Sequence[Any]) -> None:
+    with suppress(sqlite3.IntegrityError):
+        target.execute(f"INSERT OR IGNORE INTO {table} VALUES ({','.join('?' * len(row))})", row)
+
+
+def _read_index(source: sqlite3.Connection) -> Iterator[Sequence[Any]]:
+    """Up to its first damaged page. An older file has no index."""
+    try:
+        yield from source.execute(
+            f"SELECT {_WITHOUT_CONTENTS} FROM messages INDEXED BY messages_by_queue ORDER BY queue"
+        )
+    except sqlite3.DatabaseError as error:
+        if is_interrupt(error):
+            raise
 
 
 def _read_bounds(file: BinaryIO, start: int, gap_bytes: int, page_bytes: int) -> Iterator[int]:
@@ -104,6 +123,6 @@ def _fetch(source: sqlite3.Connection, select: str, *values: int) -> Sequence[An
     try:
         return next(iter(source.execute(select, values).fetchall()), None)
     except (sqlite3.DatabaseError, MemoryError) as error:  # A damaged length can ask for any amount.
-        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_INTERRUPT:
+        if is_interrupt(error):
             raise
         return None

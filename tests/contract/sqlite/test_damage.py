@@ -133,6 +133,16 @@ async def test_a_backup_saves_all_but_the_message_whose_body_lost_a_block(home, 
     assert store.damage.list_addresses() == {queue.storage_id: [messages[3].address]}
 
 
+async def test_a_backup_counts_the_messages_of_a_lost_page_as_damaged(home, store, queue, make, tmp_path):
+    await store.append(queue, [make.message(f"{number:04}" * 700) for number in range(9)])
+    await store.close()
+    zero(home.file, home.file.read_bytes().index(b"0004" * 700) // PAGE_BYTES * PAGE_BYTES)
+
+    told = run("backup", tmp_path / "backup", "--data-dir", home.folder, "--allow-damaged").output
+
+    assert "7 messages and 0 access keys, besides 2 damaged" in told
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("count", [1, 3])
 async def test_a_backup_saves_every_message_that_can_be_read_whichever_blocks_are_lost(

@@ -140,7 +140,8 @@ async def test_export_is_imported_twice_and_what_exists_stays(shell):
 
     assert exported.stderr == "exported 2 queues, 1 topic and 0 messages\n"
     assert exported.stdout.startswith('{"Type":"Export","Version":2}')
-    assert (copy, same.stderr) == (exported.stdout.replace("000000000000", "111122223333"), "")
+    expected = exported.stdout.replace("000000000000", "111122223333")
+    assert (copy.partition('"Checksum"')[0], same.stderr) == (expected.partition('"Checksum"')[0], "")
     assert changed.stderr.endswith("keeps its settings; the export has another subscription of orders\n")
     subscriptions = (await other.json("topic", "show", "t.fifo"))["Subscriptions"]
     assert [one["Attributes"]["RawMessageDelivery"] for one in subscriptions] == ["false", "true"]
@@ -161,7 +162,7 @@ async def test_server_without_topics_still_exports_and_imports_queues(shell, mon
 
     assert exported.stderr.startswith("cqs: no topics are exported: ") and told in exported.stderr
     assert exported.stdout.startswith('{"Type":"Export","Version":1}')
-    assert exported.stdout.endswith('{"Type":"End","Queues":2,"Messages":0}\n')
+    assert exported.stdout.splitlines()[-1].startswith('{"Type":"End","Queues":2,"Messages":0,"Checksum":')
     assert imported.stderr.startswith("cqs: 1 topic is not imported: ")
     assert imported.stdout == "imported 2 queues and 0 messages\n"
 
