@@ -149,9 +149,9 @@ def normalize(text: str | bytes) -> bytes:
     return json.dumps(json.loads(text), sort_keys=True).encode()
 
 
-def decode_lines(texts: Iterable[str], on_change: Callable[[int], None] | None = None) -> Iterator[tuple[int, Line]]:
+def decode_lines(texts: Iterable[str], on_change: Callable[[], None] | None = None) -> Iterator[tuple[int, Line]]:
     """Yields the lines after the header with their numbers. Raises BadLine at the first that is invalid or out of
-    place, and at the end of an incomplete export. `on_change` gets the last line's number if the checksum is wrong."""
+    place, and at the end of an incomplete export. `on_change` is called at the end if the checksum is wrong."""
     checksum = sha256()
     previous: Line | None = None
     number = 0
@@ -175,7 +175,7 @@ def decode_lines(texts: Iterable[str], on_change: Callable[[int], None] | None =
     if not isinstance(previous, End):
         raise BadLine(number, "the export stops here, without its End line: it was interrupted or cut off")
     if on_change and previous.checksum not in ("", checksum.hexdigest()):
-        on_change(number)
+        on_change()
 
 
 def _find_fault(previous: Line | None, line: Line) -> str:

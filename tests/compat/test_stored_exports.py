@@ -41,6 +41,6 @@ def test_export_has_its_pools_shards_topics_and_jobs(release, tmp_path):
 def test_export_with_a_checksum_still_matches_it():
     lines, changed = (EXPORTS / "checksum.jsonl").read_text().splitlines(), []
 
-    *_, (_, end) = decode_lines(lines, changed.append)
+    *_, (_, end) = decode_lines(lines, lambda: changed.append(True))
 
     assert end.checksum and not changed

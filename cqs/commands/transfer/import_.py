@@ -21,7 +21,7 @@ from cqs.transfer.importer import Importer
 from cqs.transfer.verification import check_lines
 from cqs.util.text import read_lines
 
-_CHANGED = "the export's checksum is wrong, so something in it has changed"
+_CHANGED = "the export's checksum is wrong. Unless it was edited on purpose, check the queues and topics"
 
 
 @retrying_command
@@ -38,11 +38,10 @@ def command(session: Session, path: str, skip: int, restart: bool, no_verify: bo
     """
     name = STDIN_NAME if path == STDIN else path
     with click.open_file(path, "rb") as file, showing_progress() as show:
-        is_regular = _is_regular(file)
-        if not no_verify and is_regular:
+        if not no_verify and _is_regular(file):
             _verify(file, name, show)
-        # A pipe has been imported when its checksum comes, and has often been edited on its way.
-        on_change = None if no_verify or is_regular else lambda _: session.warn(f"{_CHANGED}: check the queues")
+        # No refusal: scripts edit the definitions in an export, and that has never needed an option.
+        on_change = None if no_verify else lambda: session.warn(_CHANGED)
         importer = Importer(session.client, show, session.warn, skip, is_restart=restart)
         try:
             lines = _warning_of_lockouts(decode_lines(read_lines(file, name), on_change), session)
@@ -73,16 +72,12 @@ def _verify(file: IO[bytes], name: str, show: Notify) -> None:
     """Reads the file to its end, and goes back."""
     start = file.tell()
     try:
-        for number, _ in check_lines(decode_lines(read_lines(file, name), _refuse_change)):
+        for number, _ in check_lines(decode_lines(read_lines(file, name))):
             if number % 100 == 0:
                 show(f"verifying: line {number}")
     except (BadLine, UnreadableText) as error:
         raise _explain(error, name, "Nothing was imported.") from error
     file.seek(start)
-
-
-def _refuse_change(number: int) -> None:
-    raise BadLine(number, f"{_CHANGED}. If it was edited on purpose, say --no-verify")
 
 
 def _explain(error: CqsError, name: str, state: str) -> CqsError:

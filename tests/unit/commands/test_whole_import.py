@@ -52,15 +52,15 @@ async def test_changed_attributes_fail_unless_the_file_is_said_to_be_edited(shel
 
 
 @pytest.mark.parametrize(("old", "new"), [("345600", "145600"), ('"Attributes"', '"Attributer"'), ("acme", "acmd")])
-async def test_any_other_change_fails_a_file_and_is_told_of_a_pipe(shell, tmp_path, old, new):
+async def test_any_other_change_is_imported_with_a_warning(shell, tmp_path, old, new):
     await shell.text("send", "orders", "tea", "--group", "acme")
     changed = (await shell.text("export", "orders")).replace(old, new, 1)
     (file := tmp_path / "export").write_text(changed)
 
-    assert "line 4: the export's checksum is wrong" in await failure(shell, "import", str(file))
-    await shell.text("import", "--no-verify", str(file))
+    assert "checksum is wrong" in (await shell.run("import", str(file))).stderr
+    assert "checksum" not in (await shell.run("import", "--no-verify", str(file))).stderr
     assert "checksum is wrong" in (await shell.run("import", given=changed)).stderr
-    assert await bodies(shell, "orders") == ["tea"] * 3
+    assert await bodies(shell, "orders") == ["tea"] * 4
 
 
 async def test_an_export_that_was_only_formatted_anew_keeps_its_checksum(shell, tmp_path):
@@ -70,8 +70,7 @@ async def test_an_export_that_was_only_formatted_anew_keeps_its_checksum(shell, 
         "".join(json.dumps(line, sort_keys=True, ensure_ascii=False) + "\r\n" for line in lines).encode()
     )
 
-    await shell.text("import", str(file))
-
+    assert "checksum" not in (await shell.run("import", str(file))).stderr
     assert await bodies(shell, "orders") == ["thé", "thé"]
 
 
