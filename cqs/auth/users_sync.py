@@ -300,8 +300,10 @@ class _Merge:
         return self._is_in(self._declared_users[last.user], key.user) or (len(secrets) == 1 and None not in secrets)
 
     def _remove_user(self, name: str) -> None:
-        last = self._declared_users[name]
-        user = self._users[name] if self._is_in(last, name) else None
+        """In another account than the entry's, only a user that logs in with the file's password is the file's."""
+        last, user = self._declared_users[name], self._users.get(name)
+        if not (self._is_in(last, name) or (user and user.password_hash and user.password_hash == last.password_hash)):
+            user = None
         self._declared_users[name], user = self._remove(f"user {name}", last, user)
         if user is not None:
             self._put_user(without_sessions(user))

@@ -137,6 +137,19 @@ async def test_key_that_an_earlier_release_gave_to_another_accounts_user_works_a
     assert await apply(node, BILLING + f'account = "{THEIRS}"') == []
 
 
+@pytest.mark.parametrize("is_disabling", [True, False])
+async def test_user_with_the_files_password_is_disabled_or_told_though_the_servers_account_has_changed(
+    node, is_disabling
+):
+    await apply(node, FILE + ROOT.replace("root", "former"))
+    node.accounts.home = THEIRS
+
+    told = await apply(node, FILE, is_disabling=is_disabling)
+
+    assert (await find(node, "former")).is_enabled != is_disabling
+    assert ("user former has left the file, but is still enabled" in told) != is_disabling
+
+
 async def test_no_password_is_hashed_between_the_read_and_the_write_of_a_second_try(node):
     save_all, passwords, hashed = node.store.save_all, node.accounts.passwords, []
     passwords.is_right = AsyncMock(side_effect=passwords.is_right)
