@@ -123,6 +123,15 @@ def test_a_schema_that_was_dropped_is_not_served_empty_until_the_operator_says_s
 
 
 @pytest.mark.extended
+def test_one_data_directory_serves_another_database_of_the_same_host(start, settings, postgres):
+    start("first").stop()
+    other = f"postgresql://postgres@/{create_database(postgres)}?host={postgres}"
+
+    with serving(**settings | {"CQS_POSTGRES": other}) as server:
+        until_active(server)
+
+
+@pytest.mark.extended
 def test_a_paused_server_wakes_as_a_standby_and_later_serves_what_the_other_left(start):
     first, second = start("first"), start("second")
     url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]

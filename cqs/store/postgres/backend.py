@@ -49,7 +49,9 @@ class PostgresBackend(Backend):
             password_command=config.backends.postgres_password_command,
         )
         self.location = f"PostgreSQL at {database.place}, schema {database.schema}"
-        self.mark = ServedMark(resolve_data_dir(config.storage), self.location)
+        name = database.arguments["database"] or database.arguments["user"]
+        place = f"PostgreSQL at {database.place}, database {name or 'by default'}, schema {database.schema}"
+        self.mark = ServedMark(resolve_data_dir(config.storage), place)
         self.election = PostgresElection(database, SystemClock(), config.pairing.pair_lease_ms / 1_000)
         self.shared_clock = self._clock = self.election.clock
         self.store = PostgresStore(database, self.election.term, self._clock)
