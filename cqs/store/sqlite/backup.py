@@ -63,7 +63,13 @@ class SqliteBackups:
         with _reading(self._file) as source:
             self._check_replaceable(file, schema.read_secret(source))
         with replacing(file) as partial:
-            check(contents := _copy(self._file, Path(partial.name)))
+            contents = _copy(self._file, Path(partial.name))
+            if contents.fault and file.exists() and file.stat().st_size:
+                raise CqsError(
+                    f"{contents.fault}. What is left does not replace {file}, which may have more: choose another "
+                    "name, and say --allow-damaged."
+                )
+            check(contents)
             add_seal(partial)
         self._mark(file, began_ms)
         return contents

@@ -19,7 +19,7 @@ def trouble(file: Path, executors: Executors) -> tuple[str, bool]:
     writer = executors.writer
     if writer.is_gone():
         return gone_text(file), True
-    if not os.path.exists(f"{file}-wal"):
+    if not os.path.exists(f"{file.resolve()}-wal"):  # SQLite follows a link.
         return (
             f"{file}-wal was deleted, so a crash would lose the latest commits: stop the server by SIGTERM now.",
             True,

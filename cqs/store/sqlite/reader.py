@@ -19,7 +19,7 @@ from cqs.message import Message
 from cqs.store import rows
 from cqs.store.damage import Damage
 from cqs.store.interface import Lease, Stored
-from cqs.store.sqlite import sql
+from cqs.store.sqlite import scans, sql
 from cqs.store.sqlite.errors import is_damage, translate_error
 
 _WITHOUT_LEASE = "SELECT id, tail, sequence, sent_ms, visible_ms, grp, NULL FROM messages WHERE queue = ?"
@@ -65,7 +65,7 @@ class Reader:
                         found[at] for at in ((job.storage_id, one) for one in job.addresses) if at in found
                     ]
                     for address in job.addresses if damaged else ():
-                        if ids.key_of(address) in damaged:
+                        if ids.key_of(address) in damaged and self._may_have(job.storage_id, address):
                             self.damage.record(job.storage_id, address)
             except sqlite3.Error as error:
                 failure = translate_error(error, self._file)
@@ -85,6 +85,15 @@ class Reader:
             if is_damage(error):
                 self.damage.of_file = str(failure)
             return failure
+
+    def _may_have(self, storage_id: int, address: int) -> bool:
+        """A caller may name the address of another queue's message, and may then delete what is recorded as damaged."""
+        try:
+            return any(one.address == address for one in scans.read_page(storage_id, address, 1, False, self._db))
+        except sqlite3.DatabaseError as error:
+            if not is_damage(error):
+                raise
+            return True
 
     def _messages(self, keys: Iterable[int], damaged: set[int]) -> dict[tuple[int, int], Message]:
         """Adds the keys of those that can't be read to `damaged`."""

@@ -105,6 +105,13 @@ async def test_a_log_that_is_deleted_under_a_store_is_fatal_and_a_close_saves_it
     assert await held(await home.reopen(store), queue) == addresses_of(messages)
 
 
+async def test_a_database_that_is_a_link_to_another_disk_is_healthy(home, store, tmp_path_factory):
+    await store.close()
+    home.file.symlink_to(home.file.rename(tmp_path_factory.mktemp("disk") / "large.db"))
+
+    assert health.trouble(home.file, (await home.open()).executors) == ("", False)
+
+
 async def fill(store, queue, make, count):
     """Returns messages of both sizes, whose pages are scattered as in a file that has been used for long."""
     await store.append(queue, old := [make.message("o" * 12_000) for _ in range(2 * count)])
@@ -131,6 +138,19 @@ async def test_a_backup_saves_all_but_the_message_whose_body_lost_a_block(home, 
     store = await home.open()
     assert await store.read(queue, addresses_of(messages)) == messages[:3] + messages[4:]
     assert store.damage.list_addresses() == {queue.storage_id: [messages[3].address]}
+
+
+async def test_what_is_left_of_a_damaged_database_replaces_no_backup(home, store, queue, make, tmp_path):
+    await fill(store, queue, make, 40)
+    run("backup", backup := tmp_path / "backup", "--data-dir", home.folder)
+    good = backup.read_bytes()
+    ((root,),) = home.ask("SELECT rootpage FROM sqlite_master WHERE name = 'messages'")
+    zero(home.file, (root - 1) * PAGE_BYTES)
+
+    with pytest.raises(CqsError, match=r"is damaged.*choose another name"):
+        run("backup", backup, "--data-dir", home.folder, "--allow-damaged")
+
+    assert backup.read_bytes() == good
 
 
 async def test_a_backup_counts_the_messages_of_a_lost_page_as_damaged(home, store, queue, make, tmp_path):
@@ -165,6 +185,7 @@ async def test_a_backup_saves_every_message_that_can_be_read_whichever_blocks_ar
                 except sqlite3.DatabaseError:
                     continue
 
+        copy.unlink(missing_ok=True)
         run("backup", copy, "--data-dir", home.folder, "--allow-damaged")
 
         assert readable <= set(addresses_of(read_intact(copy))) <= set(addresses_of(messages)), block
@@ -198,3 +219,17 @@ async def test_a_group_that_is_no_text_any_more_costs_only_its_message(home, sto
     store = await home.reopen(store)
 
     assert await store.read(queue, addresses_of(messages)) == [messages[0], messages[2]]
+
+
+async def test_a_damaged_message_is_not_found_by_way_of_another_queue(home, store, queue, make):
+    other = await store.create(make.queue("other"))
+    await store.append(queue, messages := make.messages(1))
+    await store.close()
+    with closing(sqlite3.connect(home.file)) as db, db:
+        db.execute("UPDATE messages SET body = x'00'")
+    store = await home.open()
+
+    assert await store.read(other, addresses_of(messages)) == []
+    assert await store.read(queue, [messages[0].address ^ 1]) == []
+
+    assert store.damage.list_addresses() == {}
