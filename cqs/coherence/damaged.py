@@ -59,7 +59,8 @@ class DamagedMessages:
             return ""
         return (
             f"{counted(count, 'damaged message is', 'damaged messages are')} set aside, and in a FIFO queue the rest "
-            "of the group waits. The log names the queue; `cqs damaged` lists and deletes such messages."
+            "of the group waits. The log names the queue and its account. With a key of that account, `cqs damaged` "
+            "lists and deletes such messages."
         )
 
     async def run(self) -> None:

@@ -21,6 +21,8 @@ from cqs.service.engine import Engine
 
 RETRY_S = 5.0
 _ACTION = "ApplyUsersFile"
+_NOT_APPLIED = "An entry of the users file is not applied. The log and `cqs doctor` say which, and why."
+"""It names no user or key, since anybody may read /ready."""
 _log = structlog.get_logger("cqs.identities")
 
 
@@ -78,9 +80,7 @@ class Reloader:
         differences = await self.engine.change_log.record(_build_actor(self.accounts), _ACTION, applying)
         for one in differences:
             _log.warning("users_file_differs", reason=one.text, hint=one.to_do)
-        self.trouble = next(
-            (f"In the users file, {one.text}; {one.to_do}." for one in differences if one.is_refusal), ""
-        )
+        self.trouble = _NOT_APPLIED if any(one.is_refusal for one in differences) else ""
         if self.config.security.auth != "open" and not (await self.accounts.identities()).keys:
             _log.warning(
                 "no_access_keys", hint="no request can be signed: create a key at /ADMIN or with `cqs key add`"

@@ -156,8 +156,8 @@ def test_another_account_stops_neither_a_reload_nor_a_start(file, flags, tmp_pat
         server.stop()
 
     with serving(*flags, "--config", str(config)) as server, urlopen(server.endpoint + "/ready") as answer:
-        queue, user = sorted(json.load(answer)["troubles"])
-        assert "queue 'q'" in queue and f"user billing is not applied, because account {theirs}" in user
+        user, queue = sorted(json.load(answer)["troubles"])
+        assert "queue 'q'" in queue and "users file is not applied" in user and "billing" not in user
         assert accepts(server, "second secret") and not accepts(server, "s", "AKIABILLING")
     assert [level for level, _ in doctor(*flags).about("users_file")] == ["error", "warning"]
 

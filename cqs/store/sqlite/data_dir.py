@@ -58,7 +58,8 @@ def wal_fault(file: Path) -> tuple[str, str] | None:
     if not _size_of(wal):
         return _find_loss(file, wal)
     if not file.exists():
-        remedy = "put it back; or restore a copy into an empty data directory"
+        left = " and ".join(map(str, [wal, *list_marks(file.parent)]))
+        remedy = f"put {file.name} back, or run `cqs restore --replace`; or, to begin anew, delete {left}"
         return f"{file} is missing, but its latest commits are in {wal}", remedy
     if not _is_unopened(file):
         return None

@@ -26,7 +26,7 @@ from cqs.store.sqlite.errors import is_interrupt
 
 _LEAF = b"\x0d"
 _WAL_HEAD_BYTES, _FRAME_HEAD_BYTES, _PAGE_HEAD_BYTES = 32, 24, 8
-_LIST_PARTS = "SELECT type, name, sql FROM sqlite_master WHERE sql NOTNULL ORDER BY type != 'table'"
+_LIST_PARTS = "SELECT type, name, sql FROM sqlite_master WHERE name NOT GLOB 'sqlite_*' ORDER BY type != 'table'"
 _ID_MAX = (1 << 63) - 1
 _WITHOUT_CONTENTS = rows.COLUMNS.replace("checksum, meta, body", "-1, NULL, x''")
 
