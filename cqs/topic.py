@@ -7,7 +7,11 @@ checked them. A topic holds no messages: a publish is a send to a queue for ever
 from __future__ import annotations
 
 import re
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
 from enum import StrEnum
+from itertools import compress
+from operator import attrgetter, is_not
 
 import msgspec
 
@@ -143,17 +147,27 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def find_subscription(self, subscription_id: str) -> Subscription | None:
-        return next((one for one in self.subscriptions if one.id == subscription_id), None)
+        start, end = self._locate(subscription_id)
+        return self.subscriptions[start] if start < end else None
 
     def with_subscription(self, subscription: Subscription) -> Topic:
         """With this one added, or in place of the one with its id."""
-        others = [one for one in self.subscriptions if one.id != subscription.id]
-        return msgspec.structs.replace(
-            self, subscriptions=tuple(sorted([*others, subscription], key=lambda one: one.id))
-        )
+        return self._splice(subscription.id, subscription)
+
+    def without_subscription(self, subscription_id: str) -> Topic:
+        return self._splice(subscription_id)
 
     def build_arn(self, subscription: Subscription) -> str:
         return f"{self.arn}:{subscription.id}"
+
+    def _locate(self, subscription_id: str) -> tuple[int, int]:
+        """Its slice of `subscriptions`, which is empty if there is none."""
+        ordered, key = self.subscriptions, attrgetter("id")
+        return bisect_left(ordered, subscription_id, key=key), bisect_right(ordered, subscription_id, key=key)
+
+    def _splice(self, subscription_id: str, *new: Subscription) -> Topic:
+        start, end = self._locate(subscription_id)
+        return msgspec.structs.replace(self, subscriptions=self.subscriptions[:start] + new + self.subscriptions[end:])
 
 
 class Notification(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -202,6 +216,21 @@ class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """0 on a standard topic."""
     is_duplicate: bool = False
     copies: tuple[Copy, ...] = ()
+
+
+def compare_subscriptions(old: Topic | None, new: Topic) -> dict[str, tuple[Subscription | None, Subscription | None]]:
+    """Those that differ, by id, as they were and as they are. The objects that both topics share at their start and
+    end are not read, so this is cheap if `new` was made from `old` by one change."""
+    before, after = old.subscriptions if old else (), new.subscriptions
+    shortest = min(len(before), len(after))
+    head = _count_shared(before, after, shortest)
+    tail = _count_shared(reversed(before), reversed(after), shortest - head)
+    was, now = ({one.id: one for one in each[head : len(each) - tail]} for each in (before, after))
+    return {key: (was.get(key), now.get(key)) for key in was | now if was.get(key) != now.get(key)}
+
+
+def _count_shared(one: Iterable[object], other: Iterable[object], most: int) -> int:
+    return next(compress(range(most), map(is_not, one, other)), most)
 
 
 def mask_password(url: str) -> str:

@@ -43,13 +43,15 @@ def usable_keys(identities: Identities) -> dict[str, tuple[AccessKey, User]]:
 def find_undecryptable(identities: Identities, cipher: Cipher) -> list[str]:
     """Ids of usable keys whose secret no configured master key decrypts. Reported at startup rather than at the first
     call."""
-    wrong = []
-    for key_id, (key, _) in usable_keys(identities).items():
-        try:
-            cipher.decrypt(key.sealed, key_id)
-        except DecryptionFailed:
-            wrong.append(key_id)
-    return wrong
+    return [key_id for key_id, (key, _) in usable_keys(identities).items() if not _is_decryptable(key, cipher)]
+
+
+def _is_decryptable(key: AccessKey, cipher: Cipher) -> bool:
+    try:
+        cipher.decrypt(key.sealed, key.key_id)
+    except DecryptionFailed:
+        return False
+    return True
 
 
 class KeysOutdated(ServiceUnavailable):
@@ -75,6 +77,7 @@ class Credentials:
         """The last poll failed."""
         self._keys: dict[str, tuple[AccessKey, User]] = {}
         self._decrypted: dict[str, Credential] = {}
+        self._undecryptable: set[str] = set()
         self.trouble = ""
         """About keys that can't be decrypted, as a sentence."""
 
@@ -138,12 +141,12 @@ class Credentials:
 
     def _apply(self, identities: Identities) -> None:
         keys = usable_keys(identities)
-        self._decrypted = {
-            key_id: one for key_id, one in self._decrypted.items() if keys.get(key_id) == self._keys[key_id]
-        }
+        same = {key_id for key_id, one in keys.items() if self._keys.get(key_id) == one}
+        self._decrypted = {key_id: one for key_id, one in self._decrypted.items() if key_id in same}
         self._keys = keys
         self._version = identities.version
-        wrong = find_undecryptable(identities, self._cipher)
+        wrong = {key_id for key_id in keys.keys() - same if not _is_decryptable(keys[key_id][0], self._cipher)}
+        wrong = self._undecryptable = wrong | (self._undecryptable & same)
         self.trouble = _UNDECRYPTABLE.format(min(wrong), len(wrong)) if wrong else ""
 
     def _decrypt(self, key: AccessKey, user: User) -> Credential:

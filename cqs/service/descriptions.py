@@ -10,7 +10,7 @@ from cqs.changes.notes import Change, compare, join
 from cqs.pool import TenantLimits
 from cqs.queue import Queue, Settings
 from cqs.service.queue_attributes import to_attributes
-from cqs.topic import INTERNAL_ACCOUNTS, Subscription, Topic
+from cqs.topic import INTERNAL_ACCOUNTS, Subscription, Topic, compare_subscriptions
 
 _ALL = frozenset(Settings.__struct_fields__)
 
@@ -58,10 +58,10 @@ def _compare_topics(before: Topic | None, after: Topic | None) -> Iterator[str]:
         yield "created"
     yield from compare(before.attributes if before else {}, after.attributes)
     yield from compare(before.tags if before else {}, after.tags, "tag ")
-    old, new = ({one.id: one for one in topic.subscriptions} if topic else {} for topic in (before, after))
-    for key, one in {**old, **new}.items():
-        if old.get(key) != new.get(key):
-            yield f"{name_subscription(one)}: {join(_compare_subscriptions(old.get(key), new.get(key)))}"
+    for old, new in compare_subscriptions(before, after).values():
+        one = new or old
+        assert one is not None
+        yield f"{name_subscription(one)}: {join(_compare_subscriptions(old, new))}"
 
 
 def _compare_subscriptions(before: Subscription | None, after: Subscription | None) -> Iterator[str]:

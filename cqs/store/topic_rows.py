@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from cqs.store.definitions import Definitions
 from cqs.store.interface import Unreadable
-from cqs.topic import Subscription, Topic
+from cqs.topic import Subscription, Topic, compare_subscriptions
 
 COLUMNS = "account, name, subscription, definition"
 
@@ -50,9 +50,9 @@ def encode(topic: Topic) -> str:
 
 def compare(old: Topic | None, new: Topic) -> tuple[list[tuple[str, str]], list[str]]:
     """The subscriptions to write, as id and definition, and the ids of those to delete."""
-    before = {one.id: one for one in old.subscriptions} if old else {}
-    written = [(one.id, _encode_subscription(one)) for one in new.subscriptions if before.pop(one.id, 0) != one]
-    return written, list(before)
+    changed = compare_subscriptions(old, new).items()
+    written = [(id_, _encode_subscription(one)) for id_, (_, one) in changed if one is not None]
+    return written, [id_ for id_, (_, one) in changed if one is None]
 
 
 def decode(rows: Sequence[Sequence[Any]]) -> Topic | None:

@@ -33,7 +33,7 @@ async def set_limits(engine: Engine, queue: Queue, tenant: str, changes: TenantL
         new = replace(new, weight=None if new.weight == 1 else new.weight, is_paused=new.is_paused or None)
         if new != TenantLimits():
             tenants[tenant] = new
-        if len(tenants) > LIMITED_TENANTS_MAX:
+        if len(tenants) > max(LIMITED_TENANTS_MAX, len(pool.tenants)):
             raise OverLimit(f"At most {LIMITED_TENANTS_MAX} tenants of a pool can have limits of their own.")
         return replace(current, pool=replace(pool, tenants=tenants))
 

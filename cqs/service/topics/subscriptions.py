@@ -77,7 +77,8 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
             raise InvalidParameter("Attributes Reason: Subscription already exists with different attributes")
         return current
 
-    return find_same(await topics.edit(engine, topic, change), new) or new
+    changed = await topics.edit(engine, topic, change)
+    return changed.find_subscription(new.id) or find_same(changed, new) or new
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
@@ -94,11 +95,7 @@ async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, cha
 
 async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> None:
     """Idempotent. What still waits for a webhook is discarded."""
-
-    def change(current: Topic) -> Topic:
-        return replace(current, subscriptions=tuple(one for one in current.subscriptions if one.id != subscription_id))
-
-    await topics.edit(engine, topic, change)
+    await topics.edit(engine, topic, lambda current: current.without_subscription(subscription_id))
     backlog.discard(engine, topic, filter(None, [topic.find_subscription(subscription_id)]))
 
 
@@ -116,4 +113,4 @@ def find_by_queue(topic: Topic, queue_arn: str) -> Subscription | None:
     """A queue has one subscription to a topic, whichever region its ARN names."""
     name = name_of_arn(queue_arn)
     ending = f":{name.account}:{name.name}" if name else "\0"
-    return next((one for one in topic.subscriptions if one.is_queue and one.endpoint.endswith(ending)), None)
+    return next((one for one in topic.subscriptions if one.endpoint.endswith(ending) and one.is_queue), None)

@@ -302,7 +302,7 @@ class SqliteStore:
         return await self.executors.read(partial(topics.read_version, key))
 
     async def replace_topic(self, old: Topic | None, new: Topic | None) -> bool:
-        return await self.executors.write(partial(topics.replace, old, new))
+        return await self.executors.write(topics.plan_replacement(old, new))
 
     async def keep_signing_key(self, offered: str) -> str:
         run = self.executors.write if offered else self.executors.read

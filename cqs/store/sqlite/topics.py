@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from cqs.store import topic_rows
 from cqs.topic import Topic, TopicName
@@ -32,19 +34,33 @@ def read_version(key: TopicName, connection: sqlite3.Connection) -> int:
     return int(row[0]) if row else 0
 
 
-def replace(old: Topic | None, new: Topic | None, connection: sqlite3.Connection) -> bool:
+def plan_replacement(old: Topic | None, new: Topic | None) -> Callable[[sqlite3.Connection], bool]:
+    """The work holds only the rows that change, since it is copied to the writer's process."""
     topic = new or old
     assert topic is not None
-    if read_version(topic.key, connection) != (old.version if old else 0):
-        return False
-    key = topic.account, topic.name
+    version = old.version if old else 0
     if new is None:
-        connection.execute(f"DELETE FROM topics {_OF_TOPIC}", key)
-        return True
+        return partial(_delete, topic.key, version)
     written, deleted = topic_rows.compare(old, new)
-    rows = [(*key, "", new.version, topic_rows.encode(new)), *((*key, id_, None, text) for id_, text in written)]
-    connection.executemany("INSERT OR REPLACE INTO topics VALUES (?, ?, ?, ?, ?)", rows)
-    connection.executemany(f"DELETE FROM topics {_OF_TOPIC} AND subscription = ?", [(*key, id_) for id_ in deleted])
+    rows = [("", new.version, topic_rows.encode(new)), *((id_, None, text) for id_, text in written)]
+    return partial(_update, topic.key, version, rows, deleted)
+
+
+def _delete(key: TopicName, version: int, connection: sqlite3.Connection) -> bool:
+    if read_version(key, connection) != version:
+        return False
+    connection.execute(f"DELETE FROM topics {_OF_TOPIC}", (key.account, key.name))
+    return True
+
+
+def _update(
+    key: TopicName, version: int, rows: Sequence[Sequence[object]], deleted: list[str], connection: sqlite3.Connection
+) -> bool:
+    if read_version(key, connection) != version:
+        return False
+    own = key.account, key.name
+    connection.executemany("INSERT OR REPLACE INTO topics VALUES (?, ?, ?, ?, ?)", [(*own, *row) for row in rows])
+    connection.executemany(f"DELETE FROM topics {_OF_TOPIC} AND subscription = ?", [(*own, id_) for id_ in deleted])
     return True
 
 
