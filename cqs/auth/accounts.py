@@ -210,7 +210,8 @@ class Accounts:
         """Creates a user, and its account if that does not exist. A user without a password can't log in."""
         kept = check_hash(password_hash) if password_hash else ""
         user = self.build_user(name, account_id, role, await self.passwords.hash(password) if password else kept)
-        identities = await self._store.identities()
+        await self._credentials.refresh()
+        identities = self._credentials.identities
         if sum(one.account == account_id for one in identities.users) >= USERS_PER_ACCOUNT_MAX:
             raise IdentityError(f"Account {account_id} has {USERS_PER_ACCOUNT_MAX} users already: delete one first.")
         if all(one.account_id != account_id for one in identities.accounts):

@@ -70,7 +70,8 @@ class Credentials:
         self._clock = clock
         self._stale_ms_max = stale_ms_max
         self._lock = asyncio.Lock()
-        self._version = -1
+        self.identities = Identities(version=-1)
+        """As of the last refresh."""
         self._refreshed_ms: int | None = None
         self._poll_started_ms = 0
         self._has_failed = False
@@ -131,7 +132,7 @@ class Credentials:
         """Call it with the lock held."""
         started_ms = self._poll_started_ms = self._clock.now_ms()
         try:
-            if await self._store.identities_version() != self._version:
+            if await self._store.identities_version() != self.identities.version:
                 started_ms = self._clock.now_ms()
                 self._apply(await self._store.identities())
         except CqsError:
@@ -144,7 +145,7 @@ class Credentials:
         same = {key_id for key_id, one in keys.items() if self._keys.get(key_id) == one}
         self._decrypted = {key_id: one for key_id, one in self._decrypted.items() if key_id in same}
         self._keys = keys
-        self._version = identities.version
+        self.identities = identities
         wrong = {key_id for key_id in keys.keys() - same if not _is_decryptable(keys[key_id][0], self._cipher)}
         wrong = self._undecryptable = wrong | (self._undecryptable & same)
         self.trouble = _UNDECRYPTABLE.format(min(wrong), len(wrong)) if wrong else ""

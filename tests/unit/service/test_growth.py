@@ -2,6 +2,7 @@
 
 import gc
 import sys
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
@@ -92,6 +93,15 @@ async def test_a_new_user_decrypts_no_key(monkeypatch):
         key = await node.accounts.add_key("new")
 
         assert decrypted == [key.key_id]
+
+
+async def test_a_new_user_reads_the_others_once():
+    for size in (FEW, MANY):
+        node = await fill_account(size)
+        with mock.patch.object(node.store, "identities", wraps=node.store.identities) as read:
+            await node.accounts.add_user("new", OURS, Role.OPERATOR)
+
+        assert read.call_count == 1
 
 
 async def test_a_key_that_cannot_be_decrypted_stays_a_trouble_until_it_is_deleted():
