@@ -30,6 +30,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Self
 
 
 class CqsError(Exception):
@@ -47,7 +48,28 @@ def _again(kind: type[CqsError], args: tuple[object, ...], members: dict[str, ob
 
 
 class SqsError(CqsError):
-    """An error that is sent to the client, with SQS's text."""
+    """An error that is sent to the client. Its `text` is AWS's, which clients compare. What CQS has to add is the
+    `hint`, which is sent beside it. `str(error)` has both, and is for people."""
+
+    hint = ""
+
+    @property
+    def text(self) -> str:
+        return super().__str__()
+
+    def hinted(self, hint: str) -> Self:
+        """Sets the hint, and returns this error."""
+        self.hint = hint
+        return self
+
+    def __str__(self) -> str:
+        return join_hint(self.text, self.hint)
+
+
+def join_hint(text: str, hint: str) -> str:
+    if not hint:
+        return text
+    return f"{text} {hint}" if text.endswith(".") else f"{text}: {hint}"
 
 
 class UnreadableText(CqsError):
@@ -120,11 +142,10 @@ class QueueDeletedRecently(SqsError):
 
 
 class PurgeQueueInProgress(SqsError):
+    hint = "The server's setting purge_wait = false allows more."
+
     def __init__(self, queue: str) -> None:
-        super().__init__(
-            f"Only one PurgeQueue operation on {queue} is allowed every 60 seconds. "
-            "The server's setting purge_wait = false allows more."
-        )
+        super().__init__(f"Only one PurgeQueue operation on {queue} is allowed every 60 seconds.")
 
 
 class OverLimit(SqsError):
@@ -159,6 +180,11 @@ class InvalidAttributeName(SqsError):
 class InvalidAttributeValue(SqsError):
     @classmethod
     def of(cls, name: str, reason: str) -> InvalidAttributeValue:
+        return cls(f"Invalid value for the parameter {name}.").hinted(f"Reason: {reason}")
+
+    @classmethod
+    def with_reason(cls, name: str, reason: str) -> InvalidAttributeValue:
+        """For the few reasons that AWS tells."""
         return cls(f"Invalid value for the parameter {name}. Reason: {reason}")
 
 
@@ -225,13 +251,11 @@ class ResourceNotFound(SqsError):
 
 
 class InvalidParameter(SqsError):
-    """SNS's error for nearly all bad input. `rule` explains a `reason` that names only the parameter: it is in the text
-    for people, and not in the one that clients of SNS get and compare."""
+    """SNS's error for nearly all bad input."""
 
-    def __init__(self, reason: str, rule: str = "") -> None:
-        super().__init__(f"Invalid parameter: {reason}: {rule}" if rule else f"Invalid parameter: {reason}")
-        self.reason = reason
-        self.rule = rule
+    def __init__(self, reason: str, hint: str = "") -> None:
+        super().__init__(f"Invalid parameter: {reason}")
+        self.reason, self.hint = reason, hint
 
 
 class InvalidTopicName(InvalidParameter):

@@ -23,9 +23,9 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     shown = read_shown(form, now, queue)
     changes = _read_changes(form, queue, shown, now)
     gone, new = _read_tag_changes(form, queue, shown["tags"])
-    tags.check_new_tags(engine, new)
+    tags.check_new_tags(engine, queue.name, new)
     wanted = {key: value for key, value in queue.tags.items() if key not in gone} | new
-    tags.check_tags(wanted)
+    tags.check_tags(queue.name, wanted)
     if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
         await queue_update.derive(
             engine, queue, replace(queue, settings=replace(queue.settings, **changes), tags=wanted)

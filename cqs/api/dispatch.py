@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Hashable
 from time import perf_counter_ns
 from typing import Protocol
+from urllib.parse import quote
 
 import msgspec
 import structlog
@@ -60,6 +61,9 @@ from cqs.util.token_bucket import TokenBuckets
 
 LINES_PER_SECOND = 10
 """Of each kind of failure."""
+HINT_BYTES_MAX = 500
+"""A hint may quote the request, and proxies allow little room for the head of a response."""
+_UNQUOTED = " !\"#$&'()*+,/:;<=>?@[]^`{|}"
 _log = structlog.get_logger("cqs.api")
 
 
@@ -81,6 +85,12 @@ class FailureLog:
         suppressed = self._suppressed.pop(kind, 0)
         more = {"untold": suppressed} if suppressed else {}
         _log.error("request_failed", request_id=request_id, action=action, exc_info=error, **more)
+
+    def log_hint(self, error: SqsError, request_id: str, action: str) -> None:
+        """SDKs show only the text of an error, so its hint is logged."""
+        if not self._lines.take(type(error).__name__, self._clock.now_ms()):
+            text, hint = error.text[:HINT_BYTES_MAX], error.hint[:HINT_BYTES_MAX]
+            _log.info("request_refused", request_id=request_id, action=action, text=text, hint=hint)
 
 
 class RateLimiter:
@@ -328,10 +338,14 @@ class Dispatcher:
     def _error_reply(self, codec: Codec, error: Exception, request_id: str, action: str) -> tuple[str, Reply]:
         """The error's code, and the reply to the client."""
         if isinstance(error, SqsError):
-            entry, text = to_sns_error(error) if codec.service == "sns" else (to_wire_error(error), str(error))
+            entry, text = to_sns_error(error) if codec.service == "sns" else (to_wire_error(error), error.text)
         else:
             entry, text = UNAVAILABLE, _UNAVAILABLE_TEXT
         reply = codec.write_error(entry, text, request_id)
+        if isinstance(error, SqsError) and error.hint:
+            hint = error.hint.encode(errors="replace")[:HINT_BYTES_MAX]
+            reply.headers.append((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()))
+            self._failures.log_hint(error, request_id, action)
         if isinstance(error, NotServing):
             reply.headers.append(STANDBY)
         elif entry is UNAVAILABLE:

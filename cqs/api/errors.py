@@ -30,7 +30,8 @@ class UnknownOperation(SqsError):
 
 class InvalidAction(SqsError):
     def __init__(self, action: str, hint: str = "") -> None:
-        super().__init__(f"The action {action} is not valid for this endpoint. {hint}".rstrip())
+        super().__init__(f"The action {action} is not valid for this endpoint.")
+        self.hint = hint
 
 
 class NoSuchVersion(SqsError):
@@ -221,12 +222,10 @@ def to_sns_error(error: SqsError) -> tuple[WireError, str]:
 
 
 def _write_sns_text(error: SqsError) -> str:
-    if isinstance(error, errors.InvalidParameter):
-        return f"Invalid parameter: {error.reason}"
     if isinstance(error, errors.InvalidBatchEntryId):
         fault = "is too long" if len(error.entry_id) > _ID_LENGTH_MAX else "contains an impermissible character"
         return f"The Id of a batch entry in the batch request {fault}: {error.entry_id[:_ID_QUOTED_MAX]}"
-    return _SNS_TEXTS.get(type(error)) or str(error)
+    return _SNS_TEXTS.get(type(error)) or error.text
 
 
 def to_wire_error(error: SqsError, table: dict[type[SqsError], WireError] = TABLE) -> WireError:

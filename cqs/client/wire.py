@@ -10,6 +10,7 @@ import ssl
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, TypeVar
+from urllib.parse import unquote
 
 import httptools
 import msgspec
@@ -17,6 +18,7 @@ import msgspec
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
 from cqs.client.signer import Keys, sign_headers
+from cqs.errors import join_hint
 
 TIMEOUT_S = 30.0
 """For a response, in addition to the time that the call itself waits."""
@@ -73,7 +75,7 @@ class Response:
     def __init__(self) -> None:
         self.status = 0
         self.code = ""
-        self.view_version = ""
+        self.view_version = self.hint = ""
         self.is_standby = False
         self.body = b""
         self.is_complete = False
@@ -104,6 +106,8 @@ class Response:
             self.code = value.partition(b";")[0].decode("latin-1")
         elif name == b"x-cqs-view":
             self.view_version = value.decode("latin-1")
+        elif name == b"x-cqs-hint":
+            self.hint = unquote(value.decode("latin-1"))
         elif name == b"x-cqs-standby":
             self.is_standby = value == b"true"
         elif name in (b"content-length", b"transfer-encoding"):
@@ -149,7 +153,7 @@ def check_ready(settings: Settings, response: Response) -> None:
 
 def build_refusal(settings: Settings, message: str, code: str, response: Response) -> CallFailed:
     """The failure of a call that got an error response."""
-    hint = _find_hint(code, settings.keys)
+    message, hint = join_hint(message, response.hint), _find_hint(code, settings.keys)
     failure = CallFailed(message.removesuffix(".") + hint if hint else message, code, response.status)
     if response.is_standby and response.status == 503:
         failure.is_standby, failure.is_in_doubt = True, False

@@ -59,7 +59,7 @@ def check_type(changes: Mapping[str, object], *, is_fifo: bool) -> None:
             if field in changes:
                 raise InvalidAttributeName(text)
     elif changes.get("is_fifo", True) is not True:
-        raise InvalidAttributeValue.of("FifoQueue", "Modifying queue type is not supported.")
+        raise InvalidAttributeValue.with_reason("FifoQueue", "Modifying queue type is not supported.")
 
 
 def with_encryption(changes: Mapping[str, object]) -> dict[str, object]:
@@ -79,7 +79,7 @@ def with_encryption(changes: Mapping[str, object]) -> dict[str, object]:
 def check_throughput(settings: Settings) -> None:
     """Raises InvalidAttributeValue if the throughput limit is per group but deduplication is not."""
     if settings.throughput_limit is ThroughputLimit.GROUP and settings.dedup_scope is not DedupScope.GROUP:
-        raise InvalidAttributeValue.of(
+        raise InvalidAttributeValue.with_reason(
             "FifoThroughputLimit",
             "To set FifoThroughputLimit to perMessageGroupId, the DeduplicationScope must be messageGroup.",
         )

@@ -58,7 +58,7 @@ async def create(
     is_fifo = changes.get("is_fifo") is True
     queue_rules.check_name(key.name, is_fifo=is_fifo)
     queue_rules.check_type(changes, is_fifo=is_fifo)
-    check_new_tags(engine, tags)
+    check_new_tags(engine, key.name, tags)
     implied = queue_rules.with_encryption(changes)
     existing = await engine.coherence.registry_sync.read_current(key)
     if existing is not None:

@@ -25,10 +25,11 @@ RESERVED_PREFIX = "aws:"
 _log = structlog.get_logger("cqs.queues")
 
 
-def check_tags(tags: Mapping[str, str]) -> None:
+def check_tags(queue_name: str, tags: Mapping[str, str]) -> None:
     """Raises InvalidParameterValue for too many tags, or for the first one that SQS would reject."""
     if len(tags) > limits.TAGS_MAX:
-        raise InvalidParameterValue(f"Too many tags: {len(tags)}. A queue can have at most {limits.TAGS_MAX}.")
+        hint = f"It would have {len(tags)}, and can have at most {limits.TAGS_MAX}."
+        raise InvalidParameterValue(f"Too many tags added for queue {queue_name}.").hinted(hint)
     for key, value in tags.items():
         if not 1 <= len(key) <= limits.TAG_KEY_MAX:
             raise _invalid(key, "TagKey", f"A tag key has 1 to {limits.TAG_KEY_MAX} characters.")
@@ -40,9 +41,9 @@ def check_tags(tags: Mapping[str, str]) -> None:
             raise InvalidParameterValue("One or more parameters are invalid. Reason: Invalid characters in a tag.")
 
 
-def check_new_tags(engine: Engine, tags: Mapping[str, str]) -> None:
+def check_new_tags(engine: Engine, queue_name: str, tags: Mapping[str, str]) -> None:
     """As `check_tags`, and rejects invalid values of our own tags."""
-    check_tags(tags)
+    check_tags(queue_name, tags)
     if not engine.tuning.is_strict:
         pool_rules.parse_tags(tags)
         delivery_update.parse_tags(tags)
@@ -64,11 +65,11 @@ def log_unknown_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> N
 async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
     """Adds tags, replacing those with the same key. All or none. Raises as `check_new_tags` (the limit includes the
     queue's existing tags), QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
-    check_new_tags(engine, tags)
+    check_new_tags(engine, queue.name, tags)
 
     def change(current: Queue) -> Queue:
         merged = {**current.tags, **tags}
-        check_tags(merged)
+        check_tags(queue.name, merged)
         return msgspec.structs.replace(current, tags=merged)
 
     await edit(engine, queue, change)

@@ -24,14 +24,23 @@ def _cqs_session_server(cqs_settings: Mapping[str, Any]) -> Iterator[Server]:
 
 
 @pytest.fixture
-def cqs_server(_cqs_session_server: Server) -> Iterator[Server]:
+def cqs_server(_cqs_session_server: Server, request: pytest.FixtureRequest) -> Iterator[Server]:
     """An empty server of SQS and SNS: `.url`, `.advance(seconds)`, `.reset()`. During the test, the environment points
     AWS SDKs to it, and has a region and keys unless it had its own."""
     server = _cqs_session_server
     server.reset()
+    request.node._cqs_server = server
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "false")
         for name, value in server.environ.items():
             if name.startswith("AWS_ENDPOINT_URL") or not os.environ.get(name):
                 patch.setenv(name, value)
         yield server
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+    """If a test or one of its fixtures fails, its report shows the server's hints, which SDKs do not."""
+    server = getattr(item, "_cqs_server", None)
+    if server is not None and call.excinfo is not None and call.when != "teardown":
+        item.add_report_section(call.when, "hints of cqs_server", "\n".join(server.hints))

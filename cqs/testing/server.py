@@ -50,11 +50,13 @@ class Server:
         self._child: _Child | None = None
         self._environ: dict[str, str] = {}
         self._advanced_s = 0.0
+        self._reset_at = 0
+        """The size of the log then."""
 
     def __enter__(self) -> Self:
         if self._child is not None:
             raise RuntimeError("the server is running already")
-        self._child, self._advanced_s = _Child(), 0.0
+        self._child, self._advanced_s, self._reset_at = _Child(), 0.0, 0
         try:
             self._environ = self._call("start", self._settings)
         except BaseException:
@@ -84,6 +86,12 @@ class Server:
         """What the server has logged since it was entered."""
         return self._get_child().read_log()
 
+    @property
+    def hints(self) -> list[str]:
+        """The lines of the log since the last reset that explain why a call was refused."""
+        lines = self._get_child().read_log(self._reset_at).splitlines()
+        return [line for line in lines if "request_refused" in line]
+
     def advance(self, seconds: float | timedelta) -> None:
         """Moves the server's clock forward; it keeps running from there. On return, messages whose time has come are
         visible or expired, and waiting receives have taken them, or ended if their own wait is over."""
@@ -97,7 +105,7 @@ class Server:
         """Makes the server as it was at the start: only declared queues and topics, no messages, the real time.
         Waiting receives return nothing, and connections are closed, as by a restart."""
         self._call("reset")
-        self._advanced_s = 0.0
+        self._advanced_s, self._reset_at = 0.0, self._get_child().measure_log()
 
     def _get_child(self) -> _Child:
         if self._child is None:
@@ -149,9 +157,11 @@ class _Child:
             ours.settimeout(ANSWER_S_MAX)
             self._opened = opened.pop_all()
 
-    def read_log(self) -> str:
-        number = self._output.fileno()
-        return os.pread(number, os.fstat(number).st_size, 0).decode(errors="replace")
+    def measure_log(self) -> int:
+        return os.fstat(self._output.fileno()).st_size
+
+    def read_log(self, start: int = 0) -> str:
+        return os.pread(self._output.fileno(), self.measure_log() - start, start).decode(errors="replace")
 
     def close(self) -> None:
         """`shutdown` reaches the child even if a fork of this process still has the socket."""

@@ -92,8 +92,8 @@ def create_topic(client: Client, name: str, attributes: Mapping[str, str], tags:
         return str(client.call_sns("CreateTopic", Name=name, Attributes=given, Tags=listed)["TopicArn"])
     except CallFailed as error:
         bad_name = InvalidTopicName()
-        if str(error).endswith(bad_name.reason):
-            raise error.hinted(bad_name.rule) from error
+        if str(error).endswith(bad_name.reason):  # From an older server, which sends no hint.
+            raise error.hinted(bad_name.hint) from error
         raise
 
 

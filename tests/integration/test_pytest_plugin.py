@@ -25,13 +25,14 @@ def run_pytest(tmp_path):
     entries = [f"{name} = {module}" for name, module in project["entry-points"]["pytest11"].items()]
     (metadata / "entry_points.txt").write_text("\n".join(["[pytest11]", *entries]))
 
-    def run(tests, *arguments, **env):
+    def run(tests, *arguments, code=0, **env):
         (tmp_path / "test_user.py").write_text(tests)
         env = os.environ | {"PYTHONPATH": f"{metadata.parent}{os.pathsep}{ROOT}", "AWS_ENDPOINT_URL_SQS": "mine", **env}
         env.pop("PYTEST_ADDOPTS", None)
         command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "-p", "no:asyncio", *arguments]
         done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=150)
-        assert done.returncode == 0, done.stdout + done.stderr
+        assert done.returncode == code, done.stdout + done.stderr
+        (tmp_path / "report").write_text(done.stdout)
         return done.stdout.splitlines()[-1]
 
     return run
@@ -43,6 +44,28 @@ def test_examples_of_the_manual_pass_under_xdist(run_pytest):
 
     assert len(examples[0].splitlines()) == 5
     assert run_pytest("\n".join(examples), "-n", "2").startswith("2 passed")
+
+
+def test_the_report_of_a_failure_has_the_servers_hints_for_that_test(run_pytest, tmp_path):
+    tests = """
+import boto3, pytest
+
+@pytest.fixture
+def queue(cqs_server):
+    boto3.client("sqs").create_queue(QueueName="teas", Attributes={"Colour": "green"})
+
+def test_setup(queue):
+    pass
+
+def test_call(cqs_server):
+    queue = boto3.resource("sqs").create_queue(QueueName="teas")
+    queue.purge()
+    queue.purge()
+"""
+
+    assert run_pytest(tests, code=1).startswith("1 failed, 1 error")
+    setup, call = re.findall(r"hints of cqs_server \w+ -+\n(.*?)\n[=-]", (tmp_path / "report").read_text(), re.DOTALL)
+    assert "lenient_attributes" in setup and "purge_wait" in call and "lenient_attributes" not in call
 
 
 def test_each_test_gets_an_empty_server_with_the_settings(run_pytest):

@@ -72,8 +72,9 @@ def test_sts_names_the_account_of_the_queues_but_is_not_offered_unasked(server):
 
         assert (caller["Account"], caller["Arn"]) == (account, f"arn:aws:iam::{account}:root")
         assert arn(sqs, create(sqs)).split(":")[4] == account
-    with pytest.raises(sts.exceptions.ClientError, match=r"InvalidAction.*only GetCallerIdentity"):
+    with pytest.raises(sts.exceptions.ClientError, match="InvalidAction"):
         sts.get_session_token()
+    assert "only GetCallerIdentity" in server.hints[-1]
     assert "AWS_ENDPOINT_URL_STS" not in server.environ
 
 

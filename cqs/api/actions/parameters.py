@@ -95,7 +95,7 @@ def failed_entry(entry_id: str, error: SqsError) -> BatchResultErrorEntry:
             id=entry_id, sender_fault=True, code=ReceiptHandleIsInvalid.__name__, message=error.reason
         )
     entry = to_wire_error(error)
-    return BatchResultErrorEntry(id=entry_id, sender_fault=entry.is_sender, code=entry.query_code, message=str(error))
+    return BatchResultErrorEntry(id=entry_id, sender_fault=entry.is_sender, code=entry.query_code, message=error.text)
 
 
 def _milliseconds(parameter: str, seconds: int | None, seconds_max: int, reason: str) -> int | None:

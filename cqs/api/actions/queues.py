@@ -109,8 +109,8 @@ def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, At
     if not unknown:
         return given
     if not context.engine.tuning.is_lenient_attributes:
-        refusal = InvalidAttributeName.unknown(unknown[0])
-        raise InvalidAttributeName(f"{refusal} The server's setting lenient_attributes = true passes over it.")
+        hint = "The server's setting lenient_attributes = true passes over it."
+        raise InvalidAttributeName.unknown(unknown[0]).hinted(hint)
     names = [name[:100] for name in unknown[:_LOGGED_MAX]]
     _log.warning("attributes_ignored", queue=request.queue_name[:100], attributes=names)
     return {name: given[name] for name in given.keys() - unknown}

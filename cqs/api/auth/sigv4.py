@@ -170,7 +170,7 @@ class Verifier:
         if now_ms < time.at_ms - SKEW_MS_MAX:
             raise _skew_error(time, now_ms)
         if now_ms > time.at_ms + int(expires) * 1_000:
-            raise RequestExpired("Request has expired: X-Amz-Date plus X-Amz-Expires lies in the past.")
+            raise RequestExpired("Request has expired.").hinted("X-Amz-Date plus X-Amz-Expires lies in the past.")
         token = members.get(b"X-Amz-Security-Token", values.get(b"x-amz-security-token"))
         unsigned_query = canonical_query(pair for pair in pairs if pair[0] != b"X-Amz-Signature")
         target_lines = (method, canonical_path(path), unsigned_query)
@@ -195,7 +195,7 @@ class Verifier:
         key = self._signing_key(credential or _DUMMY, dated)
         is_equal = hmac.compare_digest(key.sign(to_sign).encode(), signature)
         if credential is None:
-            raise InvalidClientTokenId(_NO_SESSIONS) if token else InvalidClientTokenId()
+            raise InvalidClientTokenId().hinted(_NO_SESSIONS if token else "")
         if not is_equal:
             raise self._mismatch(canonical, to_sign)
         if token is not None or credential.session_token:
@@ -209,7 +209,8 @@ class Verifier:
                 f"'{claim.day.decode()}' != '{time.text[:8].decode()}', from '{time.text.decode()}'."
             )
         if self._region is not None and claim.region != self._region:
-            return SignatureDoesNotMatch(f"Credential should be scoped to a valid region: '{self._region.decode()}'.")
+            hint = f"This server's region is '{self._region.decode()}'."
+            return SignatureDoesNotMatch("Credential should be scoped to a valid region.").hinted(hint)
         if claim.service != self._service:
             return SignatureDoesNotMatch(f"Credential should be scoped to correct service: '{self._service.decode()}'.")
         return SignatureDoesNotMatch("Credential should be scoped with a valid terminator: 'aws4_request'.")
@@ -265,6 +266,6 @@ def _skew_error(time: Timestamp, now_ms: int) -> SignatureDoesNotMatch:
 def _check_session(credential: Credential, token: bytes | None) -> None:
     if not credential.session_token:
         if token is not None:
-            raise InvalidClientTokenId(_NO_SESSIONS)
+            raise InvalidClientTokenId().hinted(_NO_SESSIONS)
     elif token is None or not hmac.compare_digest(credential.session_token.encode(), token):
         raise InvalidClientTokenId

@@ -51,7 +51,7 @@ async def publish(
     size = sum(map(_measure_copies, notifications, matches))
     if size > limits.FAN_OUT_BYTES_MAX:
         raise InvalidParameter(
-            f"Message too long: its copies would have {size} bytes, and one call may make {limits.FAN_OUT_BYTES_MAX}"
+            "Message too long", f"its copies would have {size} bytes, and one call may make {limits.FAN_OUT_BYTES_MAX}"
         )
     engine.cluster.membership.check()
     if compiled.topic.is_fifo:

@@ -121,7 +121,7 @@ def blame_attributes() -> Iterator[None]:
         yield
     except InvalidParameter as error:
         reason = f"Unknown attribute {error.name}" if isinstance(error, InvalidSnsAttributeName) else error.reason
-        raise InvalidParameter(f"Attributes Reason: {reason}", "" if error.rule == reason else error.rule) from error
+        raise InvalidParameter(f"Attributes Reason: {reason}", "" if error.hint == reason else error.hint) from error
 
 
 def is_same(one: Mapping[str, str], other: Mapping[str, str]) -> bool:

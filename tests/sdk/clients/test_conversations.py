@@ -63,7 +63,7 @@ ERRORS = {
     "attribute": _same("InvalidAttributeName", "Unknown Attribute Nonsense."),
     "value": _same(
         "InvalidAttributeValue",
-        "Invalid value for the parameter VisibilityTimeout. Reason: Must be between 0 and 43200.",
+        "Invalid value for the parameter VisibilityTimeout.",
     ),
     "receipt": _same("ReceiptHandleIsInvalid", 'The input receipt handle "none" is not a valid receipt handle.'),
     "character": _same(
@@ -100,8 +100,7 @@ ERRORS = {
     "purge": Error(
         "PurgeQueueInProgress",
         "AWS.SimpleQueueService.PurgeQueueInProgress",
-        "Only one PurgeQueue operation on {queue} is allowed every 60 seconds. "
-        "The server's setting purge_wait = false allows more.",
+        "Only one PurgeQueue operation on {queue} is allowed every 60 seconds.",
         403,
     ),
     "no such queue to move": Error(

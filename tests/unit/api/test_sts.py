@@ -5,6 +5,7 @@ from __future__ import annotations
 import botocore.session
 import pytest
 from botocore.parsers import QueryParser
+from structlog.testing import capture_logs
 
 from cqs.api import operations
 from cqs.identity import Mode
@@ -61,10 +62,11 @@ async def test_presigned_url_without_a_version_is_answered():
 async def test_other_action_is_told_what_there_is(action):
     world = await make_signed_world()
 
-    error = (await call(world, "alice", f"Action={action}&QueueName=new"))["Error"]
+    with capture_logs() as lines:
+        error = (await call(world, "alice", f"Action={action}&QueueName=new"))["Error"]
 
     assert (error["Type"], error["Code"]) == ("Sender", "InvalidAction")
-    assert action in error["Message"] and "only GetCallerIdentity" in error["Message"]
+    assert action in error["Message"] and "only GetCallerIdentity" in lines[0]["hint"]
 
 
 def test_metrics_have_room_for_the_actions_of_all_services():

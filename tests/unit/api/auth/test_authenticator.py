@@ -299,14 +299,14 @@ async def test_region_of_the_signature_must_be_the_servers_when_it_has_one() -> 
     assert (await world.send(elsewhere)).status == 403
 
 
-async def test_bad_policy_is_refused_with_the_reason_when_it_is_set() -> None:
+async def test_bad_policy_is_refused_when_it_is_set() -> None:
     world = await make_signed_world()
     policy = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Permit"}]})
 
     answer = said(await world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes={"Policy": policy}))
 
     assert answer[:2] == (400, "InvalidAttributeValue")
-    assert answer[2].startswith("Invalid value for the parameter Policy. Reason: Effect must be Allow or Deny")
+    assert answer[2] == "Invalid value for the parameter Policy."
 
 
 UNAVAILABLE = 503, "ServiceUnavailableException"

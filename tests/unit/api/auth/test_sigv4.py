@@ -125,7 +125,7 @@ def test_presigned_url_without_or_with_two_of_a_member_is_refused(member: str) -
     ("old", "new", "text"),
     [
         (b"/20261127/", b"/20261126/", "Date in Credential scope does not match YYYYMMDD"),
-        (b"/us-east-1/", b"/eu-west-1/", "scoped to a valid region: 'us-east-1'"),
+        (b"/us-east-1/", b"/eu-west-1/", "scoped to a valid region. This server's region is 'us-east-1'"),
         (b"/sqs/", b"/sns/", "scoped to correct service: 'sqs'"),
         (b"/aws4_request", b"/aws4_requesT", "valid terminator: 'aws4_request'"),
     ],
