@@ -205,7 +205,7 @@ class Dispatcher:
             caller = self.access.authenticate(request, head, service)
         except MissingAuthenticationToken:
             if (
-                request.method != b"GET"
+                len(request.body) > UNCOUNTED_BYTES
                 or self._negotiate(request, head).find_action(request, head) != _UNSIGNED_ACTION
             ):
                 raise

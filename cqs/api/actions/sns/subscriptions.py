@@ -10,7 +10,7 @@ from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.auth.access import read_key
 from cqs.api.context import Context
 from cqs.auth.topics import authorize, authorize_endpoint, authorize_role
-from cqs.errors import AccessDenied, InvalidParameter, NotFound
+from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
 from cqs.identity import Mode, Role
 from cqs.service.topics import rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, policy
@@ -36,11 +36,15 @@ async def confirm_subscription(
     context: Context, request: shapes.ConfirmSubscriptionInput
 ) -> shapes.ConfirmSubscriptionResponse:
     """The token is all the permission that it takes, so the caller may be anonymous. Only in open mode is it told that
-    a topic does not exist."""
+    a topic does not exist. AuthenticateOnUnsubscribe needs a signature: without one, a POST is refused, and a visit
+    confirms without it."""
+    is_asked = request.authenticate_on_unsubscribe == "true"
+    if is_asked and not context.caller.account and context.request.method != b"GET":
+        raise MissingAuthenticationToken().hinted("AuthenticateOnUnsubscribe needs a signature.")
     topic = await topics.find(context.engine, rules.parse_arn(request.topic_arn))
     if topic is None:
         raise NotFound if context.access.mode is Mode.OPEN else InvalidParameter(confirmation.BAD_TOKEN)
-    is_authenticated = request.authenticate_on_unsubscribe == "true" and not _is_visit(context)
+    is_authenticated = is_asked and not _is_visit(context)
     subscription = await confirmation.confirm(context.engine, topic, request.token, is_authenticated=is_authenticated)
     return shapes.ConfirmSubscriptionResponse(subscription_arn=topic.build_arn(subscription))
 
