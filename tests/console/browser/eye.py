@@ -15,6 +15,17 @@ _ARE_SCRIPTS_RUNNING = """() => document.readyState === "complete" && (!document
     || window.cqs?.read !== undefined
     && (!document.querySelector("[hx-get]") || document.querySelector("[data-htmx-powered]") !== null))"""
 """`cqs.read` is defined by the last of the page's own scripts."""
+_FIND_SQUEEZED = r"""() => {
+    const found = [], range = document.createRange();
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) for (const word of texts.currentNode.data.matchAll(/[^\s-]+/g)) {
+        range.setStart(texts.currentNode, word.index);
+        range.setEnd(texts.currentNode, word.index + word[0].length);
+        const lines = new Set([...range.getClientRects()].map(box => box.top)).size;
+        if (lines > 2 && word[0].length < 8 * (lines - 1)) found.push(word[0].slice(0, 40));
+    }
+    return found;
+}"""
 
 
 class Eye:
@@ -54,6 +65,10 @@ class Eye:
         """Returns what is wider than the window; "" = nothing."""
         width = self.page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth")
         return f"{self.page.url} is {width} pixels too wide" if width > 0 else ""
+
+    def find_squeezed(self) -> list[str]:
+        """Returns the words that are broken into lines of a few letters."""
+        return [f"{self.page.url}: {word} is squeezed" for word in self.page.evaluate(_FIND_SQUEEZED)]
 
     def accessibility(self, axe: str) -> list[str]:
         """Returns the serious findings of axe-core, as text."""

@@ -10,9 +10,12 @@ import pytest
 from playwright.sync_api import expect
 
 from cqs.admin.routes import ROUTES, Page
+from cqs.worker_report import QUEUE
 from tests.console.browser.eye import DESK, NARROW, PHONE, Eye
-from tests.console.browser.world import ACCOUNT
+from tests.console.browser.world import ACCOUNT, client
 from tests.needs import needs
+from tests.sdk.server_process import ServerProcess
+from tests.unit.sources import ROOT
 
 pytestmark = needs("chromium", "npm")
 
@@ -98,11 +101,26 @@ def test_every_page(look: Callable[..., Eye], axe: str, size: tuple[int, int], t
         page = eye.open(path)
         assert page.locator("h1").count() == 1, path
         wrong += [eye.overflow()] if eye.overflow() else []
+        wrong += eye.find_squeezed()
         eye.picture(f"{theme}-{size[0]}/{name}")
         if size is not NARROW:
             wrong += eye.accessibility(axe)
 
     assert not wrong, "\n".join(dict.fromkeys(wrong))
+
+
+@pytest.mark.extended
+def test_the_ids_of_running_jobs_are_readable_on_a_phone(patient: ServerProcess, look: Callable[..., Eye]) -> None:
+    sqs, job_id = client(patient.url), "0199f3c2a7e84b1d9c5e6f708192a3b4"
+    sqs.create_queue(QueueName="jobs", tags={"cqs:pool": "true"})
+    report = (ROOT / "tests/compat/workers/1.jsonl").read_text().splitlines()[0].replace("j1", job_id)
+    sqs.send_message(QueueUrl=sqs.create_queue(QueueName=QUEUE)["QueueUrl"], MessageBody=report, DelaySeconds=900)
+    eye = look(PHONE, base=patient.url)
+
+    expect(eye.open(f"/q/{ACCOUNT}/jobs/workers").get_by_text(job_id)).to_be_visible()
+    eye.picture("workers-phone")
+
+    assert (eye.find_squeezed(), eye.overflow()) == ([], "")
 
 
 def test_hostile_bodies_run_nothing(eye: Eye) -> None:
