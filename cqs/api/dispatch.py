@@ -131,6 +131,7 @@ _ALL_OR_NOTHING = frozenset(
 )
 """Like those that only read, these have had no effect if they raise StoreUnavailable or Lapsed. Others may be partly
 done."""
+_RECEIVES = ("ReceiveMessage", "PopMessages")
 
 
 class Successor(Protocol):
@@ -139,8 +140,9 @@ class Successor(Protocol):
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
         """Why that one does not serve at this instant; "" = it does."""
 
-    async def pass_on(self, request: Request, refusal: str, waited_s: float) -> Reply:
-        """Raises ServiceUnavailable."""
+    async def pass_on(self, request: Request, refusal: str, waited_s: float, outlasts_client: bool) -> Reply:
+        """`outlasts_client`: a server would carry the call out although its client has closed the connection. Raises
+        ServiceUnavailable."""
 
 
 async def _do_nothing() -> None:
@@ -275,7 +277,9 @@ class Dispatcher:
             if self._successor is not None and self.may_pass_on(error, action):
                 try:
                     refusal = self._successor.explain_refusal(self) or str(error)
-                    return await self._successor.pass_on(request, refusal, (perf_counter_ns() - started_ns) / 1e9)
+                    waited_s = (perf_counter_ns() - started_ns) / 1e9
+                    outlasts_client = not action and codec.find_action(request, head) not in _RECEIVES
+                    return await self._successor.pass_on(request, refusal, waited_s, outlasts_client)
                 except ServiceUnavailable as failure:
                     error = failure
             action = action or codec.find_action(request, head)

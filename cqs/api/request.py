@@ -31,7 +31,8 @@ class Client(Protocol):
     is_forwarded: bool
     """Another server of the pair is in between."""
 
-    def is_client_there(self) -> bool: ...
+    def is_client_there(self) -> bool:
+        """False also if it has closed only its half, and may still read an answer: both look the same."""
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
         """Calls it when the client disconnects; at once, if it has. One call at a time; None = do not call it any

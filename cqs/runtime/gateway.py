@@ -172,11 +172,11 @@ class Gateway:
     def explain_refusal(self, dispatcher: Dispatcher) -> str:
         return self._election.refusal if dispatcher is self._dispatcher else self.refuse()
 
-    async def pass_on(self, request: Request, refusal: str, waited_s: float) -> Reply:
+    async def pass_on(self, request: Request, refusal: str, waited_s: float, outlasts_client: bool) -> Reply:
         if not self.peer_key:
             raise NotServing(refusal)
         try:
-            passed = await self._relay.pass_on(request, waited_s)
+            passed = await self._relay.pass_on(request, waited_s, outlasts_client)
         except NotServing as error:
             raise NotServing(f"{self._election.refusal or refusal} {error}".rstrip()) from error
         return await passed.dispatch(passed.request) if isinstance(passed, Passed) else passed

@@ -105,6 +105,20 @@ def test_calls_pages_and_hang_ups_go_through_the_standby_and_one_connection_outl
 
 
 @extended
+def test_a_send_with_a_half_close_is_answered_by_either_server_over_tls(start, tmp_path):
+    trust, pem = certificate(str(tmp_path / "own")).client, str(tmp_path / "own.pem")
+    servers = [start(name, "--tls-cert", pem, "--tls-key", pem) for name in ("first", "second")]
+    for server in servers:
+        with closing(connect(server, tls=trust)) as connection:
+            post(connection, "CreateQueue", QueueName="jobs")
+            url = read(connection)[1]["QueueUrl"]
+            post(connection, "SendMessage", QueueUrl=url, MessageBody="tea")
+            socket.socket.shutdown(connection.sock, socket.SHUT_WR)
+
+            assert read(connection)[0] == 200
+
+
+@extended
 def test_signatures_the_address_and_tls_are_the_clients_and_cannot_be_forged(start, settings, tmp_path):
     """Each server has a certificate of its own, which the other has no reason to trust."""
     assert run(settings, "user", "add", "ann", "--role", "administrator")[0] == 0

@@ -186,7 +186,7 @@ async def test_receive_whose_client_left_while_it_waited_takes_nothing(world, is
         writer.write(RECEIVE_TEN)
         await eventually(lambda: admission.waiting_count == 1)
         writer.close()
-        await eventually(lambda: not door.app.connections)
+        await eventually(lambda: not any(one.is_client_there() for one in door.app.connections))
         permit.resize(0)
         await eventually(lambda: admission.answers.free == admission.answers.capacity)
 

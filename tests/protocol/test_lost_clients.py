@@ -96,7 +96,7 @@ async def test_message_whose_answer_reached_nobody_is_ready_again_and_uncounted(
         assert (await world.bench.counts(world.standard)).in_flight == 1
 
         writer.close()
-        await eventually(lambda: len(door.app.connections) == 0)
+        await eventually(lambda: not any(one.is_client_there() for one in door.app.connections))
         slow.may_answer.set()
         await eventually(lambda: "given_back" in world.bench.listener.names())
 
@@ -115,7 +115,7 @@ async def test_a_repeated_receive_keeps_what_the_first_answer_could_not_deliver(
         writer.write(wire_of(poll))
         await slow.has_found.wait()
         writer.close()
-        await eventually(lambda: len(door.app.connections) == 0)
+        await eventually(lambda: not any(one.is_client_there() for one in door.app.connections))
         again = json.loads((await world.dispatcher.dispatch(poll)).body)
         slow.may_answer.set()
 

@@ -25,6 +25,7 @@ from urllib.parse import urlsplit
 
 from cqs.api.http.connection import FULL, IS_FORWARDED
 from cqs.api.http.connections import Connections
+from cqs.api.http.tls import TlsTransport
 
 PREFACE = b"CQS-PEER/1 "
 HANDSHAKE_S_MAX = 2.0
@@ -58,10 +59,9 @@ class Opened(NamedTuple):
 async def connect(url: str, key: bytes, purpose: Purpose, origin: Origin) -> Opened:
     """Needs a task. Raises OSError unless the server with this key answers within HANDSHAKE_S_MAX."""
     parts, writer, nonce = urlsplit(url), None, _draw_nonce()
-    tls = _TLS if parts.scheme == "https" else None
     try:
         async with asyncio.timeout(HANDSHAKE_S_MAX):
-            reader, writer = await asyncio.open_connection(parts.hostname, parts.port or _PORTS[parts.scheme], ssl=tls)
+            reader, writer = await _open(parts.hostname or "", parts.port or _PORTS[parts.scheme], parts.scheme)
             writer.write(PREFACE + nonce + _END)
             *said, proof = (await reader.readuntil(_END)).split()
         session = writer.get_extra_info("ssl_object")
@@ -77,6 +77,17 @@ async def connect(url: str, key: bytes, purpose: Purpose, origin: Origin) -> Ope
     claim = [purpose.encode(), origin.address.encode() or b"-", b"%d" % origin.is_secure]
     writer.write(b" ".join([*claim, _prove(key, context + claim)]) + _END)
     return Opened(reader, writer, said[1] == b"1")
+
+
+async def _open(host: str, port: int, scheme: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    if scheme != "https":
+        return await asyncio.open_connection(host, port)
+    loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(reader)
+    transport = TlsTransport(_TLS, lambda: protocol, host)
+    await loop.create_connection(lambda: transport, host, port)
+    await transport.shake_hands()
+    return reader, asyncio.StreamWriter(transport, protocol, reader, loop)
 
 
 class Host(NamedTuple):

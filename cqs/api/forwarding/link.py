@@ -13,8 +13,11 @@ from cqs.api.forwarding.handshake import Opened, Origin, Purpose
 from cqs.api.request import SLICE_BYTES, STANDBY, Headers, Request, index_headers
 from cqs.clock import Clock
 from cqs.store.interface import PairServer
+from cqs.util.aio import with_timeout
 
 HANDSHAKES_MAX, IDLE_MAX = 8, 256
+STALLED_S_MAX = 60.0
+"""How long a response that has begun may pause."""
 _OF_ONE_HOP = frozenset({b"connection", b"keep-alive", b"transfer-encoding", b"content-length", b"date", b"server"})
 
 
@@ -57,7 +60,7 @@ class Upstream:
     async def read(self) -> bytes:
         """The next part of the body; b"" = it has ended."""
         while not (self._parts or self._is_complete):
-            await self._receive()
+            await with_timeout(STALLED_S_MAX, self._receive())
         parts, self._parts = self._parts, []
         return b"".join(parts)
 

@@ -29,7 +29,8 @@ def build_forwarding_app(
             return show_refusal()
         body = open_body(request, limits)
         try:
-            reply = await relay.pass_on(msgspec.structs.replace(exchange.request, body=await body.read()), 0, HOLD_S)
+            whole = msgspec.structs.replace(exchange.request, body=await body.read())
+            reply = await relay.pass_on(whole, 0, outlasts_client=True, hold_s_max=HOLD_S)
         except NotServing:
             return show_refusal()
         except (HttpError, ServiceUnavailable) as error:

@@ -64,26 +64,32 @@ class Relay:
     def held_count(self) -> int:
         return len(self._held)
 
-    async def pass_on(self, request: Request, waited_s: float, hold_s_max: float = math.inf) -> Reply | Passed:
+    async def pass_on(
+        self, request: Request, waited_s: float, outlasts_client: bool, hold_s_max: float = math.inf
+    ) -> Reply | Passed:
         """The answer of another server, or what this one's dispatcher is to serve. `waited_s`: how long the call has
-        been with that. Raises NotServing if it has had no effect, and ServiceUnavailable if that is unknown."""
+        been with that. `outlasts_client`: if it can be forwarded at once, a close by its client does not end it, as
+        that may be a half-close. Raises NotServing if it has had no effect, ServiceUnavailable if that is unknown."""
         held_s = read_held_ms(request.head or index_headers(request.headers)) / 1_000
         began_s = self._clock.monotonic_s() - waited_s - held_s
         until_s = began_s + waited_s + min(self._hold_s, hold_s_max)
+        is_direct = outlasts_client and not request.client.is_forwarded and not self._find_local()
+        at_once = self._peers.find_serving() if is_direct else None
         self.away_count += 1
         try:
             while True:
-                server = await self._find_server(request, until_s)
+                server = at_once or await self._find_server(request, until_s)
                 marked = _mark_held(request, round((self._clock.monotonic_s() - began_s) * 1_000))
                 if not isinstance(server, Link):
                     return Passed(server, marked)
                 if self.away_count > self._away_max:
                     raise NotServing(_FULL)
-                if (reply := await self._forward(server, marked)) is not None:
+                if (reply := await self._forward(server, marked, at_once is not None)) is not None:
                     self.forwarded_count += 1
                     return reply
                 if self._clock.monotonic_s() >= until_s:
                     raise NotServing("")
+                at_once = None
         finally:
             self.away_count -= 1
 
@@ -124,7 +130,7 @@ class Relay:
             if is_over or now_s >= until_s or (is_cut_off and self._is_hopeless(since_s, until_s)):
                 woken.set()
 
-    async def _forward(self, link: Link, request: Request) -> Reply | None:
+    async def _forward(self, link: Link, request: Request, outlasts_client: bool) -> Reply | None:
         """None: the call has had no effect there. A large answer is left with the other server until the client reads
         it, so that this one needs no memory for it, and that one learns if it is lost. Raises ServiceUnavailable."""
         client = request.client
@@ -132,9 +138,10 @@ class Relay:
             return None
         rest, body, is_kept = _Rest(link, upstream, client), b"", False
         try:
-            if not client.is_client_there():
-                return None
-            client.when_gone(upstream.abort)
+            if not outlasts_client:
+                if not client.is_client_there():
+                    return None
+                client.when_gone(upstream.abort)
             await upstream.ask(request)
             while len(body) <= SLICE_BYTES or upstream.length is None:
                 if not (part := await upstream.read()):

@@ -26,6 +26,7 @@ from collections.abc import Callable
 
 from cqs.api.http.connections import Connections
 from cqs.api.http.limits import HttpLimits
+from cqs.api.http.tls import TlsTransport
 
 PAUSE_S = 0.001
 ACCEPTS_MAX = 64
@@ -114,12 +115,6 @@ class Acceptor:
             self._loop.add_reader(self._listening, self._accept)
 
 
-TLS_BUFFER_BYTES = 65_536
-"""Writing pauses above this, as without TLS."""
-TLS_SHUTDOWN_S = 1.0
-"""How long a closing connection waits for the peer's TLS close_notify."""
-
-
 class TlsAcceptor(Acceptor):
     """Serves one listening socket. `factory` creates the protocol of a connection whose handshake is complete."""
 
@@ -146,16 +141,11 @@ class TlsAcceptor(Acceptor):
             return
         self._handshakes[address] += 1
         try:
-            transport, _ = await asyncio.get_running_loop().connect_accepted_socket(
-                self._factory,
-                accepted,
-                ssl=self._tls,
-                ssl_handshake_timeout=self._limits.header_s_max,
-                ssl_shutdown_timeout=TLS_SHUTDOWN_S,
-            )
-            if not transport.is_closing():
-                transport.set_write_buffer_limits(TLS_BUFFER_BYTES)
-        except (OSError, TimeoutError) as error:
+            transport = TlsTransport(self._tls, self._factory)
+            await self._loop.connect_accepted_socket(lambda: transport, accepted)
+            async with asyncio.timeout(self._limits.header_s_max):
+                await transport.shake_hands()
+        except OSError as error:
             _log.debug("no TLS with %s: %s", address, error)
         finally:
             self._handshakes[address] -= 1

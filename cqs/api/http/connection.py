@@ -6,6 +6,9 @@ time (`cqs.api.http.exchange`).
                  then 408, or     the response: as long as it
                  silence if silent  takes; unread: connections.py
 
+A client that closes its half of the connection still gets the answers to its whole requests (RFC 9112, 9.6). But that
+looks like any close, so its receives stop waiting, and their messages go back instead of being written.
+
 There is no timer per request: a connection only records its deadline, and one sweep checks all connections.
 """
 
@@ -32,6 +35,8 @@ _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Leng
 FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
 IS_FORWARDED = "cqs.is_forwarded"
 """The name of a transport's extra information."""
+LINE_ENDS = b"\r\n"
+"""Before a request they are ignored (RFC 9112, 2.2)."""
 PIPELINED_BYTES_MAX = 524_288
 """Reading pauses while more than this waits behind the request being served."""
 _UNREADABLE = Request(b"GET", b"/", [])
@@ -69,8 +74,9 @@ class Connection(asyncio.Protocol):
         self._permit: Permit | None = None
         self._gone: Callable[[], None] | None = None
         self._due_s = self._loop.time() + limits.header_s_max
-        """When the connection is closed, unless a request is being served."""
+        """When the connection is closed, unless a request is being served to a client that is there."""
         self._has_served = self._is_full = self._is_over = self._is_stopping = self._is_lost = False
+        self._is_half_closed = False
         self.address = ""
         self.is_secure = self.is_forwarded = False
         self.is_shed = False
@@ -100,6 +106,14 @@ class Connection(asyncio.Protocol):
             self._received += data
             self._advance()
 
+    def eof_received(self) -> bool:
+        self._is_half_closed = True
+        self._due_s = self._loop.time() + self._limits.half_closed_s_max
+        if self._gone is not None:
+            self._gone()
+        self._close_if_drained()
+        return True
+
     def pause_writing(self) -> None:
         self._is_full = True
         self._connections.unread.enter(self, self._loop.time())
@@ -115,11 +129,14 @@ class Connection(asyncio.Protocol):
             self._resume()
 
     def is_client_there(self) -> bool:
+        return not self._is_half_closed and self._is_open()
+
+    def _is_open(self) -> bool:
         return not self._is_lost and not self._transport.is_closing()
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
         self._gone = call
-        if call is not None and self._is_lost:
+        if call is not None and (self._is_lost or self._is_half_closed):
             call()
 
     def end_forwarded_wait(self) -> None:
@@ -141,7 +158,8 @@ class Connection(asyncio.Protocol):
         return 0 if self._is_lost else held + self._transport.get_write_buffer_size()
 
     def sweep(self, now_s: float) -> None:
-        if self._exchange is None and not self._is_full and now_s > self._due_s and self.is_client_there():
+        is_limited = self._exchange is None or (self._is_half_closed and not self._exchange.is_answered)
+        if is_limited and not self._is_full and now_s > self._due_s and self._is_open():
             if self._head is not None:
                 self._transport.write(_TIMED_OUT)
             self._close()
@@ -166,6 +184,10 @@ class Connection(asyncio.Protocol):
 
     def _read_head(self) -> None:
         if self._head is None:
+            if self._received[0] in LINE_ENDS:
+                self._received = self._received.lstrip(LINE_ENDS)
+            if not self._received:
+                return
             self._head = HeadReader(self._limits.header_bytes_max)
             if self._has_served:
                 self._due_s = self._loop.time() + self._limits.header_s_max
@@ -224,7 +246,7 @@ class Connection(asyncio.Protocol):
         self._exchange = None
         if self._permit is not None:
             self._permit.resize(0)
-        if self._is_stopping or not self.is_client_there():
+        if self._is_stopping or not self._is_open():
             self._close()
         elif exchange.problem is not None:
             self._refuse(exchange.problem, exchange.request)
@@ -237,12 +259,24 @@ class Connection(asyncio.Protocol):
 
     def _resume(self) -> None:
         """Goes on to the next request."""
-        if self._is_over or not self.is_client_there():
+        if self._is_stopping:
+            self._loop.call_soon(self._close)  # asyncio can't close from within `resume_writing`.
+        if self._is_over or not self._is_open():
             return
         limits = self._limits
         self._due_s = self._loop.time() + (limits.idle_s_max if self._body is None else limits.linger_s_max)
         self._transport.resume_reading()
         self._advance()
+        if self._is_half_closed:
+            self._loop.call_soon(self._close_if_drained)
+
+    def _close_if_drained(self) -> None:
+        """No more input will come: closes if no whole request is left to answer."""
+        if self._exchange is None:
+            if not (self._is_full and self._received):
+                self._close()
+        elif self._body is not None and not self._exchange.is_answered:
+            self._exchange.end()
 
     def _refuse(self, error: HttpError, request: Request) -> None:
         """Ends the connection: it is unknown where the next request would begin. Logged at debug level: scanners send
@@ -255,7 +289,9 @@ class Connection(asyncio.Protocol):
         """Closes in stages, as a close with unread input could destroy the response on its way (RFC 9112, 9.6)."""
         self._ignore_input()
         self._due_s = self._loop.time() + self._limits.linger_s_max
-        if self.is_client_there():
+        if self._is_half_closed:
+            self._close()
+        elif self._is_open():
             self._transport.resume_reading()
             if self._transport.can_write_eof():
                 with suppress(OSError):
@@ -263,14 +299,25 @@ class Connection(asyncio.Protocol):
 
     def _close(self) -> None:
         self._ignore_input()
-        if self.is_client_there():
-            self._transport.close()
+        self._is_stopping = True
+        close_if_written(self._transport)
 
     def _ignore_input(self) -> None:
         self._is_over = True
         self._head = None
         self._received.clear()
         self._pipelined.release()
+
+
+def close_if_written(transport: asyncio.Transport) -> None:
+    """If bytes are still buffered, pauses the protocol instead, which calls this again when it is resumed. Until then
+    the limits for unread responses apply; uvloop could not abort a transport that is closing."""
+    if transport.is_closing():
+        return
+    if transport.get_write_buffer_size():
+        transport.set_write_buffer_limits(0)
+    else:
+        transport.close()
 
 
 async def report_undelivered(undelivered: Callable[[], Awaitable[None]]) -> None:

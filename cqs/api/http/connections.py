@@ -30,6 +30,7 @@ READ_MIN = 65_536
 STALLED_S_MIN = 1.0
 """Every client may stall for this long, however much is buffered."""
 BLOCKING_S_MAX = 3.0
+_POLL_S = 0.01
 
 
 class Reader(Protocol):
@@ -76,6 +77,12 @@ class UnreadResponses:
             if stalled_s > self._stalled_s_max or (self.held > bytes_max and stalled_s >= STALLED_S_MIN):
                 self.held -= reader.unread()
                 self._end(reader)
+
+    async def drain(self, until_s: float) -> None:
+        """Waits until the buffered answers are read, or until that time of the event loop, and aborts the rest."""
+        while self._left and asyncio.get_running_loop().time() < until_s:  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+        self.abort()
 
     def abort(self) -> None:
         """Aborts all connections that have a buffered answer."""

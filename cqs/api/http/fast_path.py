@@ -19,7 +19,7 @@ from contextlib import aclosing, suppress
 from typing import cast
 
 from cqs.api.dispatch import Dispatcher
-from cqs.api.http.connection import FULL, IS_FORWARDED, Connection, report_undelivered
+from cqs.api.http.connection import FULL, IS_FORWARDED, LINE_ENDS, Connection, close_if_written, report_undelivered
 from cqs.api.http.connections import Connections
 from cqs.api.http.head_parser import HEAD_END, HeadParser, SimpleHead
 from cqs.api.http.limits import HttpLimits
@@ -102,6 +102,7 @@ class FastConnection(asyncio.Protocol):
         "_head",
         "_is_busy",
         "_is_full",
+        "_is_half_closed",
         "_loop",
         "_parser",
         "_permit",
@@ -127,7 +128,7 @@ class FastConnection(asyncio.Protocol):
         self._pipelined: Reservation | None = None
         self._permit: Permit | None = None
         self._drained: asyncio.Future[None] | None = None
-        self._is_busy = self._is_full = self._has_served = False
+        self._is_busy = self._is_full = self._is_half_closed = self._has_served = False
         self._waiting: list[bytes] = []
         self._chunks: list[bytes] = []
         self._head: SimpleHead | None = None
@@ -160,6 +161,17 @@ class FastConnection(asyncio.Protocol):
         if self._gone is not None:
             self._gone()
 
+    def eof_received(self) -> bool:
+        """As on aiohttp's path, which gets the end of the input like pipelined bytes."""
+        if self._transport is None or not (self._is_busy or self._transport.get_write_buffer_size()):
+            return False
+        self._is_half_closed, self.since_s = True, self._loop.time()
+        self._waiting.append(b"")
+        if self._gone is not None:
+            self._gone()
+        self._resume_pipelined()
+        return True
+
     def pause_writing(self) -> None:
         self._is_full = True
         self._fast_path.connections.unread.enter(self, self._loop.time())
@@ -169,7 +181,10 @@ class FastConnection(asyncio.Protocol):
         self._fast_path.connections.unread.leave(self)
         self.since_s = self._loop.time()
         self._wake_writer()
-        self._resume_pipelined()
+        if self._fast_path.is_stopping:
+            self._loop.call_soon(self.stop)  # asyncio can't close from within `resume_writing`.
+        else:
+            self._resume_pipelined()
 
     def _wake_writer(self) -> None:
         if self._drained is not None and not self._drained.done():
@@ -183,11 +198,11 @@ class FastConnection(asyncio.Protocol):
         self._permit = permit
 
     def is_client_there(self) -> bool:
-        return self._transport is not None and not self._transport.is_closing()
+        return self._transport is not None and not self._transport.is_closing() and not self._is_half_closed
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
         self._gone = call
-        if call is not None and self._transport is None:
+        if call is not None and (self._transport is None or self._is_half_closed):
             call()
 
     def end_forwarded_wait(self) -> None:
@@ -201,11 +216,14 @@ class FastConnection(asyncio.Protocol):
     def sweep(self, now_s: float) -> None:
         """Called about every second. Hands a slow request over to aiohttp, which has deadlines; aborts an idle
         connection."""
-        if self._is_busy or self._is_full or self._transport is None:
+        if self._is_full or self._transport is None:
             return
         limits = self._fast_path.limits
         age_s = now_s - self.since_s
-        if self._size:
+        if self._is_busy:
+            if self._is_half_closed and age_s > limits.half_closed_s_max:
+                self.abort()
+        elif self._size:
             if age_s > SLOW_S:
                 self._hand_over()
         elif age_s > (limits.idle_s_max if self._has_served else limits.header_s_max):
@@ -216,7 +234,7 @@ class FastConnection(asyncio.Protocol):
         after its response."""
         is_idle = not self._is_busy and not self._size
         if is_idle and (self._has_served or not is_patient) and self._transport is not None:
-            self._transport.close()
+            close_if_written(self._transport)
 
     def cancel(self) -> None:
         """Cancels the request and aborts the connection."""
@@ -239,6 +257,10 @@ class FastConnection(asyncio.Protocol):
         """Keeps a part of a request that is large, comes in several parts, or is not simple. `head`: if it is the first
         part, what it begins with."""
         if not self._size:
+            if data[0] in LINE_ENDS:
+                if data := data.lstrip(LINE_ENDS):
+                    self.data_received(data)
+                return
             self.since_s = self._loop.time()
         self._chunks.append(data)
         self._size += len(data)
@@ -300,13 +322,13 @@ class FastConnection(asyncio.Protocol):
 
     async def _write_slices(self, reply: Reply, slices: AsyncIterator[bytes]) -> None:
         """Returns when the transport has the last slice, or the client is gone."""
+        if self._is_half_closed and reply.undelivered is not None:
+            self.abort()
         head = self._fast_path.writer.serialize(reply, self._loop.time(), reply.length)
         async for part in slices:
             if self._is_full and self._transport is not None:
                 self._drained = self._loop.create_future()
                 await self._drained
-            elif self.is_secure or self.is_forwarded:
-                await asyncio.sleep(0)  # TLS learns of a failed write in the next iteration.
             if self._transport is None or self._transport.is_closing():
                 return
             self._transport.write(head or part)
@@ -317,27 +339,34 @@ class FastConnection(asyncio.Protocol):
             self.run = run_eagerly(self._answer_in_slices(reply), self._loop)
             return
         self.since_s = self._loop.time()
-        if self._transport is not None and not is_written:
-            self._transport.write(self._fast_path.writer.serialize(reply, self.since_s))
-        if reply.undelivered is not None and not self.is_client_there():
+        transport = self._transport
+        if transport is not None and not is_written:
+            if self._is_half_closed and reply.undelivered is not None:
+                self.abort()
+            else:
+                transport.write(self._fast_path.writer.serialize(reply, self.since_s))
+        if reply.undelivered is not None and (transport is None or transport.is_closing()):
             run_eagerly(report_undelivered(reply.undelivered), self._loop)
         self._is_busy = False
         if self._reservation is not None:
             self._release()
-        if self._fast_path.is_stopping and self._transport is not None:
-            self._transport.close()
+        if self._fast_path.is_stopping and transport is not None:
+            close_if_written(transport)
         elif self._waiting:
             self._resume_pipelined()
 
     def _resume_pipelined(self) -> None:
         """Bytes that arrived while an answer was outstanding were pipelined: aiohttp continues with them."""
-        if self._waiting and not self._is_busy and not self._is_full and self.is_client_there():
+        is_open = self._transport is not None and not self._transport.is_closing()
+        if self._waiting and not self._is_busy and not self._is_full and is_open:
             self._chunks, self._waiting = self._waiting, []
             self._hand_over()
 
     def _buffer_pipelined(self, data: bytes) -> None:
         """Holds bytes that arrive behind an unfinished or unread answer. No SDK pipelines that much, so aborting is
         enough."""
+        if not self._waiting and not (data := data.lstrip(LINE_ENDS)):
+            return
         self._waiting.append(data)
         size = sum(map(len, self._waiting))
         if self._transport is None or size <= UNCOUNTED_BYTES:
@@ -392,3 +421,5 @@ class FastConnection(asyncio.Protocol):
         transport.resume_reading()
         fallback.connection_made(transport)
         fallback.data_received(raw)
+        if self._is_half_closed:
+            self._loop.call_soon(fallback.eof_received)

@@ -43,6 +43,8 @@ class HttpLimits:
     """Between two requests of a connection."""
     linger_s_max: float = 2.0
     """How long the server keeps reading from a refused client, so that the client can read the refusal."""
+    half_closed_s_max: float = 10.0
+    """How long a connection waits for its answer after the client has closed its half. Most such clients are gone."""
     requests_bytes_max: int = 256_000_000
     """For all requests being received or served, over all connections (`cqs.api.http.memory_budget`)."""
     responses_bytes_max: int = 256_000_000

@@ -145,7 +145,7 @@ class Router:
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> tuple[Reply, bool]:
         """The reply, and whether it refuses the body."""
-        if request.headers.get(hdrs.EXPECT, "").lower() == "100-continue":
+        if request.headers.get(hdrs.EXPECT, "").lower() == "100-continue" and request.version >= (1, 1):
             exchange.write(_CONTINUE)
         body = Body(request.content, self._limits, self._budget)
         try:
@@ -196,13 +196,14 @@ async def write_reply(
         response.content_length = reply.length
     if is_last:
         response.force_close()
+    if reply.undelivered is not None and not exchange.request.client.is_client_there():
+        exchange.end()
     is_delivered = False
     try:
         await response.prepare(request)
         if is_large:
             async with aclosing(reply.slice()) as slices:
                 async for part in slices:
-                    await asyncio.sleep(0)  # TLS learns of a failed write in the next iteration.
                     await response.write(part)
         await response.write_eof()
         is_delivered = not exchange.is_closing()

@@ -88,7 +88,8 @@ class HttpServer:
 
     async def stop(self) -> None:
         """Stops accepting, answers what was accepted, closes; aborts connections still unread by then. Idempotent."""
-        aborting = asyncio.get_running_loop().call_later(self._stop_s_max, self.connections.unread.abort)
+        loop, unread = asyncio.get_running_loop(), self.connections.unread
+        until_s, aborting = loop.time() + self._stop_s_max, loop.call_later(self._stop_s_max, unread.abort)
         if self._sweeping is not None:
             self._sweeping.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -106,6 +107,7 @@ class HttpServer:
             elif isinstance(connection, Greeter):
                 connection.abort()
         await self._router.stop(self._stop_s_max)
+        await unread.drain(until_s)
         aborting.cancel()
 
     def _fall_back(self, received: bytes) -> asyncio.Protocol:
