@@ -123,7 +123,7 @@ async def test_declared_user_that_is_stored_in_another_account_is_an_error(tmp_p
 
     (found,) = await errors_of({**flags, "users_file": str(file)})
 
-    assert "it belongs to account 111122223333" in found.text
+    assert "account 111122223333 has that name" in found.text
 
 
 async def test_master_key_that_a_server_refuses_is_an_error_even_without_access_keys(tmp_path: Path) -> None:
