@@ -10,9 +10,6 @@ becomes an ordinary page and never shows a traceback.
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator
-
 import structlog
 from aiohttp import web
 
@@ -52,7 +49,6 @@ def make_application(console: Console, receive: Receive) -> web.Application:
     application[CONSOLE] = console
     undo.listen(console)
     log_in.listen(console)
-    application.cleanup_ctx.append(_precompile)
     application.on_shutdown.append(_shut_down)
     application.router.add_get(PREFIX, _to_root)
     application.router.add_get(PREFIX + "/static/{name:.+}", responses.static)
@@ -62,13 +58,6 @@ def make_application(console: Console, receive: Receive) -> web.Application:
         else:
             application.router.add_post(PREFIX + route.path, _action_handler(route, receive))
     return application
-
-
-async def _precompile(application: web.Application) -> AsyncIterator[None]:
-    """Compiles the pages in a thread before the first visitor arrives."""
-    warming = asyncio.ensure_future(asyncio.to_thread(application[CONSOLE].templates.warm))
-    yield
-    await warming
 
 
 async def _shut_down(application: web.Application) -> None:

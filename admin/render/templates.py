@@ -45,7 +45,7 @@ class _BytecodeCache(FileSystemBytecodeCache):
 
 
 def open_bytecode_cache() -> FileSystemBytecodeCache | None:
-    """The cache of compiled templates, which saves about half the CPU of a server's start. It is in a temporary
+    """The cache of compiled templates, which shortens a start and the first visit of each page. It is in a temporary
     directory that only this user can access; None if there can be no such directory."""
     try:
         return _BytecodeCache()
@@ -54,7 +54,7 @@ def open_bytecode_cache() -> FileSystemBytecodeCache | None:
 
 
 class Templates:
-    """The compiled templates."""
+    """Compiles each template at its first use, in up to 0.1 s. All of them would delay a start by a second."""
 
     def __init__(self) -> None:
         self._environment = Environment(
@@ -71,12 +71,6 @@ class Templates:
         self._environment.globals["describe_unknown_tags"] = describe_unknown_tags
         for name in ("icons", "ui", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()
-
-    def warm(self) -> None:
-        """Compiles all templates that are not compiled yet, which takes some hundred milliseconds, so that no visitor
-        has to wait for it. Thread-safe."""
-        for name in self._environment.list_templates(extensions=["html"]):
-            self._environment.get_template(name)
 
     def page(self, name: str, values: Mapping[str, object]) -> str:
         """The whole page."""

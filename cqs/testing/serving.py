@@ -34,8 +34,8 @@ from cqs.sharding.shard import shard_of
 _FIXED: dict[str, object] = {"in_memory": True, "data_dir": None, "redis": [], "cassandra": [], "workers": 1}
 """Other backends would keep their contents through a reset, and have clocks of their own."""
 _DEFAULTS = {"host": "127.0.0.1", "port": 0, "public_url": "", "console": False, "stop_timeout": "250ms"}
-"""These take precedence over a file, which may be written for a deployment. A reset would wait for the console to
-compile its pages, and up to `stop_timeout` for a connection without a request."""
+"""These take precedence over a file, which may be written for a deployment. A reset would build the console again,
+and wait up to `stop_timeout` for a connection without a request."""
 
 
 class _ShiftedClock(SystemClock):

@@ -15,6 +15,7 @@ from jinja2 import Environment, FileSystemLoader
 from cqs.admin.render import templates
 from cqs.admin.render.formats import FILTERS
 from cqs.admin.render.templates import TEMPLATES, Templates, open_bytecode_cache
+from tests.integration.process import serving
 
 pytestmark = pytest.mark.slow
 
@@ -108,9 +109,21 @@ def test_nothing_is_written_if_python_writes_no_bytecode(directory: Path, monkey
 
 
 def test_every_template_of_the_console_is_cached(directory: Path) -> None:
-    Templates().warm()
+    environment = Templates()._environment
+    for name in environment.list_templates(extensions=["html"]):
+        environment.get_template(name)
 
     assert len(cached(directory)) == len(list(TEMPLATES.rglob("*.html")))
+
+
+@pytest.mark.extended
+def test_a_server_compiles_only_the_pages_that_are_visited(directory: Path) -> None:
+    with serving("--in-memory", TMPDIR=str(directory), PYTHONDONTWRITEBYTECODE="") as server:
+        at_start = len(cached(directory))
+        assert server.get("/ADMIN/")[0] == 200
+        server.stop()
+
+    assert 0 < at_start < len(cached(directory)) < len(list(TEMPLATES.rglob("*.html"))) / 4
 
 
 def test_no_filter_runs_while_a_template_is_compiled() -> None:
