@@ -75,7 +75,8 @@ class Activity:
             return
         if self.clock.monotonic_s() >= self._retry_s:
             try:
-                await self.cluster.coordination.mark_active(storage_id, period)
+                if not self.cluster.is_standalone:
+                    await self.cluster.coordination.mark_active(storage_id, period)
                 self._own[storage_id] = period
             except (StoreUnavailable, OutcomeUnknown) as error:
                 self._retry_s = self.clock.monotonic_s() + RETRY_S
@@ -111,9 +112,10 @@ class Activity:
         periods = range(now_ms // PERIOD_MS - 1, (now_ms + 2 * AHEAD_MS_MAX) // PERIOD_MS + 1)
         for period in periods:
             marked |= await self.cluster.coordination.activity_marks(period)
-        self._own = {storage_id: period for storage_id, period in self._own.items() if period >= periods.start}
+        exists = self.registry.of_storage
+        self._own = {one: period for one, period in self._own.items() if period >= periods.start and exists(one)}
         self._marked = marked.union(self._own)
-        self._active = set(filter(self.registry.of_storage, self._active)) | self._marked
+        self._active = set(filter(exists, self._active)) | self._marked
 
     def _to_queues(self, storage_ids: Iterable[int]) -> list[Queue]:
         return [queue for queue in map(self.registry.of_storage, sorted(storage_ids)) if queue is not None]

@@ -86,6 +86,7 @@ class Coherence:
             registry=registry,
             waiters=waiters,
             on_queue_gone=on_queue_gone,
+            on_dropped=lambda shard: self.idle.forget(shard),
         )
         self.entries = Entries(clock=clock, store=store, registry=registry)
         self.windows = Windows(clock=clock, cache=cache, cluster=cluster, size=window_size)

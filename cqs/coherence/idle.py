@@ -89,8 +89,8 @@ class IdleQueues:
                 if shard in self:
                     with suppress(CacheUnavailable):
                         await self.cache.drop(shard)
-                        newest = self.registry.of_storage(shard.storage_id) or queue
-                        await create_empty_shard(self.cache, self.epochs, newest)
+                        if newest := self.registry.of_storage(shard.storage_id):  # Not purged or deleted meanwhile.
+                            await create_empty_shard(self.cache, self.epochs, newest)
         if self._active is not None:
             self.activity.add(queue)
             self.mark_written(shard)
@@ -100,6 +100,12 @@ class IdleQueues:
         if self._active is not None:
             self._active.add(shard)
             self.written.add(shard)
+
+    def forget(self, shard: Shard) -> None:
+        """Its queue was purged or deleted, and the cache has dropped it."""
+        for shards in (self._active or set(), self.written, self._empty):
+            shards.discard(shard)
+        self.epochs.forget(shard)
 
     async def survey(self, shards: Sequence[Shard]) -> list[Sight | None]:
         """As the cache's, but the shard of an idle queue counts as ready and empty, without an epoch."""

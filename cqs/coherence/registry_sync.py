@@ -47,7 +47,7 @@ from cqs.cluster.membership import HEARTBEAT_MS
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable, QueueDoesNotExist
 from cqs.queue import Queue, QueueName, name_of_arn
-from cqs.sharding.shard import shard_of
+from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
 from cqs.store.interface import Store, Unreadable
 from cqs.util.aio import run_concurrently
@@ -78,6 +78,7 @@ class RegistrySync:
     registry: Registry
     waiters: Waiters
     on_queue_gone: Callable[[], None]
+    on_dropped: Callable[[Shard], None]
 
     def __post_init__(self) -> None:
         self._lookups = TokenBuckets(LOOKUPS_A_SECOND, LOOKUPS_BURST)
@@ -286,6 +287,7 @@ class RegistrySync:
         for shard in queue.list_shards():
             try:
                 await self.cache.drop(shard_of(shard))
+                self.on_dropped(shard_of(shard))
             except CacheUnavailable:
                 is_dropped = False
         return is_dropped and self.clock.now_ms() - queue.purged_ms >= SYNC_MS

@@ -7,6 +7,7 @@ send's append as in every backend. The contents survive `close` and `open`, so t
 from __future__ import annotations
 
 import os
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Sequence
 from itertools import islice
 
@@ -55,7 +56,7 @@ class MemoryStore:
         self._tombstones = Tombstones()
         self._claims = Claims(clock, self._find_stored)
         self._queues: dict[QueueName, Queue] = {}
-        self._dropped: dict[QueueName, int] = {}
+        self._dropped: OrderedDict[QueueName, int] = OrderedDict()
         self._tasks: dict[str, MoveTask] = {}
         self._topics: dict[TopicName, Topic] = {}
         self._checkpoints: dict[str, str] = {}
@@ -233,7 +234,9 @@ class MemoryStore:
         if known is None or known.uid != queue.uid:
             return False
         del self._queues[queue.key]
-        self._dropped = {key: ms for key, ms in self._dropped.items() if ms > now_ms - DROPPED_KEPT_MS}
+        self._dropped.pop(queue.key, None)
+        while self._dropped and next(iter(self._dropped.values())) <= now_ms - DROPPED_KEPT_MS:
+            self._dropped.popitem(last=False)
         self._dropped[queue.key] = now_ms
         self._tasks = {handle: task for handle, task in self._tasks.items() if task.source in self._queues}
         for shard in known.list_shards():

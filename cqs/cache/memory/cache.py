@@ -98,8 +98,9 @@ class MemoryCache:
             if skipped := held.end_top_up(rest, now_ms):
                 held.fill(skipped, self._tombstones.among(shard, skipped, now_ms), now_ms)
             held.end_fill()
-            self._tombstones.add(shard, held.removed, now_ms)
-            held.removed = set()
+            if held.removed:
+                self._tombstones.add(shard, held.removed, now_ms)
+                held.removed = set()
         return True
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
