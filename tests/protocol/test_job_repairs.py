@@ -1,5 +1,6 @@
 """A dead job says why it died, and what an operator does to a job drops neither its key nor an edit."""
 
+import asyncio
 import json
 
 import msgspec
@@ -7,10 +8,12 @@ import pytest
 
 from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.service.moves import runner as move_runner
+from cqs.service.pools import cancel as cancelling
 from cqs.shapes.extensions import PeekedMessage
 from cqs.transfer.copying import to_import_entry
+from tests.protocol.test_admission import stall
 from tests.protocol.test_pools import HOUR_MS, Jobs, to_wire
-from tests.protocol.world import make_world
+from tests.protocol.world import eventually, make_world
 
 
 @pytest.fixture
@@ -199,3 +202,18 @@ async def test_search_for_jobs_passes_an_older_backlog_and_is_bounded(jobs, monk
     assert await cancel(sent[3], MessageGroupId="b") == ["cancelled"]
     assert await cancel(*sent) == ["cancelled"] * 3 + ["not_found"]
     assert await jobs.bodies() == ["older"] * 5
+
+
+async def test_searches_of_an_account_hold_one_page_of_bodies_at_a_time(jobs, monkeypatch):
+    job_id = await jobs.send(JOB, "a")
+    await jobs.call("ResendMessage", MessageId=job_id, DeleteOriginal=True)
+    monkeypatch.setattr(cancelling, "search", cancelling.search)
+    opened, searches = stall(cancelling, "search")
+    entries = [{"Id": "0", "MessageId": job_id, "Search": True}]
+    calls = asyncio.gather(*(jobs.call("CancelMessages", Entries=entries) for _ in range(5)))
+    await eventually(lambda: searches)
+    await jobs.advance(1)
+
+    assert len(searches) == 1
+    opened.set()
+    assert sorted(one["Successful"][0]["Outcome"] for one in await calls) == ["cancelled"] + ["not_found"] * 4

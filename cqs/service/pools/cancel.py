@@ -59,7 +59,8 @@ async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequ
     }
     for zone in {one.zone for one in missed.values()}:
         texts = {index: one.text for index, one in missed.items() if one.zone == zone}
-        found = await search(engine, queue, texts.values(), zone)
+        async with engine.topics.locks["search", queue.account]:  # Each holds a page of bodies.
+            found = await search(engine, queue, texts.values(), zone)
         if addresses := {index: found[text].message.address for index, text in texts.items() if text in found}:
             outcomes = await _cancel_indexed(engine, queue, list(addresses.values()))
             for index, outcome in zip(addresses, outcomes, strict=True):
