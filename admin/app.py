@@ -10,6 +10,10 @@ becomes an ordinary page and never shows a traceback.
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable
+from functools import partial
+
 import structlog
 from aiohttp import web
 
@@ -22,10 +26,12 @@ from cqs.errors import (
     NotFound,
     OutcomeUnknown,
     QueueDoesNotExist,
+    RequestThrottled,
     ResourceNotFound,
     ServiceUnavailable,
     StoreUnavailable,
 )
+from cqs.util.fair_semaphore import Permit
 
 from . import responses
 from .actions import log_in, undo
@@ -41,9 +47,11 @@ from .security.forwarded import list_own_hosts
 
 _log = structlog.get_logger("cqs.console")
 _UNAVAILABLE = (StoreUnavailable, CacheUnavailable, OutcomeUnknown, ServiceUnavailable)
+Reserve = Callable[[Hashable], Awaitable[Permit]]
+"""Waits for memory to read a page of messages, in the line of that key. Raises Overloaded."""
 
 
-def make_application(console: Console, receive: Receive) -> web.Application:
+def make_application(console: Console, receive: Receive, reserve: Reserve) -> web.Application:
     """The whole console; it expects paths that start with /ADMIN. `receive` reads the bodies of forms."""
     application = web.Application(middlewares=[_middleware], client_max_size=1)
     application[CONSOLE] = console
@@ -54,9 +62,9 @@ def make_application(console: Console, receive: Receive) -> web.Application:
     application.router.add_get(PREFIX + "/static/{name:.+}", responses.static)
     for route in ROUTES:
         if isinstance(route, Page):
-            application.router.add_get(PREFIX + route.path, _page_handler(route))
+            application.router.add_get(PREFIX + route.path, _page_handler(route, reserve))
         else:
-            application.router.add_post(PREFIX + route.path, _action_handler(route, receive))
+            application.router.add_post(PREFIX + route.path, _action_handler(route, receive, reserve))
     return application
 
 
@@ -97,20 +105,23 @@ def _http_status(error: CqsError) -> int:
         return 413
     if isinstance(error, AccessDenied):
         return 403
+    if isinstance(error, RequestThrottled):
+        return 429
     return 503 if isinstance(error, _UNAVAILABLE) else 400
 
 
-def _page_handler(route: Page) -> responses.Handler:
+def _page_handler(route: Page, reserve: Reserve) -> responses.Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         context = await admit(request.app[CONSOLE], request)
-        refused = _authorize(context, route.permission)
-        response = refused if refused is not None else await route.show(context)
+        response = _authorize(context, route.permission)
+        if response is None:
+            response = await _run_in_room(context, route, reserve, partial(route.show, context))
         return responses.with_cookies(context, response)
 
     return handle
 
 
-def _action_handler(route: Action, receive: Receive) -> responses.Handler:
+def _action_handler(route: Action, receive: Receive, reserve: Reserve) -> responses.Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         about = request.app[CONSOLE].about
         check_origin(request, list_own_hosts(request, about.proxies, about.public_url))
@@ -119,12 +130,28 @@ def _action_handler(route: Action, receive: Receive) -> responses.Handler:
         if response is None:
             upload = receive(request, route.bytes_max)
             try:
-                response = await _check_token_and_run(context, route, await read_form(request, upload, route.bytes_max))
+                form = await read_form(request, upload, route.bytes_max)
+                run = partial(_check_token_and_run, context, route, form)
+                response = await _run_in_room(context, route, reserve, run)
             finally:
                 upload.release()
         return responses.with_cookies(context, response)
 
     return handle
+
+
+async def _run_in_room(
+    context: RequestContext, route: Page | Action, reserve: Reserve, run: Callable[[], Awaitable[web.StreamResponse]]
+) -> web.StreamResponse:
+    """Counts the messages that it reads, and then its response until the request's task has written that."""
+    task = asyncio.current_task()
+    if not route.reads_messages or task is None:
+        return await run()
+    permit = await reserve((context.viewer.account, PREFIX))
+    task.add_done_callback(lambda _: permit.resize(0))
+    response = await run()
+    permit.resize(response.content_length or 0)
+    return response
 
 
 async def _check_token_and_run(context: RequestContext, route: Action, form: Form) -> web.StreamResponse:

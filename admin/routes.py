@@ -74,6 +74,7 @@ class Page:
     path: str
     show: Show
     permission: str | None = VIEW
+    reads_messages: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +91,7 @@ class Action:
     bytes_max: int = SMALL_BYTES_MAX
     is_logged: bool = True
     """False for actions that only look: a tester, a preview."""
+    reads_messages: bool = False
 
     @property
     def needs(self) -> str | None:
@@ -137,26 +139,33 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_QUEUE + "/tenant/pause", manage_tenants.set_paused, "SetTenant"),
     Page(_QUEUE + "/tenant/purge", tenants.confirm_purge, "PurgeZone"),
     Action(_QUEUE + "/tenant/purge", manage_tenants.purge, "PurgeZone"),
-    Page(_QUEUE + "/workers", workers.show),
-    Page(_QUEUE + "/messages", messages.show),
-    Page(_QUEUE + "/messages.csv", message_tables.download_csv),
-    Action(_QUEUE + "/messages/chosen", selected_messages.act, "ChangeMessages", permission="DeleteMessage"),
-    Page(_QUEUE + "/messages/{message}", message.show),
-    Page(_QUEUE + "/messages/{message}/body", message.download_body),
+    Page(_QUEUE + "/workers", workers.show, reads_messages=True),
+    Page(_QUEUE + "/messages", messages.show, reads_messages=True),
+    Page(_QUEUE + "/messages.csv", message_tables.download_csv, reads_messages=True),
+    Action(
+        _QUEUE + "/messages/chosen",
+        selected_messages.act,
+        "ChangeMessages",
+        permission="DeleteMessage",
+        reads_messages=True,
+    ),
+    Page(_QUEUE + "/messages/{message}", message.show, reads_messages=True),
+    Page(_QUEUE + "/messages/{message}/body", message.download_body, reads_messages=True),
     Page(_QUEUE + "/messages/{message}/journal", message.show_journal),
-    Page(_QUEUE + "/messages/{message}/edit", send.edit, "ResendMessage"),
+    Page(_QUEUE + "/messages/{message}/edit", send.edit, "ResendMessage", reads_messages=True),
     Action(
         _QUEUE + "/messages/{message}/edit",
         resend_message.act,
         "ResendMessage",
         send.retry,
         bytes_max=FORM_BYTES_MAX,
+        reads_messages=True,
     ),
     Page(_QUEUE + "/send", send.show, "SendMessage"),
     Action(_QUEUE + "/send", send_messages.act, "SendMessage", send.retry, bytes_max=FORM_BYTES_MAX),
-    Page(_QUEUE + "/dead-letters", dead_letters.show),
-    Page(_QUEUE + "/dead-letters.csv", message_tables.download_dead_letters_csv),
-    Action(_QUEUE + "/redrive", redrive.act, "StartMessageMoveTask"),
+    Page(_QUEUE + "/dead-letters", dead_letters.show, reads_messages=True),
+    Page(_QUEUE + "/dead-letters.csv", message_tables.download_dead_letters_csv, reads_messages=True),
+    Action(_QUEUE + "/redrive", redrive.act, "StartMessageMoveTask", reads_messages=True),
     Page("/topics", topics.show_all, "ListTopics"),
     Action("/topics", manage_topics.create, "CreateTopic", topics.show_all),
     Page(_TOPIC, topics.show),
@@ -171,7 +180,7 @@ ROUTES: tuple[Page | Action, ...] = (
     ),
     Action(_TOPIC + "/unsubscribe", manage_topics.unsubscribe, "Unsubscribe", bytes_max=FORM_BYTES_MAX),
     Action(_TOPIC + "/ask", manage_topics.ask_again, "Subscribe"),
-    Page(_TOPIC + "/kept", topics.show_kept),
+    Page(_TOPIC + "/kept", topics.show_kept, reads_messages=True),
     Action(_TOPIC + "/redrive", manage_topics.redrive, "RedriveSubscription"),
     Page(_TOPIC + "/publish", topics.show_publish),
     Action(_TOPIC + "/publish", publish.act, "Publish", topics.show_publish, bytes_max=FORM_BYTES_MAX),

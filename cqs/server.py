@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 import structlog
 import uvloop
 
+from cqs.api.admission import Admission
 from cqs.api.http.router import Site
 from cqs.api.http.server import HttpServer
 from cqs.changes.copier import ChangeCopier
@@ -226,6 +227,7 @@ class _Server:
     webhook_client: WebhookClient
     journal: Journal | None
     reloader: declared_users.Reloader
+    admission: Admission
 
     def loops(self) -> list[Coroutine[object, object, None]]:
         """The background loops; they run for ever."""
@@ -402,15 +404,27 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             readiness.sources["peers"] = lambda: pair.gateway.peers.trouble
             readiness.sources["shared change log"] = lambda: pair.changes.trouble
         engine.metrics.list_troubles = readiness.list_first_texts
+        admission = wiring.build_admission(config)
         mounted = await mounts.build_mounts(
-            engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles
+            engine, store, auth.accounts, config, lately, cache, lambda: readiness.troubles, admission
         )
         if rpc is not None:
             await rpc.start()
             await drain.join(engine)
         await readiness.check()
         server = _Server(
-            process, pair, backend, engine, auth, mounted, tracing, readiness, webhook_client, journal, reloader
+            process,
+            pair,
+            backend,
+            engine,
+            auth,
+            mounted,
+            tracing,
+            readiness,
+            webhook_client,
+            journal,
+            reloader,
+            admission,
         )
         async with _take_commands(config, backend, engine, auth):
             code = 0 if is_interrupted else await _run(server, stop)
@@ -457,7 +471,9 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
     process, pair, engine = server.process, server.pair, server.engine
     config, role, gateway = process.loaded.config, "active" if pair else "", pair.gateway if pair else None
     site = Site(
-        wiring.build_dispatcher(engine, server.auth.credentials, config, server.tracing, successor=gateway),
+        wiring.build_dispatcher(
+            engine, server.auth.credentials, config, server.tracing, admission=server.admission, successor=gateway
+        ),
         why_not_ready=lambda: _why_not_ready(server, stop),
         why_not_accepting=gateway.explain_not_accepting if gateway else None,
         troubles=lambda: server.readiness.troubles,

@@ -5,6 +5,7 @@
 | delete, change of visibility, health, drain | nothing | | |
 | receive, pop | the largest size for each message, from before each poll | `answers` | the poll has ended |
 | peek, call by message id | a page | `answers` | it has ended |
+| request to the console that reads messages | a page, then its size | `answers` | it is written |
 | any other | its size, and ENTRY_BYTES for each message | `calls` | it has ended |
 | a large answer | its size | `answers` | it is written |
 
@@ -13,6 +14,8 @@ neither another queue, nor the receives or the purge that would relieve its own.
 """
 
 from __future__ import annotations
+
+from collections.abc import Hashable
 
 from cqs import limits
 from cqs.errors import Overloaded
@@ -38,7 +41,9 @@ URGENT = frozenset(
 )
 """These never wait. Refusing one that settles a message would only have it delivered again."""
 _RECEIVING = frozenset({"ReceiveMessage", "PopMessages"})
-_PEEKING = frozenset({"PeekMessages", "ExportMessages", "GetMessage", "ResendMessage", "ChangeMessages"})
+_PEEKING = frozenset(
+    {"PeekMessages", "PeekKeptCopies", "ExportMessages", "GetMessage", "ResendMessage", "ChangeMessages"}
+)
 
 
 class Admission:
@@ -64,6 +69,17 @@ class Admission:
         )
         key = account, action, target[-_NAME_LENGTH_MAX:].rpartition("/")[2]
         return Permit(self.answers if action in _RECEIVING or action in _PEEKING else self.calls, key)
+
+    async def reserve_page(self, key: Hashable) -> Permit:
+        """Room to read a page of messages outside the API; the caller releases it. Raises Overloaded."""
+        permit = Permit(self.answers, key)
+        try:
+            if not permit.try_acquire(PEEK_BYTES):
+                await permit.wait(PEEK_BYTES)
+        except BaseException:
+            permit.resize(0)
+            raise
+        return permit
 
     async def wait(self, permit: Permit, size: int, request_bytes: int) -> None:
         """As `Permit.wait`, but raises at once if too many bytes of requests wait. `request_bytes`: those that count

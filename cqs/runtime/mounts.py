@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from cqs import __version__
+from cqs.api.admission import Admission
 from cqs.api.errors import BadRequest, RequestEntityTooLarge, RequestShed, RequestTimeout
 from cqs.api.http.body import open_body
 from cqs.api.http.certificate_page import build_certificate_apps
@@ -105,6 +106,7 @@ async def build_mounts(
     lately: list[RecentEvents],
     cache: CacheServers,
     troubles: Callable[[], Sequence[str]] = tuple,
+    admission: Admission | None = None,
 ) -> Mounts:
     """The applications that the settings enable; `troubles`: what the server does without, as sentences. Raises
     StoreUnavailable."""
@@ -115,7 +117,7 @@ async def build_mounts(
         console = make_console(
             engine, accounts, await store.secret(), _about(engine, config, cache, troubles), recent_events=lately[0]
         )
-        mounts[PREFIX] = make_application(console, FormUpload)
+        mounts[PREFIX] = make_application(console, FormUpload, (admission or Admission()).reserve_page)
     return mounts
 
 

@@ -286,12 +286,18 @@ def build_origins(config: Config) -> Origins:
     return Origins(listening.origins, unsigned, [listening.public_url, config.clustering.node_url])
 
 
+def build_admission(config: Config) -> Admission:
+    bounds = config.bounds
+    return Admission(bounds.request_memory, bounds.answer_memory, bounds.shed_after_ms / 1_000)
+
+
 def build_dispatcher(
     engine: Engine,
     credentials: Credentials,
     config: Config,
     tracing: Tracing | None = None,
     *,
+    admission: Admission | None = None,
     successor: Successor | None = None,
     is_standby: bool = False,
 ) -> Dispatcher:
@@ -305,7 +311,7 @@ def build_dispatcher(
         proxies=security.trusted_proxies,
         is_verbose=config.logging.log_level == "debug",
     )
-    admission = Admission(bounds.request_memory, bounds.answer_memory, bounds.shed_after_ms / 1_000)
+    admission = admission or build_admission(config)
     engine.metrics.watch(CALLS_WAITING, lambda: admission.waiting_count)
     engine.metrics.watch(CALLS_SHED, lambda: admission.shed_count)
     make: Callable[..., Dispatcher] = Dispatcher if tracing is None else tracing.dispatcher

@@ -24,6 +24,7 @@ from argon2 import PasswordHasher
 from cqs.admin.app import make_application
 from cqs.admin.console import About, Console, Resources, make_console
 from cqs.admin.state.pending import PendingChanges
+from cqs.api.admission import Admission
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher
@@ -119,7 +120,7 @@ class Desk:
     async def neighbour(self) -> Desk:
         """Returns a browser for another node, whose console has the same store and the same secret."""
         console = make_console(self.bench.engine, self.accounts, SECRET, self.console.about, resources=_resources())
-        server = TestServer(make_application(console, FormUpload))
+        server = TestServer(make_application(console, FormUpload, Admission().reserve_page))
         client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))
         await client.start_server()
         return Desk(self.bench, console, self.accounts, server, client)
@@ -165,7 +166,7 @@ async def make_desk(
         pending_changes=pending_changes or PendingChanges(engine.clock, 0),
         change_log=ChangeLog(Path(told.data, FOLDER) if told.data else None, engine.clock),
     )
-    server = TestServer(make_application(console, FormUpload))
+    server = TestServer(make_application(console, FormUpload, Admission().reserve_page))
     client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))
     await client.start_server()
     return Desk(bench, console, accounts, server, client)

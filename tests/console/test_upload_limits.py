@@ -64,7 +64,9 @@ async def begin(door: Door) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]
 async def test_the_slowest_form_makes_way_and_is_told_to_come_again(desk: Desk) -> None:
     world = await make_world()
     bounds = HttpLimits(requests_bytes_max=2 * PART)
-    async with world.listening(bounds, mounts={"/ADMIN": make_application(desk.console, FormUpload)}) as door:
+    async with world.listening(
+        bounds, mounts={"/ADMIN": make_application(desk.console, FormUpload, world.dispatcher.admission.reserve_page)}
+    ) as door:
         budget = door.app.budget
         first = await begin(door)
         await eventually(lambda: budget.held >= PART)

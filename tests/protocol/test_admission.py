@@ -176,6 +176,17 @@ async def test_peeks_need_room_too(world):
     assert count_messages(await crowd) == 20
 
 
+async def test_peek_at_kept_copies_waits_for_room(world):
+    admission = world.dispatcher.admission
+    permit = occupy(admission.answers)
+    peek = asyncio.ensure_future(world.json("PeekKeptCopies", SubscriptionArn="unknown"))
+    await eventually(lambda: admission.waiting_count or peek.done())
+
+    assert admission.answers.waiting_count == 1
+    permit.resize(0)
+    await peek
+
+
 @BOTH_LANES
 async def test_receive_whose_client_left_while_it_waited_takes_nothing(world, is_fast):
     admission = world.dispatcher.admission
