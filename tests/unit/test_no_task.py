@@ -10,6 +10,7 @@ NEEDS_A_TASK = re.compile(r"async with asyncio\.(timeout|timeout_at|TaskGroup)\(
 IN_TASKS = {
     "coherence/recovery/sweep.py",
     "api/forwarding/handshake.py",
+    "api/http/acceptors.py",
     "api/http/body.py",
     "client/asynchronous.py",
     "cluster/worker_rpc.py",
