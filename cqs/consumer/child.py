@@ -52,7 +52,7 @@ def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target:
     try:
         app = load_app(target, endpoint)
         lifetime.handle_signals(_PARENTS_SIGNALS, lambda *_: None)
-        if any(handler.soft_timeout and not handler.is_async for handler in app.handlers.values()):
+        if any(handler.is_interrupted_anywhere for handler in app.handlers.values()):
             _serve_from_main_thread(app, link)
         else:
             lifetime.run_to_end(_serve(app, link))
@@ -104,6 +104,7 @@ async def _serve(app: App, link: socket.socket, served: Calls | None = None) -> 
             inbox.put_nowait(frame)
 
     asyncio.get_running_loop().set_default_executor(Executor(on_stuck=lambda: None))  # interrupts kill this process
+    runner.on_soft_timeout = lambda outcome: _send(link, outcome)
     await runner.start()
     asyncio.get_running_loop().add_reader(link.fileno(), read)
     _send(link, READY)

@@ -31,6 +31,7 @@ from cqs.consumer.worker.manager import Manager
 from cqs.consumer.worker.reporter import Reporter
 from cqs.consumer.worker.scanner import Scanner
 from cqs.consumer.worker.services import ServiceThread
+from cqs.consumer.worker.watchdog import Watchdog
 from cqs.consumer.worker.workers import CANCEL_S_MAX, Workers
 from cqs.limits import VISIBILITY_S_MAX
 
@@ -69,9 +70,13 @@ class Consumer:
         """Called when the start hooks have run and the services have started, before any job is fetched."""
         self.on_stuck: Callable[[], None] = lambda: None
         """Called when handlers that can't be stopped hold workers, or a task, that only a new process would free."""
+        self.on_blocked: Callable[[], None] = self._give_up
+        """Called in another thread when the handlers' event loop is stuck."""
         self.is_reporting = False
         """Set before `run`, for `cqs workers` to show this consumer."""
         self._concurrency = concurrency
+        self._unsafe = sorted(name for name, handler in handlers.items() if handler.is_interrupted_anywhere)
+        self._has_given_up = False
         self._lease_s = lease_s
         self._manager = Manager(handlers, concurrency, lease_s, self.metrics)
         self._stopping: concurrent.futures.Future[float] = concurrent.futures.Future()
@@ -87,7 +92,10 @@ class Consumer:
     async def run(self, *, until_idle: bool = False) -> None:
         """Runs jobs until `stop`; if cancelled, it stops without a grace period. Servers that fail are tried again,
         except with `until_idle`, which raises CallFailed. Raises ConfigError, such as NotAPool, and whatever the start
-        of a service or a start hook raises."""
+        of a service or a start hook raises; RuntimeError if the event loop was stuck."""
+        if self._unsafe and self.runner is None and not until_idle:
+            hint = "in a thread, an interruption can harm other jobs; `cqs work` runs these tasks in child processes"
+            _log.warning("soft_timeout_unsafe", tasks=self._unsafe, hint=hint)
         async with contextlib.AsyncExitStack() as stack:
             runner = self.runner or LocalRunner(self._hooks)
             await runner.start(self._manager.set_concurrency)
@@ -110,7 +118,8 @@ class Consumer:
         threading.Thread(target=self._run_thread, args=(managed, until_idle), name="cqs-manager", daemon=True).start()
         reporters = self._start_reporters(workers) if self.is_reporting else []
         try:
-            await _wait_for(self._stopping)
+            with Watchdog(workers.list_running, self.on_blocked):
+                await _wait_for(self._stopping)
             await workers.finish(self._stopping.result())
         except asyncio.CancelledError:
             self.stop(0)
@@ -121,6 +130,14 @@ class Consumer:
             await _wait_for(managed)
             await _stop_services(reporters)
         managed.result()
+        if self._has_given_up:
+            raise RuntimeError("the event loop was stuck, so the consumer has stopped and let its leases run out")
+
+    def _give_up(self) -> None:
+        self._has_given_up = True
+        self._manager.forget_all()
+        self.stop(0)
+        _log.error("worker_stuck", reason="its event loop does not turn, so the consumer stops")
 
     def _start_reporters(self, workers: Workers) -> list[ServiceThread]:
         by_server: dict[str | None, list[Location]] = {}

@@ -59,7 +59,16 @@ def expire(job: Job) -> Outcome:
 
 
 def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
-    """The outcome of an attempt that raised `error`. Logs a failure."""
+    """As `decide`, and logs a failure."""
+    outcome = decide(handler, job, error)
+    if outcome.reason:
+        fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
+        log_failure("job_failed", error, **fields, outcome=outcome.name, reason=outcome.reason)
+    return outcome
+
+
+def decide(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
+    """The outcome of an attempt that raised `error`."""
     if error is None:
         return COMPLETED
     if isinstance(error, Snooze):
@@ -76,8 +85,6 @@ def judge(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
     else:
         change = Change("requeue", handler.choose_backoff_s(job.attempt), is_counted)
         outcome = Outcome("retried", change, reason, _format(error) if handler.hooks.on_retry else "")
-    fields = {"task": handler.name, "job": job.id, "zone": job.zone, "attempt": job.attempt}
-    log_failure("job_failed", error, **fields, outcome=outcome.name, reason=reason)
     return outcome._replace(exception=f"{type(error).__module__}.{type(error).__qualname__}")
 
 

@@ -13,6 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from cqs.consumer import App
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, read_reasons, until
 
@@ -64,6 +65,11 @@ def is_running(pid):
         return sys.platform != "linux" or ") Z " not in Path(f"/proc/{pid}/stat").read_text()
     except (ProcessLookupError, FileNotFoundError):
         return False
+
+
+async def enqueue_added(name, **arguments):
+    """A job of a task that only the site's copy of the app has."""
+    await App(pool="jobs").task(name=name)(lambda how="": None).enqueue(**arguments)
 
 
 async def enqueue(task, count):
@@ -308,7 +314,7 @@ async def test_a_soft_timeout_ends_a_blocking_call_in_a_child(site, client):
 
     assert site.run("--processes=1") == 0
 
-    assert site.read("cleaned") == site.read("healthy") == site.read("on_start") == site.read("on_stop")
+    assert site.read("cleaned") + site.read("healthy") == site.read("on_start") == site.read("on_stop")
     assert (site.read("user"), read_reasons(client)) == (["nobody"], ["SoftTimeout: not done within 1 s"])
 
 

@@ -1,12 +1,16 @@
 """A soft timeout lets a job clean up."""
 
 import asyncio
+import threading
 import time
 
 import pytest
 
 from cqs.consumer import App, SoftTimeout, get_current_job
+from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import read_reasons
+from tests.consumer.test_harm import enqueue_added
+from tests.consumer.test_harm import site as site
 
 slow = pytest.mark.slow
 
@@ -70,3 +74,108 @@ async def test_the_timeout_ends_a_clean_up_that_hangs(app, client):
 def test_a_soft_timeout_must_come_before_the_timeout(value):
     with pytest.raises(ValueError, match="soft_timeout is"):
         App().task(soft_timeout=value, timeout=5)(lambda: None)
+
+
+async def test_an_attempt_that_has_timed_out_does_not_get_it_late(app, client):
+    released, ended, cleaned = threading.Event(), threading.Event(), []
+
+    @app.task(retries=0, soft_timeout=0.1, timeout=0.3)
+    def write():
+        try:
+            released.wait()
+        except SoftTimeout:
+            cleaned.append(True)
+        finally:
+            ended.set()
+
+    await write.enqueue()
+    assert await app.run_until_idle() == {"dead": 1}
+    released.set()
+
+    assert ended.wait(60) and not cleaned
+
+
+INTERRUPTED = """
+import logging, sqlite3
+from cqs.consumer import PermanentError, SoftTimeout
+file = logging.FileHandler("own")
+logging.basicConfig(level="INFO", handlers=[file])
+
+def log():
+    while True:
+        logging.info("busy")
+
+def swallow():
+    logging.info("%s", eval("type('', (), {'__str__': lambda _: time.sleep(600)})()"))
+    record("went_on")
+
+def replace():
+    database = sqlite3.connect(":memory:")
+    database.create_function("nap", 1, time.sleep)
+    database.execute("SELECT nap(600)")
+
+def lock():
+    file.acquire()
+    time.sleep(600)
+
+@app.task(retries=1, backoff=0, soft_timeout=0.3)
+def export(how: str):
+    try:
+        while how == "spin": pass
+        globals()[how]()
+    except SoftTimeout:
+        record("cleaned")
+        raise PermanentError(how)
+"""
+
+
+@slow
+@pytest.mark.parametrize(
+    ("ways", "mode"),
+    [
+        (["swallow", "replace"], "--concurrency=2"),
+        pytest.param(["lock"] + ["log"] * 7, "--concurrency=16", marks=pytest.mark.extended),
+        pytest.param(["lock", "log", "swallow", "replace", "spin"], "--processes=1", marks=pytest.mark.extended),
+    ],
+)
+async def test_the_handler_gets_it_and_its_process_runs_no_other_job(site, client, ways, mode):
+    site.add_code(INTERRUPTED)
+    for how in ways:
+        await enqueue_added("export", how=how)
+    await jobs.healthy.with_options(priority=9).enqueue()
+
+    assert site.run(mode) == 0
+
+    assert sorted(read_reasons(client)) == sorted(f"PermanentError: {how}" for how in ways)
+    assert len({*site.read("cleaned"), *site.read("healthy")}) == len(ways) + 1
+    assert not site.read("went_on")
+    assert "lock" not in ways or "process_hung" in site.log
+
+
+@slow
+@pytest.mark.extended
+async def test_jobs_that_end_in_time_run_side_by_side_and_do_not_pay_for_a_childs_start(site, client):
+    site.add_code("app.on_start(lambda: time.sleep(3))")
+    site.add_code(
+        "@app.task(retries=0, soft_timeout=2, timeout=2.5)\ndef quick(): record('quick')\n"
+        "@app.task(retries=0, soft_timeout=100)\ndef meet():\n record('met')\n"
+        " while open('events').read().count('met') < 3 or 'quick' not in open('events').read(): time.sleep(0.05)"
+    )
+    for task in ("meet", "meet", "meet", "quick"):
+        await enqueue_added(task)
+
+    assert site.run("--concurrency=4") == 0
+
+    assert (len(set(site.read("met"))), len(site.read("quick")), read_reasons(client)) == (3, 1, [])
+    assert len(site.read("on_start")) <= 5
+
+
+@slow
+@pytest.mark.extended
+async def test_an_application_that_starts_only_once_still_runs_its_jobs(site):
+    site.add_code("app.on_start(lambda: os.mkdir('once'))\n@app.task(soft_timeout=100)\ndef soft(): record('soft')")
+    await enqueue_added("soft")
+
+    assert site.run() == 0
+
+    assert site.read("soft") == site.read("on_stop") and "soft_timeout_unsafe" in site.log

@@ -21,6 +21,7 @@ from click.core import ParameterSource
 from cqs.client.options import ZERO_HOP_VARIABLE, Settings
 from cqs.commands.parameters import Seconds
 from cqs.consumer.consumer import CONCURRENCY, GRACE_S, LEASE_S, Consumer
+from cqs.consumer.execution.isolation import IsolatingRunner
 from cqs.consumer.execution.processes import Options, Processes
 from cqs.consumer.execution.threads import Executor
 from cqs.consumer.log import log_failure
@@ -100,6 +101,9 @@ def command(
     if processes:
         limits = max_jobs or math.inf, (max_memory or math.inf) * 2**20
         consumer.runner = Processes(Options(directory, target, endpoint, processes, *limits))
+    elif any(handler.is_interrupted_anywhere for handler in app.handlers.values()):
+        children = Processes(Options(directory, target, endpoint, 1, math.inf, math.inf, count_max=concurrency))
+        consumer.runner = IsolatingRunner(app.hooks, children)
     log = _log.bind(
         server=", ".join(dict.fromkeys(Settings(one.endpoint, {}).join_endpoints() for one in consumer.locations)),
         pools=[one.name for one in consumer.locations],
@@ -132,7 +136,7 @@ class _Worker:
         self._signalled_s = math.inf
         self._is_stuck = False
         self._stopping: queue.SimpleQueue[None] = queue.SimpleQueue()  # unlike an Event, safe in a signal handler
-        consumer.on_stuck = self._on_stuck
+        consumer.on_stuck, consumer.on_blocked = self._on_stuck, self._on_blocked
         lifetime.handle_signals(stop_signals(), self._on_signal)
         threading.Thread(target=self._stop_in_time, name="cqs-stop", daemon=True).start()
         faulthandler.enable(2)
@@ -163,6 +167,13 @@ class _Worker:
             self._is_stuck = True
             log_failure("worker_stuck", reason="interrupted handlers do not return, so the worker starts anew")
             self._stop()
+
+    def _on_blocked(self) -> None:
+        """Its jobs are not given back, so that one which does this to every worker ends as a dead letter."""
+        lifetime.call_later(1, lambda: os._exit(1))  # the log may be what the loop waits for
+        faulthandler.dump_traceback(2)
+        log_failure("worker_stuck", reason="its event loop does not turn, so the worker exits; its stacks are above")
+        lifetime.exit_now(1)
 
     def _stop(self) -> None:
         self._consumer.stop(self._grace_s)

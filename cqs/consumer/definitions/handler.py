@@ -115,6 +115,7 @@ class Handler:
         if inspect.isgeneratorfunction(self.function) or inspect.isasyncgenfunction(self.function):
             raise TypeError(f"task {self.name}: a generator can't be a task")
         self.is_async = inspect.iscoroutinefunction(self.function)
+        self.is_interrupted_anywhere = self.soft_timeout is not None and not self.is_async
         for parameter in read_signature(self.function).parameters.values():
             is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
             if self.schedule is not None and parameter.default is parameter.empty and not is_variadic:

@@ -4,10 +4,14 @@
                          ◄── READY, or a ConfigError ──
                          ── job, arguments, trace ────►
                          ◄── STARTED ──────────────────          a death before this is not the job's fault
+                         ◄── outcome ──────────────────          only after a soft timeout; the child is spent
                          ◄── outcome, memory ──────────
                          ── None ─────────────────────►          runs the stop hooks, and exits
 
 A child is a new interpreter and leads a process group. Whatever its jobs have started is killed with it.
+
+A soft timeout may leave a lock taken, on which the child then hangs when it logs the failure. So it first sends the
+outcome from the handler's thread, and is killed unless it finishes soon after.
 """
 
 from __future__ import annotations
@@ -47,6 +51,8 @@ class Options:
     count: int
     jobs_max: float
     bytes_max: float
+    count_max: int = 0
+    """If it is more than `count`, further children are started for the attempts that wait in `prepare`."""
 
 
 class _KilledAtStart(CannotStart):
@@ -89,6 +95,14 @@ class _Process:
         frame = await self._inbox.get()
         return None if frame is None else pickle.loads(frame)
 
+    async def receive_soon(self) -> object:
+        """As `receive`, but kills it after STOP_S_MAX."""
+        limit = asyncio.get_running_loop().call_later(STOP_S_MAX, self.kill)
+        try:
+            return await self.receive()
+        finally:
+            limit.cancel()
+
     def kill(self) -> None:
         if not self.death:
             with suppress(ProcessLookupError, PermissionError):
@@ -119,6 +133,8 @@ class Processes:
         self._idle: list[_Process] = []
         self._busy: dict[Attempt, _Process] = {}
         self._supervisors: list[asyncio.Task[None]] = []
+        self._waiting = 0
+        self._changed = asyncio.Event()
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
         """Raises ConfigError or CannotStart if one of the first children can't start. Later ones are tried again."""
@@ -131,6 +147,17 @@ class Processes:
             await self.stop()
             raise
 
+    async def prepare(self, attempt: Attempt) -> None:
+        """No more children start at once than there are cores: short jobs soon find one that is free again."""
+        self._waiting += 1
+        while not self._idle and not attempt.job.is_cancelled and self._options.count_max:
+            count = len(self._supervisors)
+            if count < self._options.count_max and count - len(self._busy) < min(self._waiting, os.cpu_count() or 1):
+                self._supervisors.append(asyncio.create_task(self._supervise(None)))
+            self._changed.clear()
+            await self._changed.wait()
+        self._waiting -= 1
+
     async def run(self, attempt: Attempt) -> Outcome:
         if not self._idle or attempt.job.is_cancelled:
             return GIVEN_BACK
@@ -138,15 +165,22 @@ class Processes:
         process.send((attempt.job, bytes(attempt.body.args), attempt.trace, attempt.failed))
         has_started = await process.receive() == STARTED
         answer = await process.receive() if has_started else None
+        if (interrupted := answer if isinstance(answer, Outcome) else None) is not None:
+            answer = await process.receive_soon()
         del self._busy[attempt]
         process.jobs += 1
         outcome = GIVEN_BACK
         if isinstance(answer, tuple) and not attempt.job.is_cancelled:
             outcome, size = cast("tuple[Outcome, int]", answer)
-            if process.jobs < self._options.jobs_max and size <= self._options.bytes_max and not process.death:
+            is_spent = interrupted or process.jobs >= self._options.jobs_max or size > self._options.bytes_max
+            if not is_spent and not process.death:
                 self._idle.append(process)
+                self._changed.set()
                 return outcome
             _log.info("process_replaced", pid=process.pid, jobs=process.jobs, resident_bytes=size)
+        elif interrupted and not attempt.job.is_cancelled:
+            outcome, job = interrupted, attempt.job
+            _log.warning("process_hung", task=job.task, job=job.id, outcome=outcome.name, reason=outcome.reason)
         elif has_started and not attempt.job.is_cancelled and attempt.failed:
             log_failure("failure_hook_failed", task=attempt.job.task, job=attempt.job.id, reason=process.death)
             outcome = attempt.failed
@@ -159,25 +193,30 @@ class Processes:
     def interrupt(self, attempt: Attempt) -> None:
         if (process := self._busy.get(attempt)) is not None:
             process.kill()
+        self._changed.set()
 
     async def stop(self) -> None:
         for supervisor in self._supervisors:
             supervisor.cancel()
         await asyncio.wait(self._supervisors)
 
-    async def _supervise(self, started: asyncio.Future[None]) -> None:
+    async def _supervise(self, started: asyncio.Future[None] | None) -> None:
         """Keeps one child running, until cancelled."""
         for starts in itertools.count(1):
             try:
                 await self._run_child(started)
             except (OSError, CqsError) as error:
-                if not started.done() and not (isinstance(error, _KilledAtStart) and starts < FIRST_STARTS_MAX):
+                if (
+                    started
+                    and not started.done()
+                    and not (isinstance(error, _KilledAtStart) and starts < FIRST_STARTS_MAX)
+                ):
                     started.set_exception(error)
                     return
                 log_failure("process_failed", reason=str(error))
                 await asyncio.sleep(RESTART_S)
 
-    async def _run_child(self, started: asyncio.Future[None]) -> None:
+    async def _run_child(self, started: asyncio.Future[None] | None) -> None:
         process, answer = _Process(self._options), None
         try:
             if isinstance(answer := await process.receive(), ConfigError):
@@ -187,7 +226,7 @@ class Processes:
                 raise failure(f"a child process ended while it was starting, with {process.death}")
             self._idle.append(process)
             self._report_capacity()
-            if not started.done():
+            if started and not started.done():
                 started.set_result(None)
             await process.left.wait()
             if process in self._idle:
@@ -204,3 +243,4 @@ class Processes:
 
     def _report_capacity(self) -> None:
         self._on_capacity(len(self._idle) + len(self._busy))
+        self._changed.set()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import signal
+import sys
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -15,7 +16,7 @@ from cqs.consumer.definitions.hooks import Hooks
 from cqs.consumer.execution.soft_timeout import SoftLimit
 from cqs.consumer.execution.threads import Calls, Threads
 from cqs.consumer.job import CURRENT, Failure, Job, PermanentError, Snooze
-from cqs.consumer.outcomes import GIVEN_BACK, Outcome, judge
+from cqs.consumer.outcomes import GIVEN_BACK, Outcome, decide, judge
 from cqs.consumer.transport import traces
 
 _NO_LIMIT = nullcontext()
@@ -40,6 +41,9 @@ class Runner(Protocol):
     async def start(self, on_capacity: Callable[[int], None]) -> None:
         """Runs the start hooks. A runner that can take only so many attempts at once reports each new number."""
 
+    async def prepare(self, attempt: Attempt) -> None:
+        """Waits until an attempt with a soft timeout can start at once. That time is not the job's."""
+
     async def run(self, attempt: Attempt) -> Outcome:
         """Needs a task and a context of its own. The outcome of a job that `is_cancelled` means nothing."""
 
@@ -55,9 +59,15 @@ class LocalRunner:
         self._hooks = hooks
         self._threads = Threads(served)
         self._cancellable: dict[Attempt, asyncio.Task[Any] | None] = {}
+        self._limits: dict[Attempt, SoftLimit] = {}
+        self.on_soft_timeout: Callable[[Outcome], None] = lambda _: None
+        """Called in the thread of a plain handler that was interrupted, when it and its middleware have ended."""
 
     async def start(self, on_capacity: object = None) -> None:
         await self._hooks.start()
+
+    async def prepare(self, attempt: Attempt) -> None:
+        pass
 
     async def run(self, attempt: Attempt) -> Outcome:
         """Even `sys.exit()` or a stray CancelledError only fail the job."""
@@ -88,7 +98,7 @@ class LocalRunner:
             begin_call()
             try:
                 with traces.start_span(handler.name, job, attempt.trace):
-                    await self._call(attempt, limit or _NO_LIMIT)
+                    await self._call(attempt, limit)
                 return judge(handler, job, None)
             except BaseException as error:
                 if handler.is_async and _may_be_ctrl_c(error):
@@ -97,6 +107,8 @@ class LocalRunner:
         return GIVEN_BACK if job.is_cancelled else judge(handler, job, failure)
 
     def interrupt(self, attempt: Attempt) -> None:
+        if (limit := self._limits.get(attempt)) is not None:
+            limit.withdraw()
         if (task := self._cancellable.pop(attempt, None)) is not None:
             task.cancel()
 
@@ -116,21 +128,25 @@ class LocalRunner:
                 await self._hooks.report(attempt.job, failure)
         self._cancellable.pop(attempt, None)
 
-    async def _call(self, attempt: Attempt, limit: AbstractContextManager[None]) -> None:
-        if attempt.handler.is_async:
-            self._cancellable[attempt] = asyncio.current_task()
-            try:
-                attempt.value = await attempt.handler.call_async(attempt.job, attempt.arguments, limit)
-            finally:
-                self._cancellable.pop(attempt, None)
-        else:
-
-            def call() -> None:
-                attempt.value = attempt.handler.call(attempt.job, attempt.arguments, limit)
-
-            returned = self._threads.start(call)
-            if (error := await returned) is not None:
+    async def _call(self, attempt: Attempt, limit: SoftLimit | None) -> None:
+        if limit is not None:
+            self._limits[attempt] = limit
+        try:
+            if attempt.handler.is_async:
+                self._cancellable[attempt] = asyncio.current_task()
+                attempt.value = await attempt.handler.call_async(attempt.job, attempt.arguments, limit or _NO_LIMIT)
+            elif (error := await self._threads.start(lambda: self._call_plain(attempt, limit))) is not None:
                 raise error
+        finally:
+            self._cancellable.pop(attempt, None)
+            self._limits.pop(attempt, None)
+
+    def _call_plain(self, attempt: Attempt, limit: SoftLimit | None) -> None:
+        try:
+            attempt.value = attempt.handler.call(attempt.job, attempt.arguments, limit or _NO_LIMIT)
+        finally:
+            if limit is not None and limit.has_raised:
+                self.on_soft_timeout(decide(attempt.handler, attempt.job, sys.exception()))
 
 
 def _may_be_ctrl_c(error: BaseException) -> bool:

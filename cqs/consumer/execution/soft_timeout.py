@@ -6,10 +6,17 @@ import asyncio
 import ctypes
 import math
 import signal
+import sys
+import sysconfig
 import threading
 import time
+from types import FrameType
+from typing import Any
 
 from cqs.consumer.job import SoftTimeout
+
+BLOCKED_S, REPEAT_S = 0.01, 1.0
+"""When the signal comes again: for a blocking call, and for a library that swallows the exception and goes on."""
 
 
 class SoftLimit:
@@ -19,15 +26,22 @@ class SoftLimit:
     an asyncio task     cancelled, since only that passes through task groups and timeouts
     the main thread     the exception from a signal handler, which also ends a blocking call
     another thread      the exception at its next Python instruction
+
+    The exception can leave a library in any state. So `cqs work` runs plain handlers in a child's main thread, and ends
+    a child that `has_raised`. Other threads are for a consumer in a program of the user's, which has no children.
     """
 
     def __init__(self, seconds: float, is_async: bool) -> None:
+        self.has_raised = False
         self._seconds = seconds
         self._deadline_s = math.inf
         self._task = asyncio.current_task() if is_async else None
         self._lock = threading.Lock()  # keeps the exception from reaching a thread that has left the block
-        self._is_inside = self._has_cancelled = False
+        self._is_inside = self._has_cancelled = self._is_withdrawn = False
         self._timer: asyncio.TimerHandle | threading.Timer | None = None
+        self._thread = 0
+        self._caller: FrameType | None = None
+        self._reached: FrameType | None = None
 
     @property
     def has_passed(self) -> bool:
@@ -42,10 +56,12 @@ class SoftLimit:
         if self._task:
             self._timer = self._task.get_loop().call_later(left_s, self._cancel, self._task)
         elif threading.current_thread() is threading.main_thread():
+            self._caller = sys._getframe(1)
             signal.signal(signal.SIGALRM, self._raise_here)  # stays, for a signal that is under way at the exit
             signal.setitimer(signal.ITIMER_REAL, left_s)
         else:
-            self._timer = threading.Timer(left_s, self._raise_in, [threading.get_ident()])
+            self._thread = threading.get_ident()
+            self._timer = threading.Timer(left_s, self._raise_in_thread)
             self._timer.daemon = True
             self._timer.start()
 
@@ -56,23 +72,70 @@ class SoftLimit:
             self._timer.cancel()
         else:
             signal.setitimer(signal.ITIMER_REAL, 0)
+        self._caller = self._reached = None
         if isinstance(error, SoftTimeout) and not error.args:
             error.args = (self._describe(),)
         is_only_cause = self._task and self._has_cancelled and not self._task.uncancel()
         if is_only_cause and isinstance(error, asyncio.CancelledError):
             raise SoftTimeout(self._describe()) from error
 
+    def withdraw(self) -> None:
+        """The job is no longer this attempt's, whose clean-up could now undo the work of the next one:
+
+        attempt 1   blocking call ── SoftTimeout is pending ── timeout ──────────────── returns, would get it
+        attempt 2                                                └── writes the file ──┘
+        """
+        with self._lock:
+            self._is_withdrawn = True
+            if self._is_inside and self._thread:
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), None)
+
     def _describe(self) -> str:
         return f"not done within {self._seconds} s"
 
     def _cancel(self, task: asyncio.Task[object]) -> None:
-        self._has_cancelled = task.cancel()
+        if not self._is_withdrawn:
+            self._has_cancelled = task.cancel()
 
-    def _raise_here(self, _number: int, _frame: object) -> None:
-        if self._is_inside:
+    def _raise_in_thread(self) -> None:
+        with self._lock:
+            if self._is_inside and not self._is_withdrawn:
+                self.has_raised = True
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), ctypes.py_object(SoftTimeout))
+
+    def _raise_here(self, _number: int, frame: FrameType | None) -> None:
+        """Signals are handled at a loop's jump, which CPython may count as outside a `try` around that loop. So in the
+        application's own code, `_follow` raises at the next instruction, unless a blocking call keeps it from that."""
+        if not self._is_inside or self._reached:
+            return
+        is_left_to_follow = not self.has_raised and frame is not None and _is_applications(frame)
+        self.has_raised = True
+        while frame is not None and frame is not self._caller:
+            if _is_applications(frame):
+                frame.f_trace, frame.f_trace_opcodes = self._follow, True
+                sys.settrace(lambda *_: None)
+                signal.setitimer(signal.ITIMER_REAL, BLOCKED_S if is_left_to_follow else REPEAT_S)
+            frame = frame.f_back
+        if not is_left_to_follow:
             raise SoftTimeout
 
-    def _raise_in(self, thread: int) -> None:
-        with self._lock:
-            if self._is_inside:
-                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(SoftTimeout))
+    def _follow(self, frame: FrameType, event: str, argument: Any) -> Any:
+        """Traces the application's frames until one has the exception, which a library may swallow or replace."""
+        if self._reached or event == "return":
+            return None
+        self._reached = frame
+        sys.settrace(None)
+        if event != "exception":
+            raise SoftTimeout
+        if not isinstance(argument[1], SoftTimeout):
+            raise SoftTimeout from argument[1]
+        return None
+
+
+def _is_applications(frame: FrameType) -> bool:
+    """An application that is installed like a library is known by the frames that expect the exception."""
+    code, paths = frame.f_code, sysconfig.get_paths()
+    if frame.f_globals.get("__name__", "").startswith("cqs."):
+        return False
+    is_library = code.co_filename.startswith(("<", paths["stdlib"])) or "-packages" in code.co_filename
+    return not is_library or SoftTimeout.__name__ in code.co_names

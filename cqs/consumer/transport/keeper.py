@@ -6,7 +6,7 @@ C call holds the interpreter's lock, and kills the processes of its jobs when th
 
 A lease is in the table from its receive until the server has confirmed its end, so a job costs two writes to memory.
 The keeper extends those that the worker has left alone for half of their length. It does not while the worker is
-stopped, or when all running jobs that have a timeout are past it: then the worker hangs.
+stopped, or when all running jobs that have a timeout are past it: then the worker hangs, and is ended.
 
 An extension that overtook a requeue would replace its delay. So each pool has a lock, on one byte of the table's file:
 
@@ -47,12 +47,14 @@ from cqs.util.descendants import MARK_VARIABLE, Descendants, is_stopped
 CALL_S_MAX = 3.0
 RESTART_S = 1.0
 STOP_S_MAX = 2.0
+HUNG_S = 60.0
 _SPARE_SLOTS = 2_048
 """For jobs that wait, or whose end is not yet confirmed. Further leases are extended by the worker alone."""
 _ENTRIES_MAX = 100
 _TIME = struct.Struct("d")
 _SLOT = struct.Struct("ddI108p")
 """When the lease was last extended (0: the slot is free) and its job times out (0: never); its pool; its handle."""
+_Slot = tuple[float, float, int, bytes]
 _PID = struct.Struct("i")
 _log = structlog.get_logger("cqs.consumer")
 
@@ -76,7 +78,7 @@ class Keeper:
         """Processes that start from now on end with this one. Raises CannotStart."""
         self._pools = {location: number for number, location in enumerate(locations)}
         os.environ[MARK_VARIABLE] = secrets.token_hex(16)
-        self._settings = pickle.dumps((self._pid, list(locations), lease_s, dict(os.environ)))
+        self._settings = pickle.dumps((self._pid, list(locations), lease_s, HUNG_S, dict(os.environ)))
         if not self._configure():
             raise CannotStart(f"the process that keeps leases ended at its start, with code {self._process.wait()}")
         os.register_at_fork(after_in_child=self._report_fork)
@@ -181,7 +183,7 @@ class _Process:
         self._lease_s = lease_s
         self._descendants = Descendants(worker, os.environ[MARK_VARIABLE])
 
-    async def run(self, locations: Sequence[Location]) -> None:
+    async def run(self, locations: Sequence[Location], hung_s: float) -> None:
         ended = asyncio.Event()
 
         def read_pipe() -> None:
@@ -193,6 +195,7 @@ class _Process:
         asyncio.get_running_loop().add_reader(0, read_pipe)
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(self._keep(pool, location)) for pool, location in enumerate(locations)]
+            tasks.append(group.create_task(self._end_if_hung(hung_s)))
             while not ended.is_set() and os.getppid() == self._worker:  # a fork in C code holds the pipe open
                 self._descendants.look()
                 with suppress(TimeoutError):
@@ -224,9 +227,24 @@ class _Process:
                 finally:
                     fcntl.lockf(self._file, fcntl.LOCK_UN, 1, pool)
 
+    async def _end_if_hung(self, hung_s: float) -> None:
+        """SIGABRT makes it print the stacks of its threads. Two looks, since it may just have been continued."""
+        looks = 0
+        while looks < 2:
+            await asyncio.sleep(hung_s / 2)
+            now_s, slots = time.monotonic(), self._read_slots()
+            is_silent = all(at_s + self._lease_s < now_s for at_s, _, _, _ in slots)
+            looks = looks + 1 if _is_overdue(slots, now_s) and is_silent and not is_stopped(self._worker) else 0
+        _log.error("worker_stuck", pid=self._worker, reason="it holds the interpreter's lock past its jobs' timeouts")
+        with suppress(ProcessLookupError):
+            os.kill(self._worker, signal.SIGABRT)
+
+    def _read_slots(self) -> list[_Slot]:
+        return [slot for slot in _SLOT.iter_unpack(self._table[:]) if slot[0]]
+
     def _list_due(self, pool: int) -> list[bytes]:
-        now_s, slots = time.monotonic(), [slot for slot in _SLOT.iter_unpack(self._table[:]) if slot[0]]
-        if 0 < max((deadline_s for _, deadline_s, _, _ in slots), default=0) < now_s:
+        now_s, slots = time.monotonic(), self._read_slots()
+        if _is_overdue(slots, now_s):
             return []
         return [handle for at_s, _, of_pool, handle in slots if of_pool == pool and at_s + self._lease_s / 2 < now_s]
 
@@ -238,11 +256,15 @@ class _Process:
             await client.call("ChangeLeases", QueueUrl=url, Entries=batch)
 
 
+def _is_overdue(slots: Sequence[_Slot], now_s: float) -> bool:
+    return 0 < max((deadline_s for _, deadline_s, _, _ in slots), default=0) < now_s
+
+
 def main(file: int) -> None:
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # a service manager may send them to all processes
         signal.signal(number, signal.SIG_IGN)
     try:
-        worker, locations, lease_s, environment = pickle.load(sys.stdin.buffer)
+        worker, locations, lease_s, hung_s, environment = pickle.load(sys.stdin.buffer)
     except EOFError:  # the worker could not start
         return
     os.environ.update(environment)  # the application may have set the endpoint or the keys
@@ -250,5 +272,5 @@ def main(file: int) -> None:
     process = _Process(file, worker, lease_s)
     os.write(1, b"ready")
     os.dup2(2, 1)
-    asyncio.run(process.run(locations))
+    asyncio.run(process.run(locations, hung_s))
     os._exit(0)  # the worker is waiting

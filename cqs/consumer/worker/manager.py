@@ -245,6 +245,21 @@ class Manager:
             lease.job.is_cancelled = True
             self._settle(lease, GIVEN_BACK)
 
+    def forget_all(self) -> None:
+        """Lets the leases run out, as the death of the worker would. May be called from any thread."""
+
+        def forget() -> None:
+            with self._lock:
+                for lease in self._leases.values():
+                    lease.job.is_cancelled = True
+                self._leases.clear()
+                self._waiting.clear()
+            self._suspects.clear()
+
+        if self._loop is not None:
+            with contextlib.suppress(RuntimeError):  # the loop has ended
+                self._loop.call_soon_threadsafe(forget)
+
     def take(self) -> Lease | None:
         """The longest waiting job that the limits allow. It occupies a worker until `free`."""
         with self._lock:

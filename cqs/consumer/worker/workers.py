@@ -84,6 +84,9 @@ class Workers:
 
     async def _work(self, lease: Lease) -> None:
         handler = lease.handler
+        if handler.is_interrupted_anywhere:
+            await self._runner.prepare(lease)
+            lease.started_s = time.monotonic()
         timeout = HOOK_S_MAX if lease.failed else handler.timeout
         limit = None if timeout is None else self._loop.call_later(timeout, self._time_out, lease)
         if timeout is not None and lease.source.keeper:
