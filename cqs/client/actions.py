@@ -179,7 +179,8 @@ class Actions(BatchCaller):
         message_group_id: str | None = None,
         search: bool = False,
     ) -> str:
-        """One entry of CancelMessages; gathered. Returns "cancelled", "in_flight" or "not_found"."""
+        """One entry of CancelMessages; gathered. Returns "cancelled", "in_flight", "not_found", or "unknown" if a
+        search has reached its limit."""
         if (message_id is None) == (key is None):
             raise TypeError("cancel_message() takes either message_id or key")
         members = {"MessageId": message_id, "Key": key, "MessageGroupId": message_group_id, "Search": search or None}

@@ -134,8 +134,9 @@ class App(Registry):
         self, id: str | None = None, *, key: str | None = None, zone: str | None = None, pool: str | None = None
     ) -> str:
         """Removes a job that waits, given by its id, or by its key and zone. Returns "cancelled", "not_found", or
-        "in_flight" if a worker has it and goes on. With an id, `zone` narrows the search for a job that has a new
-        message or came through the outbox. Raises NotAPool, CallFailed, or the error of the outbox's database."""
+        "in_flight" if a worker has it and goes on. A job that has a new message or came through the outbox is searched
+        for, in `zone` if that is given; "unknown" means that the pool was too deep, and the job may still run. Raises
+        NotAPool, CallFailed, or the error of the outbox's database."""
         if self._may_be_in_outbox(id) or self.hooks.results:
             return await asyncio.to_thread(self.cancel_sync, id, key=key, zone=zone, pool=pool)
         return await self._producer.call(pool or self._pool, _build_cancel(id, key, zone))

@@ -213,9 +213,11 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
         entry = None if address is None else await look_up(engine, shard, address)
         if entry is not None and (loaded := await _load(engine, queue, [(entry, shard.shard)])):
             return loaded[entry.address]
-    if found := await search(engine, queue, [message_id]):
+    found, is_sure = await search(engine, queue, [message_id])
+    if found:
         return found[message_id]
-    raise ResourceNotFound(f"There is no message {message_id[:100]} in the queue {queue.name}.")
+    hint = "" if is_sure else "The queue is too deep to search it all, so a job or a moved message may have this id."
+    raise ResourceNotFound(f"There is no message {message_id[:100]} in the queue {queue.name}.").hinted(hint)
 
 
 async def look_up(engine: Engine, shard: Queue, address: int) -> Entry | None:
@@ -227,29 +229,45 @@ async def look_up(engine: Engine, shard: Queue, address: int) -> Entry | None:
     return next((one for one in await engine.coherence.entries.load(shard, [address]) if one.sent_ms > oldest_ms), None)
 
 
-async def search(engine: Engine, queue: Queue, wanted: Collection[str], zone: str | None = None) -> dict[str, Peeked]:
-    """A message for each of these ids of messages or jobs that is found. No index has them, so this reads up to
-    SCAN_MAX messages of each state: those of a pool's `zone`, or first those stored since the oldest id was made.
-    Raises as `peek`."""
+async def search(
+    engine: Engine, queue: Queue, wanted: Collection[str], zone: str | None = None
+) -> tuple[dict[str, Peeked], bool]:
+    """A message for each of these ids of messages or jobs that is found, and whether the others are surely absent. No
+    index has them, so this reads up to SCAN_MAX messages of each state, first those stored since the oldest id was
+    made. With a pool's `zone`, only its messages count, and as many of them are read before. Raises as `peek`."""
     found: dict[str, Peeked] = {}
     missing = set(wanted)
     since_ms = min(map(ids.read_time_ms, wanted))
-    starts = [ids.first_at(since_ms) - 1, None] if since_ms and zone is None else [None]
-    for state in (State.DELAYED, State.READY, State.IN_FLIGHT):  # in the order in which a message passes them
-        left = SCAN_MAX
-        for after in starts:
-            while left > 0 and missing:
-                among = Filter(any_id=frozenset(missing), group=zone)
-                count = min(len(missing), COUNT_MAX)
-                page = await peek(engine, queue, state, after=after, count_max=count, scan_max=left, wanted=among)
-                for one in page.found:
-                    found |= dict.fromkeys(missing & _list_ids(one.message), one)
-                    missing -= found.keys()
-                if (after := page.after) is None:
-                    left -= page.scanned
-                    break
-                left -= page.scanned or left
-    return found
+
+    async def scan(state: State, group: str | None, after: int | None, end: int | None, left: int) -> int | None:
+        """Reads from above `after` to `end`. Returns how many of `left` remain; None if they were too few."""
+        while missing:
+            if left <= 0:
+                return None
+            among = Filter(any_id=frozenset(missing), group=group)
+            count = min(len(missing), COUNT_MAX)
+            page = await peek(engine, queue, state, after=after, count_max=count, scan_max=left, wanted=among)
+            for one in page.found:
+                if zone in (None, one.message.group):
+                    found.update(dict.fromkeys(missing & _list_ids(one.message), one))
+                    missing.difference_update(found)
+            if (after := page.after) is None or (end is not None and after >= end):
+                return left - page.scanned
+            left -= page.scanned or left
+        return left
+
+    async def scan_all(state: State) -> bool:
+        if zone is not None and await scan(state, zone, None, None, SCAN_MAX) is not None:
+            return True
+        if not since_ms:
+            return zone is None and await scan(state, None, None, None, SCAN_MAX) is not None
+        start = ids.first_at(since_ms) - 1
+        left = await scan(state, None, start, None, SCAN_MAX)
+        return left is not None and await scan(state, None, None, start, max(left, 1)) is not None
+
+    # In the order in which a message passes them, so that one change of its state can't hide it.
+    are_whole = [await scan_all(state) for state in (State.IN_FLIGHT, State.DELAYED, State.READY, State.IN_FLIGHT)]
+    return found, all(are_whole)
 
 
 def _list_ids(message: Message) -> set[str]:

@@ -198,10 +198,39 @@ async def test_search_for_jobs_passes_an_older_backlog_and_is_bounded(jobs, monk
         entries = [{"Id": str(at), "MessageId": one, "Search": True, **members} for at, one in enumerate(job_ids)]
         return [one["Outcome"] for one in (await jobs.call("CancelMessages", Entries=entries))["Successful"]]
 
-    assert await cancel(sent[3]) == ["not_found"]
+    assert await cancel(sent[3]) == ["unknown"]
     assert await cancel(sent[3], MessageGroupId="b") == ["cancelled"]
-    assert await cancel(*sent) == ["cancelled"] * 3 + ["not_found"]
+    assert await cancel(*sent) == ["cancelled"] * 3 + ["unknown"]
+    assert await cancel(sent[3], MessageGroupId="b") == ["not_found"]
     assert await jobs.bodies() == ["older"] * 5
+
+
+async def cancel_job(jobs, job_id, **members):
+    entry = {"Id": "0", "MessageId": job_id, "Search": True, **members}
+    return (await jobs.call("CancelMessages", Entries=[entry]))["Successful"][0]["Outcome"]
+
+
+async def test_a_search_in_a_deep_zone_passes_its_older_backlog_too(jobs, monkeypatch):
+    monkeypatch.setattr("cqs.service.peek.SCAN_MAX", 3)
+    for zone in "aaaaabbbbb":
+        await jobs.send("older", zone)
+    await jobs.advance(1_000)
+    job_id = await jobs.send(JOB, "a")
+    await jobs.call("ResendMessage", MessageId=job_id, DeleteOriginal=True)
+
+    assert await cancel_job(jobs, job_id, MessageGroupId="b") == "unknown"
+    assert await cancel_job(jobs, job_id, MessageGroupId="a") == "cancelled"
+
+
+async def test_a_search_that_has_read_each_message_once_is_sure(jobs, monkeypatch):
+    monkeypatch.setattr("cqs.service.peek.SCAN_MAX", 5)
+    await jobs.send("older", "a")
+    await jobs.advance(1_000)
+    job_id = await jobs.send(JOB, "a")
+    for _ in range(3):
+        await jobs.send("newer", "a")
+
+    assert [await cancel_job(jobs, job_id) for _ in range(2)] == ["cancelled", "not_found"]
 
 
 async def test_searches_of_an_account_hold_one_page_of_bodies_at_a_time(jobs, monkeypatch):

@@ -36,7 +36,7 @@ def cancel(databases: Iterable[Database], job_id: str, cancel_in_pool: Callable[
     try:
         found = find_first(asked, ANSWER_S_MAX)
     except Exception as error:
-        if (outcome := cancel_in_pool(None)) != "not_found":
+        if (outcome := cancel_in_pool(None)) not in ("not_found", "unknown"):
             return outcome
         error.add_note(f"the job {job_id} could not be cancelled")
         raise

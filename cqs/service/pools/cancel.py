@@ -37,6 +37,8 @@ class Cancellation(StrEnum):
     CANCELLED = "cancelled"
     IN_FLIGHT = "in_flight"
     NOT_FOUND = "not_found"
+    UNKNOWN = "unknown"
+    """A search has reached its limit, so the job may still run."""
 
 
 _BY_OUTCOME = {
@@ -60,7 +62,9 @@ async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequ
     for zone in {one.zone for one in missed.values()}:
         texts = {index: one.text for index, one in missed.items() if one.zone == zone}
         async with engine.topics.locks["search", queue.account]:  # Each holds a page of bodies.
-            found = await search(engine, queue, texts.values(), zone)
+            found, is_sure = await search(engine, queue, texts.values(), zone)
+        for index in () if is_sure else texts:
+            results[index] = Cancellation.UNKNOWN
         if addresses := {index: found[text].message.address for index, text in texts.items() if text in found}:
             outcomes = await _cancel_indexed(engine, queue, list(addresses.values()))
             for index, outcome in zip(addresses, outcomes, strict=True):
