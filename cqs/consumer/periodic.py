@@ -10,7 +10,8 @@ finished, so the server accepts such a send only while the job can't have starte
 
 All ticks wait in one zone, since that is where the workers of every version compare keys. A worker that receives one
 forwards it to the zone of its task, so that tasks take turns. If a task forbids overlap, all its jobs have one key
-there.
+there. Workers that are full receive no ticks, so such a job also cancels, just before it frees that key, the ticks that
+have come due since its own.
 
 A distant tick would outlive the pool's retention. Until it is near, its key is held by a reminder: the same job, but
 due earlier, and sent anew by each worker that receives it. A reminder expires before its tick, so a version that knows
@@ -19,6 +20,7 @@ none does not run it, and then enqueues the tick itself.
 
 from __future__ import annotations
 
+import itertools
 import uuid
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
@@ -27,6 +29,7 @@ from urllib.parse import quote
 import structlog
 from msgspec.structs import replace
 
+from cqs.client import AsyncClient, CallFailed
 from cqs.consumer.definitions.handler import Body, Handler
 from cqs.consumer.definitions.schedule import PERIODIC_ZONE, Schedule
 from cqs.consumer.job import PreparedJob
@@ -38,6 +41,8 @@ MARGIN = timedelta(seconds=8)
 """Covers a send's wait for its key, and the difference between the clocks of nodes."""
 NEAREST, LEAD, HORIZON = timedelta(seconds=10), timedelta(seconds=30), timedelta(days=1)
 """Enqueued are the ticks from NEAREST to LEAD and the next one; beyond HORIZON, its reminder."""
+_CANCELS_MAX = 100
+"""In one call."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -129,8 +134,32 @@ def prepare_forward(handler: Handler, body: Body, received_ms: int) -> PreparedJ
 def log_duplicate(handler: Handler, body: Body) -> None:
     """Called when the job of `prepare_forward` was not stored, because another has its key."""
     if not handler.overlap and not _is_reminder(body):
-        hint = "the task forbids overlap, and the job of an earlier tick has not finished"
-        _log.warning("tick_skipped", task=handler.name, tick=_to_time(body.tick_ms).isoformat(), hint=hint)
+        _log_overlap(handler, _to_time(body.tick_ms))
+
+
+async def skip_overlapped(handler: Handler, body: Body, ended_ms: int, client: AsyncClient, url: str) -> None:
+    """Cancels the waiting ticks between that of this job and its end, by the server's clock. Raises CallFailed."""
+    if handler.schedule is None or not _is_scheduled(handler, body):
+        return
+    later = handler.schedule.list_ticks(_to_time(body.tick_ms))
+    due = itertools.takewhile(lambda tick: _to_ms(tick) <= ended_ms, later)
+    while ticks := list(itertools.islice(due, _CANCELS_MAX)):
+        entries = [
+            {"Id": str(number), "Key": _build_id(handler, _to_ms(tick)), "MessageGroupId": PERIODIC_ZONE}
+            for number, tick in enumerate(ticks)
+        ]
+        answer = await client.call("CancelMessages", QueueUrl=url, Entries=entries)
+        for entry in answer.get("Successful", ()):
+            if entry["Outcome"] == "cancelled":
+                handler.schedule.received.append(tick := ticks[int(entry["Id"])])
+                _log_overlap(handler, tick)
+        if failed := answer.get("Failed"):
+            raise CallFailed(failed[0].get("Message") or failed[0]["Code"], failed[0]["Code"])
+
+
+def _log_overlap(handler: Handler, tick: datetime) -> None:
+    hint = "the task forbids overlap, and the job of an earlier tick has not finished"
+    _log.warning("tick_skipped", task=handler.name, tick=tick.isoformat(), hint=hint)
 
 
 def _prepare_tick(handler: Handler, tick: datetime, now: datetime) -> PreparedJob:

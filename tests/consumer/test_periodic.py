@@ -7,10 +7,11 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.consumer import App, Job, Snooze, get_current_job, periodic
+from cqs.consumer.definitions.handler import decode_body
 from cqs.consumer.definitions.schedule import Schedule, is_obsolete
 from cqs.consumer.periodic import INTERVAL_S, prepare_ticks
 from cqs.errors import CqsError
-from tests.consumer.helpers import consuming, count_messages, read_reasons, until
+from tests.consumer.helpers import consuming, count_messages, read_reasons, receive, until
 
 
 def at(text):
@@ -194,6 +195,48 @@ async def test_a_tick_is_skipped_while_another_worker_runs_the_last(advance_to, 
 
     assert ran == [ticks[0], ticks[2]]
     assert list_skipped(log) == [("report", ticks[1].isoformat())]
+
+
+@pytest.mark.parametrize("outcome", ["completed", "dead"])
+async def test_without_overlap_the_ticks_that_a_full_worker_left_waiting_are_skipped(advance_to, app, client, outcome):
+    ticks, ran = list_minutes(4), []
+
+    def report():
+        ran.append(get_current_job().scheduled_at)
+        assert outcome == "completed"
+
+    await app.send(declare(app, "report", report, ticks, overlap=False, retries=0))
+    app.hooks.services.clear()
+    url = client.queue_url("jobs")
+    advance_to(ticks[0])
+    (message,) = receive(client)
+    body, handle = decode_body(message["Body"]), message["ReceiptHandle"]
+    await app.send([periodic.prepare_forward(app.handlers["report"], body, body.tick_ms)])
+    client.delete_message(url, handle)
+    advance_to(ticks[2])
+    held = receive(client)  # so that the worker gets no tick before the job has ended
+    (job,) = [one for one in held if one["Attributes"]["MessageGroupId"] != "cqs.periodic"]
+
+    def release(messages):
+        for one in messages:
+            client.change_message_visibility(url, one["ReceiptHandle"], 0)
+
+    @app.around_run
+    def fill(_job):
+        release([one for one in held if one is not job])
+        held.clear()
+        yield
+
+    release([job])
+    with capture_logs() as log:
+        async with consuming(app, concurrency=1, lease=3_600):
+            await until(lambda: count_messages(client) == (0, 0, 1))
+            assert ran == ticks[:1]
+            advance_to(ticks[3])
+            await until(lambda: len(ran) == 2)
+
+    assert ran == [ticks[0], ticks[3]]
+    assert list_skipped(log) == [("report", tick.isoformat()) for tick in ticks[1:3]]
 
 
 async def test_a_periodic_task_holds_up_no_other(advance_to, app, client):

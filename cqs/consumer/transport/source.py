@@ -10,7 +10,7 @@ import asyncio
 import itertools
 import random
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
 import structlog
@@ -155,6 +155,23 @@ class Source:
             change = Change("requeue", PAUSE_S_MAX, is_attempt=False)
         self._forwarding.discard(asyncio.current_task())
         self.change(handle, change)
+
+    def end_after(
+        self, skip: Callable[[AsyncClient, str], Awaitable[None]], handle: str, task: str, outcome: str, change: Change
+    ) -> None:
+        """As `end`, once `skip` has removed ticks from this pool, or has failed to."""
+
+        async def run() -> None:
+            try:
+                async with asyncio.timeout(self._lease_s / 3):
+                    await skip(self.client, self._url)
+            except (CallFailed, TimeoutError) as error:
+                _log.warning("tick_not_skipped", task=task, reason=str(error) or "no answer in time")
+            finally:
+                self._forwarding.discard(asyncio.current_task())
+                self.end(handle, task, outcome, change)
+
+        self._forwarding.add(asyncio.create_task(run()))
 
     async def send_changes(self) -> None:
         """Runs until cancelled. A call that hangs is given up while there is still time to extend by another."""

@@ -25,7 +25,8 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -75,6 +76,7 @@ class Lease(Attempt):
     handle: str
     extend_at_s: float
     started_s: float = 0.0
+    received_s: float = field(default_factory=time.monotonic)
 
 
 class Manager:
@@ -330,7 +332,12 @@ class Manager:
             if lease.failed and lease.failed.name == "retried":  # giving it back would not count the attempt
                 outcome = lease.failed
             self.has_given_back |= outcome.name == GIVEN_BACK.name
-            lease.source.end(lease.handle, lease.handler.name, outcome.name, outcome.change)
+            if lease.handler.overlap or outcome.name not in ("completed", "dead"):
+                lease.source.end(lease.handle, lease.handler.name, outcome.name, outcome.change)
+            else:
+                ended_ms = read_received_ms(lease.handle) + int((time.monotonic() - lease.received_s) * 1_000)
+                skip = partial(periodic.skip_overlapped, lease.handler, lease.body, ended_ms)
+                lease.source.end_after(skip, lease.handle, lease.handler.name, outcome.name, outcome.change)
 
     def _try_skip(self, lease: Lease, now_s: float) -> bool:
         """Gives the job back if enough others wait for its task's limit: twice as many, if none is its tenant's."""
