@@ -1,6 +1,7 @@
 """Tasks that are declared apart from their app."""
 
 import importlib
+import json
 import subprocess
 import sys
 import uuid
@@ -74,3 +75,27 @@ def test_child_processes_discover_them_too(shop, cqs_server, tmp_path):
     run("-c", f"import myapp; from {shop}.deep import dig; dig.enqueue_sync('a', 'hole')")
 
     assert run("-m", "cqs", "work", "myapp", "--until-idle", "--processes", "1") == "a hole\n"
+
+
+@pytest.mark.slow
+def test_a_worker_names_what_it_has_found_and_what_it_has_passed_over(shop, cqs_server, tmp_path):
+    files = {
+        "myapp": f"from cqs.consumer import App\napp = App()\napp.discover('{shop}', '{shop}.named')",
+        "sibling": TASK.format("sweep").replace("retries=0", "cron='0 4 * * *'"),
+        f"{shop}/tasks": "import sibling\n" + TASK.format("report").replace("retries=0", "cron='0 5 * * *'"),
+        f"{shop}/bare/inner/bills": TASK.format("bill"),
+        f"{shop}/named/parcels": TASK.format("ship"),
+        f"{shop}/.hidden/copy": "1 / 0",
+    }
+    for name, code in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / f"{name}.py").write_text(code)
+
+    command = [sys.executable, "-m", "cqs", "work", "myapp", "--until-idle"]
+    log = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True).stderr
+
+    events = {line["event"]: line for line in map(json.loads, log.splitlines())}
+    assert events["worker_starting"]["tasks"] == ["dig", "report", "send", "ship"]
+    assert events["modules_not_discovered"]["modules"] == [f"{shop}.bare.inner.bills"]
+    assert events["tasks_not_discovered"]["tasks"] == ["sibling.sweep"]
+    assert events["worker_starting"]["periodic"] == ["report"]

@@ -27,7 +27,7 @@ from cqs.consumer.execution.threads import Executor
 from cqs.consumer.log import log_failure
 from cqs.consumer.transport.keeper import Keeper
 from cqs.consumer.worker import lifetime
-from cqs.consumer.worker.loading import load_app
+from cqs.consumer.worker.loading import load_app, log_passed_over
 from cqs.errors import CannotStart, ConfigError
 from cqs.limits import VISIBILITY_S_MAX
 from cqs.runtime.signals import SAME_SIGNAL_S, stop_signals
@@ -108,7 +108,9 @@ def command(
         server=", ".join(dict.fromkeys(Settings(one.endpoint, {}).join_endpoints() for one in consumer.locations)),
         pools=[one.name for one in consumer.locations],
         tasks=sorted(app.handlers),
+        periodic=sorted(name for name, handler in app.handlers.items() if handler.schedule),
     )
+    log_passed_over()
     if metrics_port is not None:
         try:
             server, _ = prometheus_client.start_http_server(metrics_port, metrics_host, consumer.metrics.registry)

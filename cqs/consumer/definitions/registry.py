@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import importlib
+import os
 import pkgutil
+import sys
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from datetime import UTC, tzinfo
 from typing import Any, Literal, overload
 
@@ -123,6 +125,14 @@ class SharedRegistry(Registry):
                     take(handler)
             self._takers.append((module, take))
 
+    def list_untaken(self) -> list[str]:
+        """The imported tasks that no app has discovered, each with its module."""
+        return sorted(f"{one.function.__module__}.{one.name}" for one in self._handlers if one.producer is None)
+
+    def list_unimported(self) -> list[str]:
+        """The modules below discovered packages that nothing has imported: those in folders without `__init__.py`."""
+        return sorted({name for package, _ in self._takers for name in _list_modules(package)} - sys.modules.keys())
+
     def _add(self, handler: Handler) -> None:
         with self._lock:
             for module, take in self._takers:
@@ -140,6 +150,16 @@ def import_all(name: str) -> None:
     for inner in pkgutil.iter_modules(getattr(importlib.import_module(name), "__path__", ())):
         if inner.name != "__main__":
             import_all(f"{name}.{inner.name}")
+
+
+def _list_modules(package: str) -> Iterator[str]:
+    for root in getattr(sys.modules.get(package), "__path__", ()):
+        for folder, inner, files in os.walk(root):
+            inner[:] = [name for name in inner if "." not in name]
+            prefix = package + folder.removeprefix(root).replace(os.sep, ".")
+            for name, suffix in map(os.path.splitext, files):
+                if suffix == ".py" and name != "__main__" and "." not in name:
+                    yield f"{prefix}.{name}".removesuffix(".__init__")
 
 
 def _is_within(handler: Handler, module: str) -> bool:

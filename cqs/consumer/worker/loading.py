@@ -7,9 +7,15 @@ import os
 import sys
 import traceback
 
+import structlog
+
 from cqs.consumer import log
 from cqs.consumer.app import App
+from cqs.consumer.definitions.registry import SHARED
 from cqs.errors import ConfigError
+
+NAMED_MAX = 100
+_log = structlog.get_logger("cqs.consumer")
 
 
 def load_app(target: str, endpoint: str | None) -> App:
@@ -39,6 +45,16 @@ def load_app(target: str, endpoint: str | None) -> App:
         app.use_endpoint(endpoint)
     log.set_up_logging()
     return app
+
+
+def log_passed_over() -> None:
+    """Names what `App.discover` has left out."""
+    if modules := SHARED.list_unimported():
+        hint = "their folders have no __init__.py; if they declare tasks, add one, or name them in `discover`"
+        _log.warning("modules_not_discovered", modules=modules[:NAMED_MAX], count=len(modules), hint=hint)
+    if tasks := SHARED.list_untaken():
+        hint = "these are imported, but belong to no App and never run; name their own modules in `discover`"
+        _log.warning("tasks_not_discovered", tasks=tasks[:NAMED_MAX], count=len(tasks), hint=hint)
 
 
 def _set_up_django(app: App | None = None) -> None:
