@@ -29,6 +29,7 @@ PACKAGES = {
     "promtool": "prometheus",
     "systemd-analyze": "systemd",
     "prlimit": "util-linux",
+    "unshare": "util-linux",
     "ps": "procps",
     "pg_ctlcluster": "postgresql",
     "/usr/sbin/pgbouncer": "pgbouncer",

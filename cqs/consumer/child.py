@@ -10,7 +10,6 @@ import os
 import pickle
 import signal
 import socket
-import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -65,21 +64,19 @@ def main(link_fd: str, lifeline_fd: str, output_fd: str, directory: str, target:
 
 
 def _die_with_parent(lifeline: int) -> None:
-    """Kills this process group when the parent's end of the pipe closes. Linux does that itself, and elsewhere a shell
-    does, which also works while a handler holds the interpreter's lock."""
+    """Kills this process when the parent's end of the pipe closes. Linux does that itself, which also works while a
+    handler holds the interpreter's lock. The parent's `watch_group` kills the rest of the group."""
 
     def watch() -> None:
         os.read(lifeline, 1)
-        os.killpg(0, signal.SIGKILL)
+        os.kill(os.getpid(), signal.SIGKILL)
 
     os.set_inheritable(lifeline, False)
     if sys.platform == "linux":
         with suppress(OSError):
-            fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+            fcntl.fcntl(lifeline, fcntl.F_SETOWN, os.getpid())
             fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
             fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
-    else:
-        subprocess.Popen(["/bin/sh", "-c", "read _; kill -9 0"], stdin=lifeline)
     threading.Thread(target=watch, name="cqs-lifeline", daemon=True).start()
 
 

@@ -7,18 +7,17 @@ import io
 import json
 import os
 import re
-import signal
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any, Protocol
 from urllib.parse import urlsplit
 
 from cqs.errors import ConfigError, CqsError
 from cqs.trigger.events import PAYLOAD_BYTES_MAX, FunctionError
 from cqs.trigger.mapping import Mapping, is_url
-from cqs.trigger.runtime import OK, call_handler
+from cqs.trigger.runtime import EXIT_S_MAX, OK, call_handler
 from cqs.util.child_process import Child
+from cqs.util.descendants import kill_group
 
 IMPORT_S_MAX = 60
 INVOKE_PATH = "/2015-03-31/functions/{}/invocations"
@@ -101,6 +100,14 @@ class _Process:
             raise FunctionError(answer[1:].decode())
         return answer[1:]
 
+    async def stop(self) -> None:
+        """Lets an idle process clean up first."""
+        if not self.has_ended:
+            try:
+                await self._child.close(EXIT_S_MAX)
+            finally:
+                self._kill_group()
+
     async def kill(self) -> None:
         if not self.has_ended:
             self._kill_group()
@@ -113,8 +120,7 @@ class _Process:
 
     def _kill_group(self) -> None:
         self.has_ended = True
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._child.pid, signal.SIGKILL)
+        kill_group(self._child.pid)
 
 
 class _Processes:
@@ -142,8 +148,8 @@ class _Processes:
             self._idle.append(process)
 
     async def close(self) -> None:
-        while self._idle:
-            await self._idle.pop().kill()
+        idle, self._idle = self._idle, []
+        await asyncio.gather(*(process.stop() for process in idle))
 
     async def _spawn(self) -> _Process:
         settings = self._target, self.name, self._mapping.timeout, self._directory, self._mapping.environment

@@ -8,6 +8,7 @@ parent  ── the settings, as JSON ──►  imports the handler
 
 from __future__ import annotations
 
+import atexit
 import decimal
 import faulthandler
 import importlib
@@ -26,11 +27,13 @@ from typing import Any
 
 from cqs.consumer.worker import lifetime
 from cqs.trigger.events import FunctionError
+from cqs.util.descendants import kill_group
 from cqs.util.frames import framed, take_frames
 
 OK, ERROR = b"+", b"-"
 _ORPHAN_S = 5
 """How long after its timeout a call ends whose parent is not there to kill it."""
+EXIT_S_MAX = 2.0
 _PARENTS_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
@@ -88,8 +91,10 @@ def main(link_fd: str, output_fd: str) -> None:
         for status, data in _serve(_read_frames(link)):
             lifetime.flush_output()
             link.sendall(framed(status + data))
+        lifetime.call_later(EXIT_S_MAX, lambda: kill_group(os.getpid()))
+        atexit._run_exitfuncs()  # these remove temporary folders
     finally:
-        os.killpg(0, signal.SIGKILL)
+        kill_group(os.getpid())
 
 
 def _serve(frames: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:

@@ -1,6 +1,9 @@
 """Finds and kills the processes that another one has started, also after its death, when they have a new parent.
 
 A process group would be simpler, but a program that leaves its group no longer gets Ctrl-C or its terminal's input.
+
+Resource trackers, as of `multiprocessing` and joblib, are never killed. They remove the shared memory, semaphores and
+folders of the processes that were, and then exit.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -16,6 +20,8 @@ from typing import NamedTuple
 MARK_VARIABLE = "_CQS_WORKER"
 _ROUNDS_MAX = 10
 """Of killing, for processes that start others meanwhile."""
+_TRACKER = b".resource_tracker import main"
+"""In the command line of one."""
 _HAS_PROC = sys.platform == "linux"
 
 
@@ -46,14 +52,7 @@ class Descendants:
             self._find(by_mark=False)
 
     def kill(self) -> None:
-        killed: set[int] = set()
-        for _ in range(_ROUNDS_MAX):
-            if not (found := self._find(by_mark=True) - killed):
-                return
-            for pid in found:
-                with suppress(ProcessLookupError, PermissionError):
-                    os.kill(pid, signal.SIGKILL)
-            killed |= found
+        _kill_all(lambda: self._find(by_mark=True))
 
     def _find(self, by_mark: bool) -> set[int]:
         processes = self._read_session()
@@ -75,6 +74,51 @@ class Descendants:
         return members
 
 
+def kill_group(group: int) -> None:
+    """Kills the members of a process group; the caller last, if it is one."""
+
+    def find() -> set[int]:
+        members = set()
+        for pid in _list_pids() if _HAS_PROC else read_processes():
+            with suppress(OSError):
+                if os.getpgid(pid) == group:
+                    members.add(pid)
+        return members - {os.getpid()}
+
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(group, 0)
+        if not any(map(_is_tracker, find())):
+            os.killpg(group, signal.SIGKILL)
+            return
+        _kill_all(find)
+        if os.getpgrp() == group:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+
+def watch_group(group: int, lifeline: int) -> subprocess.Popen[bytes]:
+    """Starts a process that calls `kill_group` when the other end of this pipe closes. Until then it is only a shell,
+    if there is one. Raises OSError."""
+    shell = ["/bin/sh", "-c", 'trap "" TERM INT HUP; read _; exec "$@"', "sh"] if os.path.exists("/bin/sh") else []
+    command = [*shell, sys.executable, "-I", "-S", __file__, str(group)]
+    return subprocess.Popen(command, stdin=lifeline, stdout=subprocess.DEVNULL, start_new_session=True)
+
+
+def _kill_all(find: Callable[[], set[int]]) -> None:
+    seen: set[int] = set()
+    for _ in range(_ROUNDS_MAX):
+        if not (found := find() - seen):
+            return
+        for pid in [pid for pid in sorted(found) if not _is_tracker(pid)]:
+            with suppress(ProcessLookupError, PermissionError):
+                os.kill(pid, signal.SIGKILL)
+        seen |= found
+
+
+def _is_tracker(pid: int) -> bool:
+    command = _read(Path(f"/proc/{pid}/cmdline")) if _HAS_PROC else _run_ps("ww", "-o", "command=", "-p", str(pid))
+    return _TRACKER in command
+
+
 def is_stopped(pid: int) -> bool:
     """By a signal such as SIGSTOP, or by a debugger."""
     return any(one.state in "Tt" for one in read_processes(pid).values())
@@ -88,10 +132,16 @@ def read_processes(only: int | None = None) -> dict[int, Process]:
             int(pid): Process(int(parent), state[0], " ".join(at)) for pid, parent, state, *at in map(str.split, rows)
         }
     processes = {}
-    for pid in [only] if only else [int(one.name) for one in Path("/proc").glob("[0-9]*")]:
+    for pid in [only] if only else _list_pids():
         if fields := _read(Path(f"/proc/{pid}/stat")).rpartition(b")")[2].decode().split():
             processes[pid] = Process(int(fields[1]), fields[0], fields[19])
     return processes
+
+
+def _list_pids() -> list[int]:
+    with suppress(OSError):
+        return [int(name) for name in os.listdir("/proc") if name.isdigit()]
+    return []
 
 
 def _read_environment(pid: int) -> bytes:
@@ -107,3 +157,8 @@ def _read(path: Path) -> bytes:
 
 def _run_ps(*arguments: str) -> bytes:
     return subprocess.run(["/bin/ps", *arguments], capture_output=True, check=False).stdout
+
+
+if __name__ == "__main__":  # for `watch_group`, with the standard library alone
+    sys.stdin.buffer.read()
+    kill_group(int(sys.argv[1]))

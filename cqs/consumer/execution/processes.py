@@ -22,7 +22,6 @@ import os
 import pickle
 import signal
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import cast
 
@@ -33,6 +32,7 @@ from cqs.consumer.log import log_failure
 from cqs.consumer.outcomes import GIVEN_BACK, Outcome, ProcessDied, judge
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.util.child_process import Child
+from cqs.util.descendants import kill_group, watch_group
 
 READY, STARTED = "ready", "started"
 STOP_S_MAX = 5.0
@@ -82,6 +82,8 @@ class _Process:
         except OSError:
             os.close(self._lifeline)
             raise
+        else:
+            self._watch(lifeline)
         finally:
             os.close(lifeline)
             os.close(output)
@@ -105,8 +107,7 @@ class _Process:
 
     def kill(self) -> None:
         if not self.death:
-            with suppress(ProcessLookupError, PermissionError):
-                os.killpg(self.pid, signal.SIGKILL)
+            kill_group(self.pid)
             self._child.kill()  # it may not have its group yet
 
     async def stop(self) -> None:
@@ -115,8 +116,19 @@ class _Process:
         await self._ended.wait()
         limit.cancel()
 
+    def _watch(self, lifeline: int) -> None:
+        self._watcher = None
+        try:
+            self._watcher = watch_group(self._child.pid, lifeline)
+        except OSError as error:
+            log_failure("process_failed", reason=f"can't watch a child process, so it is killed: {error}")
+            self._child.kill()
+
     def _note_end(self, code: int) -> None:
         self.kill()
+        if self._watcher:
+            self._watcher.kill()
+            self._watcher.wait()
         os.close(self._lifeline)
         self.death = f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
         self.was_killed = code < 0
