@@ -8,8 +8,10 @@ def main() -> None:
     if sys.platform == "win32":
         sys.exit("cqs: Windows is not supported natively; run CQS in WSL or Docker")
     try:
+        from cqs.util.init_process import leave_process_1
         from cqs.util.interrupt import loading
 
+        leave_process_1()
         with loading():
             from cqs import cli
         cli.main()

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import ssl
 import sys
 import tempfile
@@ -70,8 +69,9 @@ def _is_standby(error: OSError) -> bool:
 
 
 def run_command() -> None:
-    """Process 1 gets no signal that it has no handler for, so `docker stop` needs one until the server has its own."""
-    signal.signal(signal.SIGTERM, lambda number, frame: os._exit(128 + number))
+    from cqs.util.init_process import leave_process_1
+
+    leave_process_1()  # before `prepare_server` imports the server
     if sys.argv[1:2] == ["serve"]:
         os.environ.update(prepare_server(sys.argv[2:], os.environ))
     from cqs.__main__ import main
