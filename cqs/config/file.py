@@ -60,7 +60,8 @@ def _read_template(path: str, text: str, get_setting: Callable[[str], Any]) -> t
 
     try:
         parameters = parse_parameters(get_setting("template_parameters"))
-        return resources.translate(text, Stack(parameters, str(get_setting("region")), get_setting("account")))
+        stack = Stack(parameters, str(get_setting("region")), get_setting("account"))
+        return resources.translate(text, stack, is_enforced=get_setting("auth") == "enforced")
     except ValueError as error:
         raise ConfigError(f"config: file {path}, read as a CloudFormation template: {error}") from error
 

@@ -89,16 +89,23 @@ def powertools_folder() -> Path:
 
 @cache
 def template_tools_folder() -> Path:
-    """Returns the folder with the CDK and the Serverless Framework in node_modules, and SAM's translator in sam/lib."""
+    """Returns the folder with the CDK and the Serverless Framework in node_modules."""
     folder, sources = BUILD / "template-tools", NODE.with_name("templates")
     with _fetching(folder, sources / "package.json") as is_missing:
         if is_missing:
             shutil.copy(sources / "package.json", folder)
             run(["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund"], folder)
-    with _fetching(folder / "sam", pins := sources / "requirements.txt") as is_missing:
-        if is_missing:
-            run([sys.executable, "-m", "pip", "install", "--upgrade", "--target", "sam/lib", "-r", str(pins)], folder)
     return folder
+
+
+@cache
+def sam_translator_folder() -> Path:
+    """Returns a folder for PYTHONPATH with SAM's translator."""
+    folder, pins = BUILD / "sam-translator", NODE.with_name("templates") / "requirements.txt"
+    with _fetching(folder, pins) as is_missing:
+        if is_missing:
+            run([sys.executable, "-m", "pip", "install", "--upgrade", "--target", "lib", "-r", str(pins)], folder)
+    return folder / "lib"
 
 
 @cache

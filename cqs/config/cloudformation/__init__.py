@@ -1,5 +1,5 @@
 """Reads CloudFormation templates, as people, SAM, `cdk synth` and `serverless package` write them.
 
 `syntax` parses, `template` resolves values on demand, and `sam` adds the resources that SAM implies. On these,
-`resources` finds the queues and topics, and `mappings` the queues that call functions.
+`resources` finds the queues and topics, and `mappings` the queues that call functions. `budget` bounds their work.
 """

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from cqs.config.cloudformation import sam, syntax
+from cqs.config.cloudformation import sam
 from cqs.config.cloudformation.template import (
     FUNCTIONS,
     Resource,
@@ -62,18 +63,24 @@ def read_mappings(path: str | Path, stack: Stack) -> list[EventSourceMapping]:
     """Those whose source is a queue, disabled ones too. Raises ConfigError."""
     text = read_config_text(str(path))
     try:
-        template = Template(syntax.parse(text), stack)
+        template = Template(text, stack)
         sam.expand(template)
         folder = with_home(str(path)).absolute().parent
-        return [_read(one, queue, folder) for one in template.find(sam.MAPPING) if (queue := _find_queue(one))]
+        mappings = [one for one in template.resources.values() if one.type == sam.MAPPING]
+        return [one for one in template.gather(partial(_read_if_of_queue, one, folder) for one in mappings) if one]
     except (ValueError, RecursionError) as error:
         raise ConfigError(f"template {path}: {error}") from error
 
 
+def _read_if_of_queue(mapping: Resource, folder: Path) -> EventSourceMapping | None:
+    """The properties of a stream or a broker tell it apart even if its source or condition can't be resolved."""
+    if {"StartingPosition", "Topics", "Queues"} & mapping.properties.members().keys() or not mapping.exists():
+        return None
+    return _read(mapping, queue, folder) if (queue := _find_queue(mapping)) else None
+
+
 def _find_queue(mapping: Resource) -> str:
-    """Empty for a stream or a broker, which their properties tell apart even if the source can't be resolved."""
-    if {"StartingPosition", "Topics", "Queues"} & mapping.properties.members().keys():
-        return ""
+    """Empty if the source is something else."""
     source = mapping.properties["EventSourceArn"]
     arn = source.text()
     if queue := name_of_arn(arn):

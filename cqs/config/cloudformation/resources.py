@@ -5,14 +5,18 @@ from __future__ import annotations
 import json
 import re
 from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from cqs.config.cloudformation import sam, syntax
+from cqs.config.cloudformation import sam
 from cqs.config.cloudformation.template import QUEUE, TOPIC, OtherService, Resource, Stack, Template, Unresolved, Value
-from cqs.config.foreign import describe_ignored, to_dead_letter
+from cqs.config.foreign import FIFO, describe_ignored, to_dead_letter
 from cqs.config.topics import FILTER_SCOPES
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, TOPIC_NAME
+from cqs.tag_names import PREFIX
 from cqs.topic import WEBHOOK_PROTOCOLS
 
 Table = dict[str, Any]
@@ -27,6 +31,10 @@ _ATTRIBUTES = {
         "MaximumMessageSize", "SignatureVersion", "TracingConfig",
     ),
 }  # fmt: skip
+_WITHOUT_EFFECT = (
+    "DisplayName", "KmsDataKeyReusePeriodSeconds", "KmsMasterKeyId", "SqsManagedSseEnabled", "TracingConfig",
+)  # fmt: skip
+"""They are only stored."""
 _POLICIES = {
     sam.QUEUE_POLICY: (QUEUE, "Queues"),
     "AWS::SQS::QueueInlinePolicy": (QUEUE, "Queue"),
@@ -38,12 +46,13 @@ _WORDS = {QUEUE: "queue", TOPIC: "topic"}
 _SCOPES = {theirs: ours for ours, theirs in FILTER_SCOPES.items()}
 
 
-def translate(text: str, stack: Stack) -> tuple[Table, list[str]]:
-    """Our table, and warnings of what is not taken over. Raises ValueError."""
+def translate(text: str, stack: Stack, *, is_enforced: bool) -> tuple[Table, list[str]]:
+    """Our table, and warnings of what is not taken over. `is_enforced`: whether policies apply. Raises ValueError,
+    which names all values that are needed and not known."""
     try:
-        template = Template(syntax.parse(text), stack)
+        template = Template(text, stack)
         sam.expand(template)
-        return _Translation(template).run()
+        return _Translation(template, is_enforced).run()
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
 
@@ -51,39 +60,61 @@ def translate(text: str, stack: Stack) -> tuple[Table, list[str]]:
 class _Translation:
     """The tables by type and name, as far as they are known, and what could not be taken over."""
 
-    def __init__(self, template: Template) -> None:
-        self._template = template
+    def __init__(self, template: Template, is_enforced: bool) -> None:
+        self._template, self._is_enforced = template, is_enforced
+        self._declared: dict[str, Table] = {}
+        self._lacking_deny: list[Table] = []
         self._tables: dict[str, dict[str, Table]] = {QUEUE: {}, TOPIC: {}}
         self._ignored: list[str] = []
         self._warnings: list[str] = []
 
     def run(self) -> tuple[Table, list[str]]:
         template = self._template
-        declared = [(one, self._declare(one)) for one in template.find(QUEUE, TOPIC)]
-        for resource, table in declared:
-            self._describe(resource, table)
-        for resource in template.find(sam.SUBSCRIPTION):
-            self._subscribe(resource.properties, resource.properties["TopicArn"])
-        for resource in template.find(*_POLICIES):
-            self._attach_policy(resource)
+        steps = (
+            ((QUEUE, TOPIC), self._declare),
+            ((QUEUE, TOPIC), self._describe),
+            ((sam.SUBSCRIPTION,), self._add_subscription),
+            (_POLICIES, self._add_policy),
+        )
+        resources = template.resources.values()
+        template.gather(partial(step, one) for types, step in steps for one in resources if one.type in types)
+        for table in self._lacking_deny:
+            table["attributes"]["Policy"] = ""
         others = defaultdict(list)
         for resource in template.resources.values():
-            is_connected = resource.type == sam.CONNECTOR and resource.properties["Source"]["Id"].is_present()
+            is_connected = resource.type == sam.CONNECTOR and any(
+                f"{resource.id}QueuePolicy{end}" in template.resources for end in ("", "Destination0")
+            )
             if resource.type not in (QUEUE, TOPIC, sam.SUBSCRIPTION, *_POLICIES) and not is_connected:
                 others[resource.type].append(resource.id)
         ignored = [*(f"{kind} ({', '.join(names)})" for kind, names in others.items()), *self._ignored]
-        macros = template.root["Transform"].one_or_more()
-        ignored += [one.place for one in macros if one.written and not str(one.written).startswith("AWS::")]
-        if not declared:
+        transform = template.root["Transform"]
+        macros = transform.arguments() if isinstance(transform.written, list) else [transform]
+        ignored += [one.place for one in macros if one.written and not _is_of_aws(one)]
+        self._warnings += [f"{one.reason}, where it is not read" for one in template.repeated]
+        if not self._declared:
             self._warnings.append("it declares no queue and no topic")
         tables = {_WORDS[kind]: list(by_name.values()) for kind, by_name in self._tables.items()}
         return tables, [*describe_ignored(ignored), *self._warnings]
 
-    def _declare(self, resource: Resource) -> Table:
+    @contextmanager
+    def _leaving_out(self, value: Value, *, is_needed: bool = False) -> Iterator[None]:
+        """Around the reading of a value. Unless it is needed, it is only a warning that it can't be known."""
+        try:
+            yield
+        except Unresolved as error:
+            if is_needed:
+                raise
+            self._ignored.append(text := f"{value.place} ({str(error).removeprefix(value.place).lstrip('.: ')})")
+            value.spend(len(text))
+
+    def _declare(self, resource: Resource) -> None:
+        if not resource.exists():
+            return
         name, word = resource.name(), _WORDS[resource.type]
         if name in self._tables[resource.type]:
             raise resource.properties.refuse(f"another {word} is named {name}, too")
-        return self._add(resource.type, name, resource.properties[f"{word.title()}Name"])
+        self._declared[resource.id] = self._add(resource.type, name, resource.properties[f"{word.title()}Name"])
 
     def _add(self, kind: str, name: str, origin: Value) -> Table:
         if not (QUEUE_NAME if kind == QUEUE else TOPIC_NAME).fullmatch(name):
@@ -97,26 +128,44 @@ class _Translation:
             self._warnings.append(f"{reference.place}: the {_WORDS[kind]} {name} is not declared, and is created")
         return self._add(kind, name, reference)
 
-    def _describe(self, resource: Resource, table: Table) -> None:
-        for name, value in resource.properties.members().items():
-            if name in _ATTRIBUTES[resource.type]:
-                table["attributes"] |= {name: value.document()} if value.is_present() else {}
-            elif name == "KmsMasterKeyId":
-                try:
-                    table["attributes"] |= {name: value.text()} if value.is_present() else {}
-                except Unresolved:  # nothing is encrypted with it
-                    self._ignored.append(value.place)
-            elif name == "Tags":
-                table["tags"] = {one["Key"].text(): one["Value"].text("") for one in value.elements()}
-            elif (resource.type, name) == (QUEUE, "RedrivePolicy"):
-                if target := self._find_dead_letter_queue(value, "maxReceiveCount"):
-                    count = _open(value)["maxReceiveCount"].number(REDRIVE_COUNT_DEFAULT)
-                    table |= to_dead_letter(target, str(count))
-            elif (resource.type, name) == (TOPIC, "Subscription"):
-                for subscription in value.elements():
-                    self._subscribe(subscription, replace(value, written={"Ref": resource.id}))
-            elif name != f"{_WORDS[resource.type].title()}Name":
-                self._ignored.append(value.place)
+    def _describe(self, resource: Resource) -> None:
+        """Also of one whose name is not known, to find what else it lacks."""
+        if resource.exists():
+            table = self._declared.get(resource.id, {"name": "", "attributes": {}})
+            members = resource.properties.members().items()
+            self._template.gather(partial(self._set, resource, table, name, value) for name, value in members)
+
+    def _set(self, resource: Resource, table: Table, name: str, value: Value) -> None:
+        if name in (*_ATTRIBUTES[resource.type], "KmsMasterKeyId"):
+            with self._leaving_out(value, is_needed=name not in _WITHOUT_EFFECT):
+                is_for_fifo = name in ("FifoQueue", "ContentBasedDeduplication") and not table["name"].endswith(FIFO)
+                if value.is_present() and not (is_for_fifo and value.document().lower() == "false"):
+                    table["attributes"][name] = value.document()
+        elif name == "Tags":
+            table["tags"], tags = {}, []
+            with self._leaving_out(value, is_needed=value.mentions(f"^{PREFIX}")):
+                tags = value.arguments()
+            self._template.gather(partial(self._tag, table, one) for one in tags)
+        elif (resource.type, name) == (QUEUE, "RedrivePolicy"):
+            count = partial(_open(value)["maxReceiveCount"].number, REDRIVE_COUNT_DEFAULT)
+            self._template.gather((_open(value)["deadLetterTargetArn"].resolve, count))
+            if target := self._find_dead_letter_queue(value, "maxReceiveCount"):
+                table |= to_dead_letter(target, str(count()))
+        elif (resource.type, name) == (TOPIC, "Subscription"):
+            topic = replace(value, written={"Ref": resource.id})
+            with self._leaving_out(value, is_needed=not _is_only_of_others(value)):
+                self._template.gather(partial(self._subscribe, one, topic) for one in value.elements())
+        elif name != f"{_WORDS[resource.type].title()}Name":
+            self._ignored.append(value.place)
+
+    def _tag(self, table: Table, tag: Value) -> None:
+        """Only our own tags have an effect."""
+        key = None
+        with self._leaving_out(tag, is_needed=tag.mentions(f"^{PREFIX}")):
+            key = tag["Key"].text() if tag.is_present() else None
+        if key is not None:
+            with self._leaving_out(tag, is_needed=key.startswith(PREFIX)):
+                table["tags"][key] = tag["Value"].text("")
 
     def _find_dead_letter_queue(self, value: Value, *other_members: str) -> str:
         """Empty if there is no redrive policy."""
@@ -124,12 +173,20 @@ class _Translation:
         self._ignore_all_but(policy, "deadLetterTargetArn", *other_members)
         return self._find(QUEUE, policy["deadLetterTargetArn"])["name"] if policy.members() else ""
 
+    def _add_subscription(self, resource: Resource) -> None:
+        with self._leaving_out(resource.properties, is_needed=not _is_only_of_others(resource.properties)):
+            if resource.exists():
+                self._subscribe(resource.properties, resource.properties["TopicArn"])
+
     def _subscribe(self, properties: Value, topic: Value) -> None:
         protocol, endpoint = properties["Protocol"].text().lower(), properties["Endpoint"]
         if protocol != "sqs" and protocol not in WEBHOOK_PROTOCOLS:
             self._ignored.append(f"{properties.place} (a subscription by {protocol})")
             return
         taken = ["Protocol", "Endpoint", "TopicArn", "Region", "RawMessageDelivery", "RedrivePolicy", "FilterPolicy"]
+        needed = ("Endpoint", "RawMessageDelivery", "FilterPolicy", "FilterPolicyScope")
+        dead = _open(properties["RedrivePolicy"])["deadLetterTargetArn"]
+        self._template.gather(one.resolve for one in (topic, dead, *(properties[name] for name in needed)))
         entry: Table = {"raw": properties["RawMessageDelivery"].switch()}
         if protocol == "sqs":
             entry["queue"] = self._find(QUEUE, endpoint)["name"]
@@ -144,26 +201,55 @@ class _Translation:
         entry["dead_letter"] = self._find_dead_letter_queue(properties["RedrivePolicy"])
         self._ignore_all_but(properties, *taken, "FilterPolicyScope")
         subscriptions = self._find(TOPIC, topic).setdefault("subscription", [])
+        properties.spend(len(subscriptions))
         if entry not in subscriptions:
             subscriptions.append(entry)
 
-    def _attach_policy(self, resource: Resource) -> None:
+    def _add_policy(self, resource: Resource) -> None:
+        """Where policies do not apply, one that can't be known is left out. If it may deny something, so are the other
+        policies of its queue or topic, which alone would allow too much."""
         kind, name = _POLICIES[resource.type]
-        self._ignore_all_but(resource.properties, name, "PolicyDocument")
-        document, targets = _open(resource.properties["PolicyDocument"]), resource.properties[name]
+        tables: list[Table] = []
+
+        def find(target: Value) -> None:
+            with self._leaving_out(target, is_needed=self._is_enforced):
+                tables.append(self._find(kind, target))
+
+        with self._leaving_out(resource.properties, is_needed=self._is_enforced):
+            if not resource.exists():
+                return
+            self._ignore_all_but(resource.properties, name, "PolicyDocument")
+            targets, document = resource.properties[name], resource.properties["PolicyDocument"]
+            reads: list[Callable[[], Any]] = [partial(find, one) for one in targets.one_or_more()]
+            reads.append(partial(self._read_policy, document))
+            try:
+                policy = self._template.gather(reads)[-1]
+            except Unresolved:
+                self._lacking_deny += tables
+                raise
+            for table in tables:
+                self._attach_policy(policy, table, _WORDS[kind], targets)
+
+    def _read_policy(self, written: Value) -> Table:
+        document = _open(written)
         policy = {key: one.resolve() for key, one in document.members().items() if key != "Statement"}
-        statements = self._read_statements(document["Statement"])
-        for target in targets.one_or_more():
-            table = self._find(kind, target)
-            earlier = json.loads(table["attributes"].setdefault("Policy", "") or "{}").get("Statement", [])
-            if not statements:  # The empty policy replaces a stored one, which may allow more.
-                continue
-            if earlier:
-                fact = f"the {_WORDS[kind]} {table['name']} has several policies"
-                self._warnings.append(f"{target.place}: {fact}; they are merged, but AWS keeps only one")
-            merged = [{key: part for key, part in one.items() if key != "Sid"} for one in earlier] + statements
-            text = json.dumps(policy | {"Statement": merged}, ensure_ascii=False, separators=(",", ":"))
-            table["attributes"]["Policy"] = _ARN.sub(self._localize, text)
+        listed = document["Statement"]
+        written_out = listed.arguments() if isinstance(listed.choose().written, list) else [listed]
+        statements = self._template.gather(partial(self._read_statement, one) for one in written_out)
+        return policy | {"Statement": [one for one in statements if one is not None]}
+
+    def _attach_policy(self, policy: Table, table: Table, word: str, origin: Value) -> None:
+        earlier = json.loads(table["attributes"].setdefault("Policy", "") or "{}").get("Statement", [])
+        origin.spend(len(table["attributes"]["Policy"]))
+        if not policy["Statement"]:  # The empty policy replaces a stored one, which may allow more.
+            return
+        if earlier:
+            fact = f"the {word} {table['name']} has several policies"
+            self._warnings.append(f"{origin.place}: {fact}; they are merged, but AWS keeps only one")
+        merged = [{key: part for key, part in one.items() if key != "Sid"} for one in earlier] + policy["Statement"]
+        text = json.dumps(policy | {"Statement": merged}, ensure_ascii=False, separators=(",", ":"))
+        origin.spend(len(text))
+        table["attributes"]["Policy"] = _ARN.sub(self._localize, text)
 
     def _localize(self, arn: re.Match[str]) -> str:
         """Queues and topics are those of this server, so a statement must name them that way. Wildcards stay."""
@@ -171,21 +257,33 @@ class _Translation:
         region, account = (region if "*" in region else stack.region), (account if "*" in account else stack.account)
         return f"arn:aws:{service}:{region}:{account}:"
 
-    def _read_statements(self, written: Value) -> list[Table]:
-        """Without those that allow something to a resource which does not exist here. A Deny is never left out."""
-        statements = []
-        for statement in written.one_or_more():
+    def _read_statement(self, statement: Value) -> Any:
+        """None for one that allows something to a resource which does not exist here. A Deny is never left out."""
+        may_deny = statement.mentions("^Deny$") or not statement.mentions("^Allow$")
+        with self._leaving_out(statement, is_needed=self._is_enforced or may_deny):
+            if not statement.is_present():
+                return None
             is_allow = statement["Effect"].text() == "Allow"
             try:
-                statements.append(statement.resolve())
+                return statement.resolve()
             except OtherService:
                 if not is_allow:
                     raise
                 self._ignored.append(f"{statement.place} (it refers to an ignored resource)")
-        return statements
+        return None
 
     def _ignore_all_but(self, properties: Value, *taken: str) -> None:
         self._ignored += [one.place for name, one in properties.members().items() if name not in taken]
+
+
+def _is_of_aws(macro: Value) -> bool:
+    return isinstance(macro.written, str) and macro.written.startswith("AWS::")
+
+
+def _is_only_of_others(subscriptions: Value) -> bool:
+    """Whether, as written, they are by protocols that are not taken over."""
+    others = "(?i)^(application|email|email-json|firehose|lambda|sms)$"
+    return subscriptions.mentions(others) and not subscriptions.mentions("(?i)^(sqs|https?)$")
 
 
 def _open(document: Value) -> Value:

@@ -4,12 +4,22 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter
+from dataclasses import dataclass
 from typing import Any
 
 import yaml
 
+from cqs.config.cloudformation.budget import STEP, Budget
+
 _TAG = "tag:yaml.org,2002:"
+
+
+@dataclass(frozen=True, slots=True)
+class Repeated:
+    """Stands for the values of a key that is written twice. To keep the last one, as parsers do, would lose a queue
+    that was copied and not renamed."""
+
+    reason: str
 
 
 class _Decimal(float):
@@ -25,18 +35,32 @@ class _Decimal(float):
 class _Loader(yaml.SafeLoader):  # type: ignore[misc]
     """Keeps as text a date, such as a policy's version, and digits that a number would lose, such as an account's."""
 
+    def __init__(self, text: str, budget: Budget, repeated: list[Repeated]) -> None:
+        super().__init__(text)
+        self._budget, self._repeated = budget, repeated
+
     def construct_number(self, node: yaml.ScalarNode) -> object:
         if re.fullmatch(r"0|-?[1-9][0-9]*", node.value):
             return int(node.value)
         return _Decimal(node.value) if re.fullmatch(r"-?[0-9]*\.[0-9]+([eE][-+][0-9]+)?", node.value) else node.value
 
     def construct_names(self, node: yaml.MappingNode) -> dict[str, Any]:
-        for key, _ in node.value:
+        """Merges finished mappings for `<<`. PyYAML merges their nodes, whose number can double with each level."""
+        merged: dict[str, Any] = {}
+        pairs, place = [], f"line {node.start_mark.line + 1}"
+        for key, value_node in node.value:
             if not isinstance(key, yaml.ScalarNode):
                 raise ValueError(f"line {key.start_mark.line + 1}: a key must be a single value")
-        _check_distinct([key.value for key, _ in node.value if key.value != "<<"], f"line {node.start_mark.line + 1}: ")
-        self.flatten_mapping(node)
-        return {key.value: self.construct_object(value, deep=True) for key, value in node.value}
+            value = self.construct_object(value_node, deep=True)
+            if key.tag != f"{_TAG}merge":
+                pairs.append((key.value, value))
+                continue
+            for other in reversed(value) if isinstance(value, list) else [value]:
+                if not isinstance(other, dict):
+                    raise ValueError(f"{place}: << must name mappings")
+                self._budget.spend(STEP + STEP // 5 * len(other), place)
+                merged |= other
+        return merged | _to_object(pairs, f"{place}: ", self._repeated)
 
     def construct_call(self, name: str, node: yaml.Node) -> dict[str, Any]:
         if isinstance(node, yaml.MappingNode):
@@ -51,17 +75,23 @@ _Loader.add_constructor(f"{_TAG}float", _Loader.construct_number)
 _Loader.add_constructor(f"{_TAG}timestamp", _Loader.construct_scalar)
 _Loader.add_constructor(f"{_TAG}value", _Loader.construct_scalar)  # the = of a numeric filter
 _Loader.add_constructor(f"{_TAG}map", _Loader.construct_names)
+_Loader.add_constructor(f"{_TAG}set", _Loader.construct_undefined)  # it would merge nodes
 _Loader.add_multi_constructor("!", _Loader.construct_call)
 
 
-def parse(text: str) -> object:
-    """Raises ValueError, with the line where it is known."""
+def parse(text: str, budget: Budget) -> tuple[object, list[Repeated]]:
+    """The content, and the keys in it that are written twice. Raises ValueError, with the line where it is known."""
+    repeated: list[Repeated] = []
     try:
         if re.match(r'\s*\{\s*"', text):
-            return json.loads(text, object_pairs_hook=_to_object, parse_float=_Decimal)
-        return yaml.load(text, _Loader)
+            content = json.loads(
+                text, object_pairs_hook=lambda one: _to_object(one, "", repeated), parse_float=_Decimal
+            )
+        else:
+            content = _Loader(text, budget, repeated).get_single_data()
     except (yaml.YAMLError, RecursionError) as error:
         raise ValueError(describe_mistake(error)) from error
+    return content, repeated
 
 
 def describe_mistake(error: Exception) -> str:
@@ -69,13 +99,12 @@ def describe_mistake(error: Exception) -> str:
     return " ".join(re.sub(r'in "<unicode string>",|:\n.*\n *\^', "", str(error)).split())
 
 
-def _to_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    _check_distinct([key for key, _ in pairs], "")
-    return dict(pairs)
-
-
-def _check_distinct(keys: list[str], place: str) -> None:
-    """The parsers would keep the last one, and so lose a queue that was copied and not renamed."""
-    for key, count in Counter(keys).items():
-        if count > 1:
-            raise ValueError(f"{place}{key} is written twice")
+def _to_object(pairs: list[tuple[str, Any]], place: str, repeated: list[Repeated]) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for key, value in pairs:
+        if key not in found:
+            found[key] = value
+        elif not isinstance(found[key], Repeated):
+            found[key] = Repeated(f"{place}{key} is written twice")
+            repeated.append(found[key])
+    return found

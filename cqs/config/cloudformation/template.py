@@ -7,10 +7,15 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
+from cqs.config.cloudformation import syntax
+from cqs.config.cloudformation.budget import STEP, Budget
+
+T = TypeVar("T")
 QUEUE, TOPIC = "AWS::SQS::Queue", "AWS::SNS::Topic"
 SAM_FUNCTION = "AWS::Serverless::Function"
 FUNCTIONS = ("AWS::Lambda::Function", SAM_FUNCTION)
@@ -21,11 +26,22 @@ _HASH_LENGTH = 8
 
 
 class Unresolved(ValueError):
-    """The template is right, but does not hold this value."""
+    """The template is right, but does not hold some values. `missing` has a place for each that the user can give, by
+    its name; `reasons` tell of the others."""
+
+    def __init__(self, *reasons: str, missing: Mapping[str, str] | None = None) -> None:
+        self.reasons, self.missing = reasons, missing or {}
+
+    def __str__(self) -> str:
+        parts = [*self.reasons, *(f"{place}: the value of {name} is not known" for name, place in self.missing.items())]
+        if self.missing:
+            what = "them as the template parameters" if len(self.missing) > 1 else "it as the template parameter"
+            parts.append(f"give {what} {','.join(f'{name}=VALUE' for name in self.missing)}")
+        return "; ".join(parts)
 
 
 class OtherService(Unresolved):
-    """The value comes from a resource that is not created here, such as a bucket."""
+    """One of the values comes from a resource that is not created here, such as a bucket."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +75,9 @@ class Value:
     written: Any
     place: str
 
+    def __post_init__(self) -> None:
+        self.spend(STEP + len(self.place) + (len(self.written) if isinstance(self.written, str) else 0))
+
     def __getitem__(self, key: str) -> Value:
         chosen = self._choose_mapping()
         return Value(self.template, (chosen.written or {}).get(key), f"{chosen.place}.{key}".lstrip("."))
@@ -70,7 +89,9 @@ class Value:
 
     def elements(self) -> list[Value]:
         """The elements of a list that are present, which are not resolved."""
-        return [one for one in self._list() if one.is_present()]
+        found = self._list()
+        presences = self.template.gather(one.is_present for one in found)
+        return [one for one, is_present in zip(found, presences, strict=True) if is_present]
 
     def one_or_more(self) -> list[Value]:
         """The elements of a list, or a single value in place of one."""
@@ -88,24 +109,41 @@ class Value:
 
     def choose(self) -> Value:
         """With its outermost functions applied."""
+        if isinstance(self.written, syntax.Repeated):
+            raise self.refuse(self.written.reason)
         if not (isinstance(self.written, dict) and len(self.written) == 1):
             return self
         ((name, argument),) = self.written.items()
         if name != "Ref" and not name.startswith("Fn::"):
             return self
-        result = self.template.call(name, Value(self.template, argument, self.place))
-        return result.choose() if isinstance(result, Value) else Value(self.template, result, self.place)
+        key, results = (id(self.written), self.place), self.template.results
+        if key not in results:
+            try:
+                result = self.template.call(name, Value(self.template, argument, self.place))
+                chosen = result.choose() if isinstance(result, Value) else Value(self.template, result, self.place)
+                results[key] = self, chosen
+            except Unresolved as error:
+                results[key] = self, error
+        if isinstance(known := results[key][1], Unresolved):
+            raise known.with_traceback(None)
+        return known
 
     def resolve(self) -> Any:
         """With all functions applied, as plain JSON."""
         chosen = self.choose()
-        if isinstance(chosen.written, dict):
-            members = chosen.members().items()
-            return {key: one.resolve() for key, one in members if one.written is None or one.is_present()}
-        if isinstance(chosen.written, list):  # a filter may match null, so only AWS::NoValue is dropped
-            return [one.resolve() for one in chosen._list() if one.written is None or one.is_present()]
+        if isinstance(chosen.written, dict | list):
+            parts = dict(enumerate(chosen._list())) if isinstance(chosen.written, list) else chosen.members()
+            values = self.template.gather(one.resolve for one in parts.values())
+            kept = {  # a filter may match null, so only AWS::NoValue is dropped
+                key: value
+                for (key, one), value in zip(parts.items(), values, strict=True)
+                if one.written is None or value is not None
+            }
+            return kept if isinstance(chosen.written, dict) else list(kept.values())
         if isinstance(chosen.written, str):
+            self.spend(len(chosen.written))
             return re.sub(r"\{\{(resolve:[^{}]*)\}\}", lambda at: self.template.get_given(at[1], self), chosen.written)
+        self.spend(len(str(chosen.written)))
         return chosen.written
 
     def text(self, default: str | None = None) -> str:
@@ -134,6 +172,16 @@ class Value:
             raise self.refuse(f"must be true or false, not {text!r}")
         return text.lower() == "true"
 
+    def mentions(self, pattern: str) -> bool:
+        """Whether it is found in any key or text, as written. A key that is written twice may hide it."""
+        if isinstance(self.written, dict | list):
+            parts = [*self.written, *self.written.values()] if isinstance(self.written, dict) else self.written
+            return any(Value(self.template, one, self.place).mentions(pattern) for one in parts)
+        return isinstance(self.written, syntax.Repeated) or re.search(pattern, str(self.written)) is not None
+
+    def spend(self, amount: int) -> None:
+        self.template.budget.spend(amount, self.place)
+
     def refuse(self, reason: str, kind: type[ValueError] = ValueError) -> ValueError:
         return kind(f"{self.place or 'the file'}: {reason}")
 
@@ -152,17 +200,20 @@ class Value:
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """`definition` has the condition and the metadata; for a resource that SAM implies, it is that of its owner."""
+    """`definition` has the condition and the metadata; for a resource that SAM implies, it is that of its owner, and
+    `conditions` are further ones, which resolve to true or false."""
 
     id: str
     type: str
     properties: Value
     definition: Value
+    conditions: tuple[Value, ...] = ()
 
     def exists(self) -> bool:
-        """Whether its condition holds."""
-        condition = self.definition["Condition"]
-        return not condition.is_present() or self.definition.template.holds(condition)
+        """Whether its conditions hold."""
+        named = self.definition["Condition"]
+        own = [partial(named.template.holds, named)] if named.is_present() else []
+        return not named.template.find_outcome(False, [*own, *(one.switch for one in self.conditions)])
 
     def name(self) -> str:
         """Of a queue, topic or function. Without one of its own, it has its logical id."""
@@ -176,11 +227,15 @@ class Resource:
 
 
 class Template:
-    """A parsed template in a stack. A given value also stands in for what only AWS knows: `Bucket`, `Bucket.Arn`,
+    """A template in a stack. A given value also stands in for what only AWS knows: `Bucket`, `Bucket.Arn`,
     `AWS::StackName`, `import:NAME` or `resolve:ssm:NAME`."""
 
-    def __init__(self, content: object, stack: Stack) -> None:
+    def __init__(self, text: str, stack: Stack) -> None:
         self.stack = stack
+        self.budget = Budget(len(text) + sum(map(len, stack.parameters.values())))
+        self.results: dict[tuple[int, str], tuple[Value, Value | Unresolved]] = {}
+        """Each call of a function, by its identity and place, and what it gave."""
+        content, self.repeated = syntax.parse(text, self.budget)
         self.root = Value(self, content, "")
         self.resources: dict[str, Resource] = {}
         self._parameters = self.root["Parameters"].members()
@@ -193,18 +248,37 @@ class Template:
         for name, one in self.root["Resources"].members().items():
             if not name.startswith("Fn::"):
                 self.resources[name] = Resource(name, one["Type"].text(), one["Properties"], one)
-            elif re.search("SQS|SNS|EventSourceMapping", str(one.written)):
+            elif one.mentions("SQS|SNS|EventSourceMapping"):
                 raise one.refuse("is not supported; write its resources out")
             else:
-                self.resources[name] = Resource(name, "macro", *[Value(self, None, one.place)] * 2)
+                self.resources[name] = Resource(name, "macro", nothing := Value(self, None, one.place), nothing)
         for name in stack.parameters:
             owner = name.partition(".")[0]
             if not (name in self._parameters or ":" in name or owner in self.resources or self._may_be_implied(owner)):
                 raise ValueError(f"it has no parameter {name}; it has {', '.join(self._parameters) or 'none'}")
 
-    def find(self, *types: str) -> Iterator[Resource]:
-        """The resources of these types whose conditions hold."""
-        return (one for one in list(self.resources.values()) if one.type in types and one.exists())
+    def gather(self, reads: Iterable[Callable[[], T]]) -> list[T]:
+        """The results of all. Goes on after Unresolved, and then raises one that names all that is lacking."""
+        results, errors = [], []
+        for read in reads:
+            try:
+                results.append(read())
+            except Unresolved as error:
+                errors.append(error)
+        self._raise_together(errors)
+        return results
+
+    def find_outcome(self, outcome: bool, tests: Iterable[Callable[[], bool]]) -> bool:
+        """Whether any test has this outcome. If one has, the others may be unknown."""
+        errors = []
+        for test in tests:
+            try:
+                if test() == outcome:
+                    return True
+            except Unresolved as error:
+                errors.append(error)
+        self._raise_together(errors)
+        return False
 
     def build_arn(self, service: str, name: str) -> str:
         return f"arn:aws:{service}:{self.stack.region}:{self.stack.account}:{name}"
@@ -212,7 +286,8 @@ class Template:
     def get_given(self, name: str, user: Value, kind: type[Unresolved] = Unresolved) -> str:
         """A value that only the user can supply."""
         if name not in self.stack.parameters:
-            raise user.refuse(f"the value of {name} is not known; give it as the template parameter {name}=VALUE", kind)
+            raise kind(missing={name: user.place})
+        user.spend(len(self.stack.parameters[name]))
         return self.stack.parameters[name]
 
     def holds(self, condition: Value) -> bool:
@@ -240,7 +315,9 @@ class Template:
                 return if_so if self.holds(condition) else if_not
             case "Join":
                 separator, values = argument.arguments(2)
-                return separator.text().join(one.text() for one in values.elements())
+                glue, texts = separator.text(), self.gather(one.text for one in values.elements())
+                argument.spend(len(glue) * len(texts))
+                return glue.join(texts)
             case "Split":
                 separator, text = argument.arguments(2)
                 return text.text().split(separator.text()) if separator.text() else [text.text()]
@@ -252,12 +329,13 @@ class Template:
             case "FindInMap":
                 return self._look_up(argument)
             case "Equals":
-                one, other = argument.arguments(2)
-                return one.document() == other.document()
+                first, second = self.gather(one.document for one in argument.arguments(2))
+                return first == second
             case "Not":
                 return not self._test(argument.arguments(1)[0])
             case "And" | "Or":
-                return (all if function == "Fn::And" else any)(map(self._test, argument.arguments()))
+                tests, is_or = (partial(self._test, one) for one in argument.arguments()), function == "Fn::Or"
+                return self.find_outcome(is_or, tests) == is_or
             case "ToJsonString":
                 return json.dumps(argument.resolve(), ensure_ascii=False, separators=(",", ":"))
             case "Length":
@@ -268,26 +346,40 @@ class Template:
                 return self.get_given(f"import:{argument.text()}", argument)
         raise argument.refuse(f"{function} is not supported", Unresolved)
 
+    def _raise_together(self, errors: Sequence[Unresolved]) -> None:
+        if not errors:
+            return
+        missing: dict[str, str] = {}
+        for error in errors:
+            self.root.spend(STEP * (len(error.missing) + len(error.reasons)))
+            missing |= {name: place for name, place in error.missing.items() if name not in missing}
+        kind = OtherService if any(isinstance(one, OtherService) for one in errors) else Unresolved
+        raise kind(*dict.fromkeys(reason for one in errors for reason in one.reasons), missing=missing)
+
     def _test(self, condition: Value) -> bool:
-        is_named = isinstance(condition.written, dict) and "Condition" in condition.written
-        return self.holds(condition["Condition"]) if is_named else condition.switch()
+        """SAM's translator wraps some names in `Condition` twice."""
+        named = condition
+        while isinstance(named.written, dict) and "Condition" in named.written:
+            named = named["Condition"]
+        return condition.switch() if named is condition else self.holds(named)
 
     def _substitute(self, argument: Value) -> str:
         text, *rest = argument.arguments(2, 1) if isinstance(argument.written, list) else [argument]
         variables = rest[0].members() if rest else {}
 
-        def replace(found: re.Match[str]) -> str:
-            if found[1].startswith("!"):
-                return f"${{{found[1][1:]}}}"
-            name = found[1].strip()
-            return (variables.get(name) or Value(self, {"Ref": name}, argument.place)).text("")
+        def replace(name: str) -> str:
+            if name.startswith("!"):
+                return f"${{{name[1:]}}}"
+            return (variables.get(name.strip()) or Value(self, {"Ref": name.strip()}, argument.place)).text("")
 
-        written = text.written if isinstance(text.written, str) else text.text()
-        return re.sub(r"\$\{([^}]*)\}", replace, written)
+        parts = re.split(r"\$\{([^{}]*)\}", text.written if isinstance(text.written, str) else text.text())
+        parts[1::2] = self.gather(partial(replace, name) for name in parts[1::2])
+        return "".join(parts)
 
     def _look_up(self, argument: Value) -> Value:
         name, first, second, *options = argument.arguments(3, 4)
-        found = self.root["Mappings"][name.text()][first.text()][second.text()]
+        keys = self.gather(one.text for one in (name, first, second))
+        found = self.root["Mappings"][keys[0]][keys[1]][keys[2]]
         if found.written is None and not options:
             raise argument.refuse(f"there is no {found.place}", Unresolved)
         return options[0]["DefaultValue"] if found.written is None else found
@@ -315,6 +407,7 @@ class Template:
 
     def _may_be_implied(self, logical_id: str) -> bool:
         """SAM names what it adds, such as a function's role, after its owner."""
+        self.root.spend(len(self.resources))
         owners = [one.id for one in self.resources.values() if one.type.startswith("AWS::Serverless::")]
         return bool(owners) and logical_id.startswith((*owners, "Serverless"))
 

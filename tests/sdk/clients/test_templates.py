@@ -1,22 +1,17 @@
-"""A test server starts from what the real CDK, SAM translator and Serverless Framework write. They run offline."""
+"""A test server starts from what the real CDK and Serverless Framework write. They run offline."""
 
-import json
 import os
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import boto3
 import pytest
 
-from cqs.config import load
-from cqs.config.cloudformation import syntax
 from cqs.config.cloudformation.mappings import read_mappings
 from cqs.config.cloudformation.template import Stack
 from cqs.testing import Server
 from tests.sdk import toolchains
-from tests.unit.config.test_templates import TEMPLATES, summarize
 
 pytestmark = [pytest.mark.extended, pytest.mark.needs("node", "npm"), pytest.mark.timeout(600)]
 SOURCES = Path(__file__).with_name("templates")
@@ -35,17 +30,14 @@ def run(tools, tmp_path):
         "PATH": os.environ["PATH"],
         "HOME": str(tmp_path),
         "NODE_PATH": str(tools / "node_modules"),
-        "PYTHONPATH": str(tools / "sam/lib"),
         "AWS_DEFAULT_REGION": "us-east-1",
         "AWS_EC2_METADATA_DISABLED": "true",
         "SLS_TELEMETRY_DISABLED": "1",
         "SLS_NOTIFICATIONS_MODE": "off",
     }
 
-    def run(*command, text=""):
-        done = subprocess.run(
-            command, cwd=tmp_path, env=environ, input=text, capture_output=True, text=True, check=False
-        )
+    def run(*command):
+        done = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
@@ -73,13 +65,6 @@ def test_cdks_topic_delivers_to_its_queue_through_the_filter(run, tmp_path):
         assert [one["Body"] for one in received] == ["100"]
     (mapping,) = read_mappings(path, Stack())
     assert (mapping.function.code_directory / "app.py").exists()
-
-
-def test_sams_translator_implies_the_same_resources(run, tmp_path):
-    source, path = TEMPLATES / "sam.yaml", tmp_path / "translated.json"
-    path.write_text(run(sys.executable, "transform.py", text=json.dumps(syntax.parse(source.read_text()))))
-
-    assert summarize(load({}, {}, str(path))) == summarize(load({}, {}, str(source)))
 
 
 def test_serverless_package_declares_its_queue_and_its_function(run, tools, tmp_path):

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 
 from cqs.config import load
+from cqs.config.cloudformation.mappings import read_mappings
+from cqs.config.cloudformation.template import Stack
 from cqs.errors import ConfigError
 from cqs.queue import QueueName
 from cqs.runtime import declared_queues, declared_topics
@@ -45,8 +47,8 @@ def queue(properties, name="Q"):
     return f"  {name}:\n    Type: AWS::SQS::Queue\n    Properties:\n      {properties}\n"
 
 
-def tagged(value):
-    return queue(f"Tags:\n        - Key: k\n          Value: {value}")
+def tagged(value, key="k"):
+    return queue(f"Tags:\n        - Key: {key}\n          Value: {value}")
 
 
 def policy(*statements, name="P"):
@@ -156,7 +158,7 @@ def test_values_are_resolved(read, value, given, expected):
 )
 def test_value_that_cannot_be_resolved_is_an_error_with_its_place(read, value, reason):
     with pytest.raises(ConfigError, match=r"Resources\.Q\.Properties\.Tags\[0\]\.Value") as raised:
-        read(tagged(value))
+        read(tagged(value, "cqs:pool"))
     assert reason in str(raised.value)
 
 
@@ -186,10 +188,16 @@ def test_mistakes_are_named(read, resources, given, error):
     assert error in str(raised.value)
 
 
-def test_deny_is_never_left_out(read):
+def test_deny_is_never_left_out_alone(read):
     deny = "{ Effect: Deny, Principal: '*', Action: '*', Resource: !GetAtt Bucket.Arn }"
-    with pytest.raises(ConfigError, match=r"Statement\[0\]\.Resource: the value of Bucket\.Arn"):
-        read(queue("{}") + policy(deny))
+    allow = "{ Effect: Allow, Principal: '*', Action: '*', Resource: '*' }"
+    resources = queue("{}") + policy(allow, deny) + policy(allow, name="R")
+    with pytest.raises(ConfigError, match=r"Statement\[1\]\.Resource: the value of Bucket\.Arn"):
+        read(resources, auth="enforced")
+
+    loaded = read(resources)
+
+    assert loaded.queues[0].attributes == {"Policy": ""} and "Bucket.Arn=VALUE" in loaded.warnings[0]
 
 
 def test_policy_names_queues_by_their_arns_on_this_server(read):
@@ -255,6 +263,147 @@ async def test_topic_of_another_stack_is_created_and_a_refused_webhook_is_a_warn
     assert json.loads(made.filter_policy) == {"a": [None, {"numeric": ["=", 1]}]}
     assert "Subscription[1] (a subscription by email), Resources.Q.Properties.Typo" in loaded.warnings[0]
     assert "the topic shared is not declared, and is created" in loaded.warnings[1]
+
+
+UNKNOWN = "Conditions:\n  Owned: !Equals [!Ref Owner, x]\n  Never: !And [!Condition Owned, !Equals [1, 2]]\n"
+ALLOW = "{ Effect: Allow, Principal: { AWS: !Ref Owner }, Action: '*', Resource: '*' }"
+FUNCTION = "  F: { Type: AWS::Serverless::Function, Properties: %s }\n"
+SUBSCRIPTION = "  S: { Type: AWS::SNS::Subscription, Condition: Owned, Properties: { Protocol: %s } }\n"
+
+
+@pytest.fixture
+def read_alone(tmp_path):
+    def read(text, **flags):
+        (tmp_path / "alone.yaml").write_text(text)
+        return load(flags, {}, str(tmp_path / "alone.yaml"))
+
+    return read
+
+
+@pytest.mark.parametrize(
+    ("resources", "warning"),
+    [
+        (tagged("!Ref Owner"), "Tags[0] (Value: the value of Owner"),
+        (tagged("a", "!Ref Owner"), "Tags[0] (Key: the value of Owner"),
+        (queue("Tags: !If [Owned, [], []]"), "Tags (Conditions.Owned"),
+        (queue("KmsDataKeyReusePeriodSeconds: !Ref Owner"), "Seconds (the value of Owner"),
+        (queue("{}") + policy(ALLOW), "Statement[0] (Principal.AWS: the value of Owner"),
+        (queue("{}") + policy(ALLOW).replace("!Ref Q", "!ImportValue q"), "import:q=VALUE"),
+        (queue("{}") + policy().replace("Properties", "Condition: Owned, Properties"), "Owner=VALUE"),
+        (queue("{}") + SUBSCRIPTION % "email", "Owner=VALUE"),
+        (queue("{}") + FUNCTION % "{ EventInvokeConfig: !If [Owned, {}, {}] }", "Function (F)"),
+        (queue("{}") + FUNCTION % "{ Events: { E: { Type: Api, Properties: !If [Owned, {}, {}] } } }", "Function (F)"),
+        (queue("{}") + FUNCTION % "{ Environment: { Variables: { A: 1, A: 2 } } }", "A is written twice"),
+        (queue("{}") + "  R: { Type: AWS::SQS::Queue, Condition: Never }\n", ""),
+        (queue("{ FifoQueue: false, ContentBasedDeduplication: false }"), ""),
+    ],
+)
+async def test_value_that_changes_nothing_does_not_block_a_start(read_alone, resources, warning):
+    loaded = read_alone(f"Parameters: {{ Owner: {{ Type: String }} }}\n{UNKNOWN}Resources:\n{resources}")
+
+    await declared_queues.declare((await make_bench()).engine, loaded.queues)
+
+    assert [(one.name, one.tags, any(one.attributes.values())) for one in loaded.queues] == [("Q", {}, False)]
+    assert warning in " ".join(loaded.warnings)
+
+
+@pytest.mark.parametrize("resources", [queue("{}") + policy(ALLOW), SUBSCRIPTION % "sqs"])
+def test_value_that_has_an_effect_is_needed(read_alone, resources):
+    with pytest.raises(ConfigError, match="Owner=VALUE"):
+        read_alone(f"Parameters: {{ Owner: {{ Type: String }} }}\n{UNKNOWN}Resources:\n{resources}", auth="enforced")
+
+
+def test_one_error_names_all_values_that_are_needed(read_alone):
+    text = (
+        f"Parameters: {{ {', '.join(f'{name}: {{}}' for name in 'ABCDEFGHIJ')} }}\n"
+        + """\
+Conditions: { Both: !Equals [!Ref A, !Ref B] }
+Resources:
+  P: { Type: AWS::SQS::Queue, Condition: Both }
+  Q:
+    Type: AWS::SQS::Queue
+    Properties:
+      QueueName: !Sub ${C}-${D}
+      DelaySeconds: !Join ["", [!Ref E, !Ref F]]
+      RedrivePolicy: { deadLetterTargetArn: !Ref G, maxReceiveCount: !Ref H }
+      Tags: [{ Key: k, Value: !Ref J }]
+  S: { Type: AWS::SNS::Subscription, Properties: { Protocol: sqs, TopicArn: !Ref I, Endpoint: !GetAtt Q.Arn } }
+"""
+    )
+    with pytest.raises(ConfigError, match=f"parameters {','.join(f'{name}=VALUE' for name in 'ABCDEFGHI')}$"):
+        read_alone(text)
+
+
+@pytest.mark.parametrize("properties", ["{ DelaySeconds: 1, DelaySeconds: 2 }", "{ QueueName: { Ref: a, Ref: b } }"])
+def test_key_that_is_written_twice_and_read_is_an_error(read, properties):
+    with pytest.raises(ConfigError, match=r"Resources\.Q\.Properties\.\w+: line 19: \w+ is written twice"):
+        read(queue(properties))
+
+
+def test_merged_keys_yield_to_own_and_earlier_ones(read):
+    loaded = read(queue("{ <<: [{ DelaySeconds: 1, QueueName: a }, { DelaySeconds: 2 }], QueueName: b }"))
+    assert [(one.name, one.attributes) for one in loaded.queues] == [("b", {"DelaySeconds": "1"})]
+
+
+def repeat(first, level, resources):
+    """`level` names the one before it by `*a`. So does `resources`, with the last."""
+    levels = [f"  a{at + 1}: &a{at + 1} {level.replace('*a', f'*a{at}')}\n" for at in range(40)]
+    return f"Metadata:\n  a0: &a0 {first}\n{''.join(levels)}Resources:\n{resources.replace('*a', '*a40')}"
+
+
+def chain(name):
+    """Each queue's name is made of that of the one before it, `Q`."""
+    queues = [queue(f"QueueName: {name.replace('{Q.', f'{{Q{at}.')}", f"Q{at + 1}") for at in range(30)]
+    return "Resources:\n" + "".join(reversed(queues)) + queue("{}", "Q0")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        repeat("x", "[*a, *a]", queue("QueueName: *a")),
+        repeat("x", "[*a, *a]", queue("Tags: *a")),
+        repeat("x", "[*a, *a]", queue("{}") + "  Fn::ForEach::Many: *a"),
+        repeat("x", "!Join ['', [*a, *a]]", queue("QueueName: *a")),
+        repeat("x", "!Sub ['${v}${v}', { v: *a }]", queue("QueueName: *a")),
+        repeat("x", "!ToJsonString [*a]", queue("QueueName: *a")),
+        repeat("{}", "{ b: *a, c: *a }", FUNCTION % "*a" + "Globals: { Function: *a }"),
+        chain("!Sub ${Q.QueueName}${Q.QueueName}"),
+        "Resources:\n" + queue(f"QueueName: !Join [{'x' * 50_000}, !Split [y, {'y' * 50_000}]]"),
+    ],
+    ids=["list", "tags", "macro", "join", "sub", "json", "globals", "names", "separator"],
+)
+def test_template_that_grows_beyond_its_size_is_refused(read_alone, text):
+    with pytest.raises(ConfigError, match="make the template too large"):
+        read_alone(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Resources:\n" + queue("QueueName: " + "!Join ['', [" * 40 + "Q" + "]]" * 40),
+        repeat("{ QueueName: Q }", "{ <<: [*a, *a] }", queue("*a")),
+        repeat("x", "[*a, *a]", queue("{}") + "Transform: *a"),
+    ],
+    ids=["joins", "merges", "unread"],
+)
+def test_deep_template_with_a_small_result_is_read(read_alone, text):
+    assert [one.name for one in read_alone(text).queues] == ["Q"]
+
+
+def test_large_ordinary_template_is_within_its_budget(read_alone, tmp_path):
+    event = "{ Events: { E: { Type: SNS, Properties: { Topic: !Ref T, SqsSubscription: true } } } }"
+    variables = ", ".join(f"V{at}: !Sub '${{T.TopicName}}-{at}'" for at in range(30))
+    head = f"Globals: {{ Function: {{ Environment: {{ Variables: {{ {variables} }} }} }} }}\n"
+    functions = "".join((FUNCTION % event).replace("F:", f"Function{at}:") for at in range(100))
+
+    assert len(read_alone(f"{head}Resources:\n  T: {{ Type: AWS::SNS::Topic }}\n{functions}").queues) == 100
+    assert len(read_mappings(tmp_path / "alone.yaml", Stack())) == 100
+
+
+@pytest.mark.parametrize(("given", "made"), [("A=on", True), ("A=on,B=on", False), ("", False)])
+def test_sams_destination_is_made_while_its_function_exists_and_names_none(given, made):
+    queues, _ = summarize(load({"template_parameters": given}, {}, str(TEMPLATES / "sam-conditions.yaml")))
+    assert ("SortEventInvokeConfigOnFailureQueue" in queues) == made
 
 
 def test_macros_that_declare_no_queue_are_ignored(read):

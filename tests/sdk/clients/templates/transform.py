@@ -7,6 +7,8 @@ from samtranslator.parser.parser import Parser
 from samtranslator.translator.translator import Translator
 
 template = json.load(sys.stdin)
-template["Resources"]["Work"]["Properties"]["CodeUri"] = "s3://code/work.zip"  # as `sam package` does
+for resource in template["Resources"].values():
+    if resource["Type"] == "AWS::Serverless::Function":
+        resource["Properties"]["CodeUri"] = "s3://code/work.zip"  # as `sam package` does
 policies = {"AWSLambdaBasicExecutionRole": "arn:aws:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"}
 json.dump(Translator(policies, Parser()).translate(template, {}), sys.stdout)
