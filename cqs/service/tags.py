@@ -45,13 +45,18 @@ def check_new_tags(engine: Engine, queue_name: str, tags: Mapping[str, str]) -> 
     """As `check_tags`, and rejects invalid values of our own tags."""
     check_tags(queue_name, tags)
     if not engine.tuning.is_strict:
-        pool_rules.parse_tags(tags)
-        delivery_update.parse_tags(tags)
-        shard_rules.parse_range(tags)
-        if tags.get(EXPIRED_TAG, DEAD_LETTER) != DEAD_LETTER:
-            raise _invalid(tags[EXPIRED_TAG], "TagValue", f"The only value of {EXPIRED_TAG} is {DEAD_LETTER}.")
+        check_own_tags(tags)
+
+
+def check_own_tags(tags: Mapping[str, str]) -> None:
+    """Raises InvalidParameterValue for an invalid value of one of our own tags."""
+    pool_rules.parse_tags(tags)
+    delivery_update.parse_tags(tags)
+    shard_rules.parse_range(tags)
+    if tags.get(EXPIRED_TAG, DEAD_LETTER) != DEAD_LETTER:
+        raise _invalid(tags[EXPIRED_TAG], "TagValue", f"The only value of {EXPIRED_TAG} is {DEAD_LETTER}.")
     value = tags.get(consistency_hint.TAG)
-    if value is not None and not engine.tuning.is_strict and consistency_hint.parse(value) is None:
+    if value is not None and consistency_hint.parse(value) is None:
         raise _invalid(
             value, "TagValue", f"{consistency_hint.TAG} is a whole number from 1 to {consistency_hint.K_MAX}, or auto."
         )

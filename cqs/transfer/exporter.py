@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
-from cqs.topic import WEBHOOK_PROTOCOLS, is_masked
+from cqs.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, is_masked
 from cqs.transfer import Notify
 from cqs.transfer.copying import to_exported
 from cqs.transfer.export_format import (
@@ -178,13 +178,17 @@ def _describe_topics(client: Client, warn: Notify, *, has_passwords: bool) -> li
             raise
         warn(f"no topics are exported: {error}")
         return []
-    return [_leave_out_pending(describe_topic(client, arn, has_passwords=has_passwords), warn) for arn in arns.values()]
+    return [_keep_importable(describe_topic(client, arn, has_passwords=has_passwords), warn) for arn in arns.values()]
 
 
-def _leave_out_pending(topic: TopicLine, warn: Notify) -> TopicLine:
-    """Keeps e-mail addresses, which are never confirmed. Warns of each webhook that an import will not subscribe."""
+def _keep_importable(topic: TopicLine, warn: Notify) -> TopicLine:
+    """Keeps e-mail addresses, which are never confirmed. Warns of each subscriber that an import will not subscribe."""
     subscriptions = []
     for one in topic.subscriptions:
+        if not (one.is_queue or one.protocol in (*WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS)):
+            reason = f"CQS does not deliver by {one.protocol}"
+            warn(f"topic {topic.name}: the subscription of {one.endpoint} is left out: {reason}")
+            continue
         if one.pending_confirmation and one.protocol in WEBHOOK_PROTOCOLS:
             warn(f"topic {topic.name}: {one.endpoint} is not confirmed, and not exported")
             continue

@@ -63,7 +63,7 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
                         _link(client, target, name, text, warn)
     for target in targets.values():
         if not target.is_new:
-            _warn_of_differences(client, target, targets, warn)
+            warn_of_differences(client, target, targets, warn)
         elif target.is_marked:
             with blaming(target.number):
                 client.call("UntagQueue", QueueUrl=target.url, TagKeys=[UNFINISHED])
@@ -73,6 +73,11 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
 def mark_unfinished(tags: Mapping[str, str], *, has_more_steps: bool) -> dict[str, str]:
     """The tags to create a queue or topic with. One that has all the tags it may have goes without the mark."""
     return {**tags, UNFINISHED: "unfinished"} if has_more_steps and len(tags) < TAGS_MAX else dict(tags)
+
+
+def find_dead_letter_arn(redrive_policy: str) -> str:
+    """Empty if it names none."""
+    return found[0] if (found := _ARN.search(redrive_policy)) else ""
 
 
 def translate_arns(text: str, owner: Target, targets: Mapping[str, Target]) -> str:
@@ -114,14 +119,14 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
 
 def _link(client: Client, target: Target, name: str, text: str, warn: Notify) -> None:
     """A dead-letter queue may have been deleted, or left out of the export."""
-    dead = _ARN.search(text) if name == "RedrivePolicy" else None
-    if dead is not None and client.find_queue(dead[0]) is None:
-        warn(f"{target.line.name} gets no RedrivePolicy: there is no queue {dead['name']}")
+    dead = find_dead_letter_arn(text) if name == "RedrivePolicy" else ""
+    if dead and client.find_queue(dead) is None:
+        warn(f"{target.line.name} gets no RedrivePolicy: there is no queue {dead.rpartition(':')[2]}")
     else:
         client.call("SetQueueAttributes", QueueUrl=target.url, Attributes={name: text})
 
 
-def _warn_of_differences(client: Client, target: Target, targets: Mapping[str, Target], warn: Notify) -> None:
+def warn_of_differences(client: Client, target: Target, targets: Mapping[str, Target], warn: Notify) -> None:
     with blaming(target.number):
         tags = client.call("ListQueueTags", QueueUrl=target.url).get("Tags", {})
         tenants = read_own_limits(client, target.url) if target.line.tenants else {}

@@ -59,7 +59,7 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) 
             return {}
     topics: dict[str, TopicTarget] = {}
     for number, written in lines.items():
-        line = _drop_unknown_members(written, warn)
+        line = drop_unknown_members(written, warn)
         plain = {name: value for name, value in line.attributes.items() if name != "Policy"}
         with blaming(number):
             if arn := existing.get(line.name):
@@ -136,7 +136,7 @@ def find_subscription(client: Client, topic: TopicTarget, endpoint: str, queues:
     return ""
 
 
-def _drop_unknown_members(line: TopicLine, warn: Notify) -> TopicLine:
+def drop_unknown_members(line: TopicLine, warn: Notify) -> TopicLine:
     """Version 0.3.0 stored and exported members of these two policies that had no effect, and are refused today."""
 
     def keep(attributes: dict[str, str], name: str, member: str) -> dict[str, str]:

@@ -10,9 +10,9 @@ back the rest of a group until that batch is deleted, which keeps the order acro
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from threading import Event, Lock
 from time import monotonic
@@ -30,8 +30,11 @@ from cqs.transfer import Notify
 from cqs.transfer.copying import BATCH_BYTES, to_import_entry
 from cqs.transfer.export_format import BadLine, QueueLine, TopicLine
 from cqs.transfer.exporter import Exporter, ExportPlan
-from cqs.transfer.import_queues import Target, translate_arns
+from cqs.transfer.forecast import Forecast, Rules, add_dependents
+from cqs.transfer.import_queues import Target, find_dead_letter_arn, translate_arns
 from cqs.transfer.importer import create_definitions
+from cqs.transfer.listing import Lister
+from cqs.transfer.topic_calls import list_subscriptions
 from cqs.util.plural import counted
 
 THREADS = 8
@@ -78,11 +81,13 @@ class QueueMove:
 
 
 class Migration:
-    """Methods raise CqsError. `hide_s` is the visibility timeout of a batch under way."""
+    """Methods raise CqsError. `hide_s` is the visibility timeout of a batch under way. `left_out` names the
+    queues and topics whose definitions the target does not take; the others move all the same."""
 
     def __init__(self, source: Client, target: Client, warn: Notify, hide_s: int) -> None:
         self.queues: list[QueueMove] = []
         self.topics: list[TopicLine] = []
+        self.left_out: list[str] = []
         self._source, self._target, self._warn, self._hide_s = source, target, warn, hide_s
         self._targets: dict[str, Target] = {}
         self._stopping, self._counting = Event(), Lock()
@@ -91,10 +96,12 @@ class Migration:
     def moved(self) -> int:
         return sum(queue.moved for queue in self.queues)
 
-    def plan(self, names: Sequence[str]) -> None:
-        """Reads the named queues and their dead-letter queues, or all queues and topics. Changes nothing."""
+    def plan(self, names: Sequence[str], rules: Rules, *, is_dry_run: bool) -> None:
+        """Reads the named queues and their dead-letter queues, or all queues and topics, and leaves out what the rules
+        refuse. A dry run also warns of what `prepare` would. Changes nothing."""
         with _naming("the source"):
             plan = self._read_definitions(names)
+        self._warn_of_copies(plan.topics)
         self.queues, self.topics = [QueueMove(url, line) for url, line in plan.queues.items()], plan.topics
         for queue in self.queues:
             self._count(queue)
@@ -103,17 +110,26 @@ class Migration:
             with _naming("the target"):
                 if self._target.find_queue(queue.line.name) == queue.url:
                     raise SameQueue(f"{queue.url} is both the source and the target")
+        forecast = Forecast(self._target, rules, self._warn, self._warn if is_dry_run else lambda _: None)
+        with _naming("the target"):
+            refused = forecast.find_refused_queues([queue.line for queue in self.queues])
+            self.topics, refused_topics = forecast.sort_topics(self.topics)
+        self._leave_out(refused, refused_topics)
+        if is_dry_run and self.queues:
+            self._predict_takes_messages()
 
     def prepare(self) -> None:
         """Creates what the target lacks. Checks that it takes messages, before any uses up a receive at the source."""
-        lines: dict[int, QueueLine | TopicLine] = dict(enumerate([*(one.line for one in self.queues), *self.topics]))
-        queues = {number: line for number, line in lines.items() if isinstance(line, QueueLine)}
-        topics = {number: line for number, line in lines.items() if isinstance(line, TopicLine)}
-        try:
-            self._targets, _ = create_definitions(self._target, queues, topics, self._warn)
-        except BadLine as error:
-            raise CqsError(f"the target, {lines[error.number].name}: {error.reason}") from error
-        for queue in self.queues:
+        told: set[str] = set()
+
+        def warn_once(text: str) -> None:
+            if text not in told:
+                told.add(text)
+                self._warn(text)
+
+        while not self._create_definitions(warn_once):
+            pass
+        for queue in (one for one in self.queues if not one.is_stopped):
             self._check_takes_messages(self._targets[queue.line.name])
             self._check_distinct(queue, self._targets[queue.line.name])
 
@@ -140,6 +156,54 @@ class Migration:
                     was_settled = is_settled
             finally:
                 self._stopping.set()
+
+    def _create_definitions(self, warn: Notify) -> bool:
+        """False if the target refuses one for a reason of its own, such as a permission. It is then left out."""
+        queues = dict(enumerate(one.line for one in self.queues if not one.is_stopped))
+        topics = dict(enumerate(self.topics, len(queues)))
+        try:
+            self._targets, _ = create_definitions(self._target, queues, topics, warn)
+        except BadLine as error:
+            name, cause = (queues.get(error.number) or topics[error.number]).name, error.__cause__
+            if not isinstance(cause, CallFailed) or not cause.status or cause.is_transient:
+                raise CqsError(f"the target, {name}: {error.reason}") from error
+            if error.number in topics:
+                self._leave_out({}, {name: error.reason})
+            else:
+                arns = {
+                    one.name: find_dead_letter_arn(one.attributes.get("RedrivePolicy", "")) for one in queues.values()
+                }
+                dead_of = {source: arn.rpartition(":")[2] for source, arn in arns.items()}
+                self._leave_out(add_dependents({name: error.reason}, dead_of), {})
+            return False
+        return True
+
+    def _leave_out(self, queues: Mapping[str, str], topics: Mapping[str, str]) -> None:
+        """Takes the reasons by name."""
+        for word, reasons in (("queue", queues), ("topic", topics)):
+            for name, reason in reasons.items():
+                self._warn(f"{word} {name} is refused, and left out: {reason}")
+                self.left_out.append(f"{word} {name}")
+        for queue in self.queues:
+            queue.is_stopped |= queue.line.name in queues
+        self.topics = [topic for topic in self.topics if topic.name not in topics]
+
+    def _warn_of_copies(self, topics: Sequence[TopicLine]) -> None:
+        """Only a CQS keeps what a subscription could not deliver. Other servers refuse the first call."""
+        lister = Lister(self._source, lambda _: None, is_local=True)
+        with suppress(CallFailed):
+            for topic in topics:
+                for endpoint, _, arn in list_subscriptions(self._source, topic.arn):
+                    if arn and any(True for _ in lister.list_stored(SubscriptionArn=arn)):
+                        self._warn(f"topic {topic.name}: undelivered copies for {endpoint} stay; `cqs export` has them")
+
+    def _predict_takes_messages(self) -> None:
+        """A call that names no queue is refused in any case, but as unknown only by a server that lacks the action."""
+        try:
+            self._target.call("ImportMessages", Entries=[])
+        except CallFailed as error:
+            if error.is_unknown_action:
+                self._warn("the target takes no messages: they need a CQS without --strict")
 
     def _read_definitions(self, names: Sequence[str]) -> ExportPlan:
         exporter, wanted = Exporter(self._source, self._warn), list(names)

@@ -9,7 +9,7 @@ from msgspec import UNSET
 
 from cqs.client import CallFailed, Client
 from cqs.errors import InvalidTopicName
-from cqs.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, infer_attributes, mask_password
+from cqs.topic import SQS, infer_attributes, mask_password
 from cqs.transfer.export_format import SubscriptionEntry, TopicLine
 
 _NOT_IMPLEMENTED = 501
@@ -50,12 +50,11 @@ def find_topic(client: Client, topic: str) -> str:
 
 
 def list_subscriptions(client: Client, arn: str) -> list[Listed]:
-    """Those of a topic's queues, webhooks and e-mail addresses, sorted."""
+    """Those of a topic, sorted. Other servers have more protocols than CQS."""
     found = []
     for one in _list_all(client, "ListSubscriptionsByTopic", "Subscriptions", TopicArn=arn):
         own = one["SubscriptionArn"] if one["SubscriptionArn"].startswith("arn:") else ""
-        if one["Protocol"] in (SQS, *WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS):
-            found.append(Listed(mask_password(one["Endpoint"]), one["Protocol"], own))
+        found.append(Listed(mask_password(one["Endpoint"]), one["Protocol"], own))
     return sorted(found)
 
 

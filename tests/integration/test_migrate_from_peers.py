@@ -67,6 +67,32 @@ def fill(sqs):
     sqs.send_message(QueueUrl=jobs, MessageBody=str(COUNT), DelaySeconds=3)
 
 
+def test_the_dry_run_names_what_the_real_run_leaves_out(source, request):
+    keys = {"aws_access_key_id": "a", "aws_secret_access_key": "b"}
+    env = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "CQS_"))}
+    env |= {name.upper(): value for name, value in keys.items()} | {"AWS_REGION": "us-east-1"}
+    with closing(boto3.client("sqs", "us-east-1", endpoint_url=source, **keys)) as sqs:
+        url = sqs.create_queue(QueueName="plain")["QueueUrl"]
+        sqs.send_message(QueueUrl=url, MessageBody="a")
+        arn = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+        if request.node.callspec.params["source"] == "moto":
+            sqs.create_queue(QueueName="odd", Attributes={"MessageRetentionPeriod": "30"})
+            with closing(boto3.client("sns", "us-east-1", endpoint_url=source, **keys)) as sns:
+                sns.subscribe(TopicArn=sns.create_topic(Name="t")["TopicArn"], Protocol="sms", Endpoint="+12025550100")
+            expected = ["queue odd is refused", "the subscription of +12025550100 is left out"]
+        else:
+            redrive = json.dumps({"deadLetterTargetArn": arn, "maxReceiveCount": 3})
+            sqs.create_queue(QueueName="odd.fifo", Attributes={"FifoQueue": "true", "RedrivePolicy": redrive})
+            expected = ["queue odd.fifo is refused"]
+
+    with Server() as server, Client(server.url, environ={}) as target:
+        command = [sys.executable, "-m", "cqs", "migrate", "--from", source, "--endpoint", server.url]
+        for flags, status in ((["--dry-run"], 0), ([], 1)):
+            done = subprocess.run([*command, *flags], env=env, capture_output=True, text=True)
+            assert done.returncode == status and all(one in done.stderr for one in expected), done.stderr
+        assert [one.body for page in peek_pages(target, target.queue_url("plain"), "ready") for one in page] == ["a"]
+
+
 def test_a_killed_migration_is_repeated_and_loses_nothing(source, tmp_path):
     (tmp_path / "config").write_text("[profile old]\nregion=us-east-1\naws_access_key_id=a\naws_secret_access_key=b\n")
     env = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "CQS_"))} | {

@@ -13,6 +13,7 @@ from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
 from cqs.commands.server_command import Session, retrying_command
 from cqs.commands.transfer.lockout import warn_of_lockout
+from cqs.commands.transfer.refusals import ServerRules
 from cqs.commands.transfer.source_client import build_source_client
 from cqs.errors import CqsError
 from cqs.transfer.exporter import AmbiguousQueue
@@ -27,7 +28,7 @@ _WAIT_S = 60
 @click.option("--from", "source", required=True, metavar="URL", help="The endpoint of the server to empty.")
 @click.option("--profile", metavar="NAME", help="The AWS profile for the source. [default: as in AWS's SDKs]")
 @click.option("--region", metavar="NAME", help="The source's region. [default: from its URL, else as in AWS's SDKs]")
-@click.option("--dry-run", is_flag=True, help="Only show the queues and their counts; receive and change nothing.")
+@click.option("--dry-run", is_flag=True, help="Only show the queues, their counts and the warnings; change nothing.")
 @click.option("--follow", is_flag=True, help="Keep moving new messages until Ctrl-C.")
 @click.option(
     "--wait",
@@ -69,12 +70,12 @@ def command(
     ):
         migration = Migration(old, new, session.warn, visibility_timeout)
         try:
-            migration.plan(queues)
+            migration.plan(queues, ServerRules(), is_dry_run=dry_run)
             for queue in migration.queues:
                 warn_of_lockout(queue.line, new.endpoint, session.warn)
             for topic in migration.topics:
                 warn_of_lockout(topic, new.endpoint, session.warn)
-            if not migration.queues and not migration.topics:
+            if not (migration.queues or migration.topics or migration.left_out):
                 raise CqsError("the source shows no queues; check --region and the keys")
             if not dry_run:
                 migration.prepare()
@@ -82,6 +83,9 @@ def command(
         except (AmbiguousQueue, SameQueue) as error:
             raise click.UsageError(str(error)) from error
     _report(session, migration)
+    if not dry_run and migration.left_out:
+        advice = "change each at the source, or create it here as you want it, and run the command again"
+        raise CqsError(f"left out: {', '.join(migration.left_out)}; {advice}")
     if not dry_run and (names := [queue.line.name for queue in migration.queues if not queue.is_complete]):
         raise CqsError(f"the source still has messages in {', '.join(names)}; run the command again to move them")
 

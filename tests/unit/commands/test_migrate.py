@@ -127,6 +127,104 @@ async def test_a_dry_run_counts_and_warns_but_receives_and_creates_nothing(old, 
     assert "denies everybody" in (await new.run("import", given=await old.text("export"))).stderr
 
 
+def misdescribe(monkeypatch, old, changes):
+    """The source tells these attributes of its queues, as a server with other rules can."""
+    call = Client.call
+
+    def changed(client, action, **members):
+        answer = call(client, action, **members)
+        if action == "GetQueueAttributes" and client.endpoint == url_of(old):
+            answer["Attributes"] |= changes.get(members["QueueUrl"].rpartition("/")[2], {})
+        return answer
+
+    monkeypatch.setattr(Client, "call", changed)
+
+
+def redrive_to(name):
+    return {"RedrivePolicy": json.dumps({"deadLetterTargetArn": ARN + name, "maxReceiveCount": 3})}
+
+
+async def test_refused_queues_are_predicted_and_the_others_move(old, new, monkeypatch):
+    for name in ("brief", "its-source", "vans.fifo", "lonely"):
+        await old.text("create", name)
+    for name in ("brief", "orders"):
+        await old.text("send", name, "a")
+    changes = {"its-source": redrive_to("brief"), "vans.fifo": redrive_to("orders"), "lonely": redrive_to("gone")}
+    misdescribe(monkeypatch, old, changes | {"brief": {"MessageRetentionPeriod": "30"}})
+
+    dry, real = await migrate(old, new, "--dry-run"), await migrate(old, new)
+
+    assert (dry.exit_code, real.exit_code) == (0, 1)
+    assert sorted(dry.stderr.splitlines()) == sorted(one for one in real.stderr.splitlines() if one[0] != "[")
+    assert "MessageRetentionPeriod" in dry.stderr and "lonely gets no RedrivePolicy" in dry.stderr
+    assert str(real.exception).startswith("left out: queue brief, queue vans.fifo, queue its-source;")
+    assert await bodies(new, "orders") == await bodies(old, "brief") == ["a"]
+
+    for name in ("brief", "vans.fifo"):
+        await new.text("create", name)
+    assert "brief exists and keeps its settings" in (await migrate(old, new, "--dry-run")).stderr
+    assert (await migrate(old, new)).exit_code == 0
+    assert await bodies(new, "brief") == ["a"]
+
+
+async def test_a_queue_that_only_the_target_refuses_does_not_stop_the_others(old, new, monkeypatch):
+    await old.text("create", "odd")
+    await old.text("send", "orders", "a")
+    misdescribe(monkeypatch, old, {"odd": {"Colour": "red"}})
+
+    assert "queue odd is refused for Colour" in (await migrate(old, new, "--dry-run")).stderr
+    assert str((await migrate(old, new)).exception).startswith("left out: queue odd;")
+    assert await bodies(new, "orders") == ["a"]
+
+
+@pytest.mark.parametrize("flags", [("--dry-run",), ()])
+async def test_topics_and_subscriptions_that_are_left_out_are_named(old, new, monkeypatch, flags):
+    others = {"lambda": "arn:aws:lambda:us-east-1:000000000000:function:f", "sms": "+15550100", "sqs": f"{ARN}a.fifo"}
+    call = Client.call_sns
+
+    def changed(client, action, **members):
+        answer = call(client, action, **members)
+        if client.endpoint == url_of(old) and action == "ListSubscriptionsByTopic":
+            listed = [{"Protocol": key, "Endpoint": one, "SubscriptionArn": "Pending"} for key, one in others.items()]
+            answer["Subscriptions"] = listed
+        if action == "GetTopicAttributes" and members["TopicArn"].endswith("odd"):
+            answer["Attributes"]["SignatureVersion"] = "3"
+        return answer
+
+    for name in ("events", "odd"):
+        await old.text("topic", "create", name)
+    monkeypatch.setattr(Client, "call_sns", changed)
+
+    result = await migrate(old, new, *flags)
+
+    assert all(f"topic events: the subscription of {one} is left out" in result.stderr for one in others.values())
+    assert "topic odd is refused" in result.stderr and "topics: events\n" in result.stdout
+    assert result.exit_code == (0 if flags else 1)
+
+
+async def test_undelivered_copies_that_stay_are_named(old, new):
+    def publish():
+        with Client(url_of(old), environ={}) as client:
+            arn = client.call_sns("CreateTopic", Name="events")["TopicArn"]
+            client.call_sns("Subscribe", TopicArn=arn, Protocol="sqs", Endpoint=f"{ARN}small")
+            client.call_sns("Publish", TopicArn=arn, Message="a" * 2_000)
+
+    await old.text("create", "small", "-a", "MaximumMessageSize=1024")
+    await asyncio.to_thread(publish)
+
+    assert f"undelivered copies for {ARN}small stay" in (await migrate(old, new, "--dry-run")).stderr
+
+
+async def test_a_dry_run_tells_that_the_target_takes_no_messages(old, new, monkeypatch):
+    def fail(action, _):
+        if action == "ImportMessages":
+            raise CallFailed("no", "UnknownOperationException", 400)
+
+    assert (await migrate(old, new, "--dry-run")).stderr == ""
+    intercept(monkeypatch, fail)
+    assert "without --strict" in (await migrate(old, new, "--dry-run")).stderr
+
+
 async def test_delayed_and_in_flight_messages_that_stay_are_a_failure(old, new):
     await old.text("send", "orders", "taken")
     await old.text("receive", "orders")
