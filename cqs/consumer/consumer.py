@@ -15,6 +15,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -41,6 +42,8 @@ GRACE_S = 25
 ACKNOWLEDGE_S_MAX = 3.0
 """How long the last changes of leases are tried. With the grace period, within the 30 s that Kubernetes allows."""
 SERVICES_STOP_S_MAX = 1.0
+STATUSES_S_MIN = 0.5
+"""Status writes that are owed get the rest of the grace period, and at least this."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -117,18 +120,23 @@ class Consumer:
         managed: concurrent.futures.Future[None] = concurrent.futures.Future()
         threading.Thread(target=self._run_thread, args=(managed, until_idle), name="cqs-manager", daemon=True).start()
         reporters = self._start_reporters(workers) if self.is_reporting else []
+        deadline_s = 0.0
         try:
             with Watchdog(workers.list_running, self.on_blocked):
                 await _wait_for(self._stopping)
+            deadline_s = time.monotonic() + self._stopping.result()
             await workers.finish(self._stopping.result())
         except asyncio.CancelledError:
             self.stop(0)
+            deadline_s = 0
             await workers.finish(0)
             raise
         finally:
             self._workers_finished.set_result(None)
             await _wait_for(managed)
             await _stop_services(reporters)
+            if results := self._hooks.results:
+                await results.finish(max(deadline_s - time.monotonic(), STATUSES_S_MIN))
         managed.result()
         if self._has_given_up:
             raise RuntimeError("the event loop was stuck, so the consumer has stopped and let its leases run out")

@@ -30,6 +30,8 @@ class Outcome(NamedTuple):
     reason: str = ""
     traceback: str = ""
     exception: str = ""
+    value: str | None = None
+    """What the handler has returned, as JSON, if the app keeps results."""
 
 
 class ProcessDied(Exception):
@@ -84,7 +86,8 @@ def decide(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
         outcome = dead_letter("dead", reason, job.attempt, _format(error))
     else:
         change = Change("requeue", handler.choose_backoff_s(job.attempt), is_counted)
-        outcome = Outcome("retried", change, reason, _format(error) if handler.hooks.on_retry else "")
+        trace = _format(error) if handler.hooks.on_retry or handler.hooks.results else ""
+        outcome = Outcome("retried", change, reason, trace)
     return outcome._replace(exception=f"{type(error).__module__}.{type(error).__qualname__}")
 
 

@@ -81,6 +81,8 @@ class Handler:
     hooks: Hooks = field(default_factory=Hooks, init=False)
     producer: JobSender | None = field(default=None, init=False)
     """Set by the app that takes the task, with `hooks`, and with `pool` if that is empty."""
+    enters_middleware: bool = field(default=False, init=False)
+    """The function is async, and calls `enter_plain_middleware` itself, in a thread."""
 
     def __post_init__(self) -> None:
         """Raises ValueError for a policy, and TypeError for a function, that can't be used."""
@@ -156,20 +158,23 @@ class Handler:
             return None
         result = None
         with ExitStack() as stack:
-            for around in self.hooks.around_run:
-                if isinstance(middleware := around(job), AbstractContextManager):
-                    stack.enter_context(middleware)
+            self.enter_plain_middleware(job, stack)
             # A plain decorator hides that a function is async; its job must not count as done without having run.
             with ForkBoundary(), limit:
                 returned = self._arguments.call(self.function, arguments)
                 result = asyncio.run(returned) if inspect.iscoroutine(returned) else returned
         return result
 
+    def enter_plain_middleware(self, job: Job, stack: ExitStack) -> None:
+        for around in self.hooks.around_run:
+            if isinstance(middleware := around(job), AbstractContextManager):
+                stack.enter_context(middleware)
+
     async def call_async(self, job: Job, arguments: dict[str, Any], limit: AbstractContextManager[None]) -> object:
         """Runs an async function inside all middleware."""
         if is_obsolete(job, self.schedule):
             return None
-        if not self.hooks.around_run:
+        if not self.hooks.around_run or self.enters_middleware:
             with ForkBoundary(), limit:
                 return await self._arguments.call(self.function, arguments)
         result = None

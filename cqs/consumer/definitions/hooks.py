@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
@@ -42,17 +43,33 @@ class Outbox(Protocol):
     async def add_async(self, job: PreparedJob, transaction: object | None) -> str | None: ...
 
 
-class Results(Protocol):
-    """Keeps the status and result of jobs. Plain methods block. Unless they say otherwise, methods raise ConfigError
-    for a missing table, TimeoutError, or the errors of the database."""
+class Ending(Protocol):
+    """What `Results` needs of an `Outcome`."""
 
-    def get(self, job_id: str) -> JobResult | None: ...
+    @property
+    def name(self) -> str: ...
+    @property
+    def reason(self) -> str: ...
+    @property
+    def traceback(self) -> str: ...
+    @property
+    def exception(self) -> str: ...
+    @property
+    def value(self) -> str | None: ...
+
+
+class Results(Protocol):
+    """Keeps the status and result of jobs. A write never raises: one that fails is retried in the background, and
+    logged if it is given up. It is waited for briefly, by the method or through the future that this returns."""
+
+    def get(self, job_id: str) -> JobResult | None:
+        """Blocks. Raises ConfigError for a missing table, TimeoutError, or the errors of the database."""
 
     def add(self, jobs: Sequence[PreparedJob]) -> None:
         """Records that these jobs wait, unless they have a status."""
 
     def add_sent(self, job: PreparedJob, job_id: str) -> None:
-        """As `add`, but only logs a failure: the job exists, so its enqueue must succeed."""
+        """As `add`, for a job that has got its id from the server."""
 
     def add_unsent(self, job_id: str) -> None:
         """As `add`, if the job is in the outbox, so that its status outlives its row there."""
@@ -60,16 +77,18 @@ class Results(Protocol):
     def record_cancelled(self, job_id: str | None, pool: str, zone: str | None, key: str | None) -> None:
         """Without an id, it is the newest unfinished job with this key."""
 
-    def record_duplicate(self, job_id: str, original_id: str) -> None:
+    def record_duplicate(self, job: PreparedJob, original_id: str) -> None:
         """The server has not stored the job, because another has its key."""
 
-    async def record_start(self, job: Job, arguments: bytes) -> None:
-        """Only logs a failure."""
+    def record_start(self, job: Job, arguments: bytes) -> Future[None]: ...
 
-    async def record_snooze(self, job: Job) -> None:
-        """Only logs a failure."""
+    def encode_value(self, value: object) -> str:
+        """As JSON. Raises for a value that can't be stored."""
 
-    async def record_success(self, job: Job, value: object) -> None: ...
+    def record_end(self, job: Job, outcome: Ending) -> Future[None]: ...
+
+    async def finish(self, wait_s: float) -> None:
+        """Waits for the writes that are owed, and logs those that remain."""
 
 
 @dataclass

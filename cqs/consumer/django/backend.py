@@ -16,7 +16,7 @@ import string
 import sys
 import threading
 import traceback
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import partial
@@ -25,6 +25,7 @@ from typing import Any
 from urllib.parse import quote, unquote
 
 import django
+from asgiref.sync import iscoroutinefunction
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
@@ -32,6 +33,8 @@ from django.utils.module_loading import import_string
 
 from cqs.consumer.app import App
 from cqs.consumer.completion import call_plainly
+from cqs.consumer.django.coroutines import run_in_thread
+from cqs.consumer.django.values import Returned, normalize
 from cqs.consumer.job import JobResult, Snooze, get_current_job
 from cqs.consumer.task import Task
 from cqs.limits import GROUP_OR_DEDUP_ID
@@ -96,7 +99,8 @@ class Backend(_Base):
             at=timezone.make_aware(at) if at and timezone.is_naive(at) else at,
             headers=_write_choices(task, declared),
         )
-        result = dataclasses.replace(result, id=sender.enqueue_sync(result.args, result.kwargs, result.enqueued_at))
+        job_id = sender.enqueue_sync(normalize(result.args), normalize(result.kwargs), result.enqueued_at)
+        result = dataclasses.replace(result, id=job_id)
         _signals.task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -159,13 +163,21 @@ class Backend(_Base):
     def _register(self, task: Any, name: str) -> Task[..., object]:
         app, options = self._load_app(), {name: value for name, value in self.options.items() if name != "app"}
 
-        def run(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> object:
+        def describe(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> Any:
             chosen = _read_choices(self._find_declared(task), get_current_job().headers)
-            return self._run(self._describe(chosen, args, kwargs, enqueued_at))
+            return self._describe(chosen, args, kwargs, enqueued_at)
+
+        def run(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> object:
+            return self._run(describe(args, kwargs, enqueued_at), _BaseTask.call)
+
+        async def run_async(args: list[Any], kwargs: dict[str, Any], enqueued_at: datetime) -> object:
+            return await run_in_thread(app.handlers[name], partial(self._run, describe(args, kwargs, enqueued_at)))
 
         with _registering:
             if (app, name) not in _registered:
-                _registered[app, name] = app.task(name=name, **options)(run)
+                is_async = iscoroutinefunction(task.func)
+                _registered[app, name] = app.task(name=name, **options)(run_async if is_async else run)
+                app.handlers[name].enters_middleware = is_async
                 _defined.setdefault((app, task.module_path), task)
             return _registered[app, name]
 
@@ -185,7 +197,7 @@ class Backend(_Base):
             worker_ids=[],
         )
 
-    def _run(self, result: Any) -> object:
+    def _run(self, result: Any, call: Callable[..., object]) -> object:
         job, now = get_current_job(), timezone.now()
         workers = [""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"]  # Django counts attempts by them
         result = dataclasses.replace(
@@ -194,7 +206,7 @@ class Backend(_Base):
         _signals.task_started.send(type(self), task_result=result)
         context = [_framework.TaskContext(task_result=result)] if result.task.takes_context else []
         try:
-            value = _BaseTask.call(result.task, *context, *result.args, **result.kwargs)
+            value = call(result.task, *context, *result.args, **result.kwargs)
         except Snooze:
             raise
         except BaseException as error:
@@ -203,7 +215,7 @@ class Backend(_Base):
             self._finish(result, _Status.FAILED, None)
             raise
         self._finish(result, _Status.SUCCESSFUL, value)
-        return value
+        return Returned(value)
 
     def _finish(self, result: Any, status: object, value: object) -> None:
         """A receiver that fails is logged; it does not repeat the job."""

@@ -145,6 +145,7 @@ class _Database:
 
     def _execute(self, statement: str, parameters: Mapping[str, object]) -> Rows:
         connection = connections[self._alias]
+        _leave_pool(connection)
         try:
             if not connection.get_autocommit():
                 connection.set_autocommit(True)
@@ -167,6 +168,14 @@ class _Database:
         if driver not in self._is_read_committed:
             self._is_read_committed[driver] = _fetch(cursor, "SHOW transaction_isolation", {})[0][0] == "read committed"
         return self.schema is not None or not self._is_read_committed[driver]
+
+
+def _leave_pool(connection: Any) -> None:
+    """For the connection of one of our threads. Requests that wait for that thread may hold all of Django's pool, and
+    jobs may need it."""
+    if connection.connection is None and (options := connection.settings_dict["OPTIONS"]).get("pool"):
+        others = {name: value for name, value in options.items() if name != "pool"}
+        connection.settings_dict = connection.settings_dict | {"OPTIONS": others}
 
 
 def _is_in_test_case(connection: Any) -> bool:

@@ -71,23 +71,20 @@ class LocalRunner:
 
     async def run(self, attempt: Attempt) -> Outcome:
         """Even `sys.exit()` or a stray CancelledError only fail the job."""
-        handler, job, results = attempt.handler, attempt.job, self._hooks.results
-        CURRENT.set(job)
+        CURRENT.set(attempt.job)
         if attempt.failed:
             await self._report(attempt, attempt.failed)
             return attempt.failed
-        if results is None:
-            return await self._run_handler(attempt)
-        await results.record_start(job, bytes(attempt.body.args))
-        outcome = await self._run_handler(attempt)
-        if outcome.name == "snoozed":
-            await results.record_snooze(job)
-        elif outcome.name == "completed" and not job.is_cancelled:
-            try:
-                await results.record_success(job, attempt.value)
-            except Exception as error:  # the job must not be deleted without its result
-                return judge(handler, job, error)
-        return outcome
+        return self._attach_value(attempt, await self._run_handler(attempt))
+
+    def _attach_value(self, attempt: Attempt, outcome: Outcome) -> Outcome:
+        if (results := self._hooks.results) is None or outcome.name != "completed":
+            return outcome
+        try:
+            return outcome._replace(value=results.encode_value(attempt.value))
+        except Exception as error:  # the job has done its work, so it is not repeated
+            reason, kind = f"the return value was not stored: {error}"[:1_000], type(error)
+            return outcome._replace(reason=reason, exception=f"{kind.__module__}.{kind.__qualname__}")
 
     async def _run_handler(self, attempt: Attempt) -> Outcome:
         handler, job, failure = attempt.handler, attempt.job, None
@@ -146,7 +143,7 @@ class LocalRunner:
             attempt.value = attempt.handler.call(attempt.job, attempt.arguments, limit or _NO_LIMIT)
         finally:
             if limit is not None and limit.has_raised:
-                self.on_soft_timeout(decide(attempt.handler, attempt.job, sys.exception()))
+                self.on_soft_timeout(self._attach_value(attempt, decide(attempt.handler, attempt.job, sys.exception())))
 
 
 def _may_be_ctrl_c(error: BaseException) -> bool:

@@ -242,7 +242,7 @@ class Relay:
         results = self._app.send_sync(jobs, SEND_TIMEOUT_S)
         for job, result in zip(jobs, results, strict=True):
             if stored and isinstance(result, str) and job.id not in ("", result):
-                stored.record_duplicate(job.id, result)
+                stored.record_duplicate(job, result)
         if results and all(map(_is_pool_failure, results)):
             self._paused_until_s[pool] = time.monotonic() + max(POLL_S, 2 * (time.monotonic() - started_s))
         return results

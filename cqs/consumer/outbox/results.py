@@ -5,6 +5,7 @@
              cancelled ◄──┘  └──────────┘ a retry or a snooze
 
 The application's transactions never write here: a job that is still in the outbox is read from its row there.
+Every write goes through a `Backlog`, so it may come late, or twice. A worker's are never made by its child processes.
 
 A worker's write carries the time at which the server handed out its delivery, so a worker that has lost its lease
 can't overwrite what a later delivery wrote. Only its success still counts, as long as the job has not finished:
@@ -15,25 +16,26 @@ can't overwrite what a later delivery wrote. Only its success still counts, as l
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
-import logging
 import os
 import socket
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
-from concurrent.futures import Future, wait
+from concurrent.futures import Future
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
+from prometheus_client import CollectorRegistry, Gauge
 
 from cqs.consumer.app import App
-from cqs.consumer.job import Failure, Job, JobError, JobResult, PreparedJob
+from cqs.consumer.definitions.hooks import Ending
+from cqs.consumer.job import Job, JobError, JobResult, PreparedJob
 from cqs.consumer.log import log_failure
+from cqs.consumer.outbox.backlog import Backlog, Write
 from cqs.consumer.outbox.relay import PRUNE_S, Database, find_first
 from cqs.consumer.outbox.tables import PRUNE_ROWS, Tables, read_clock_ms
 from cqs.errors import ConfigError
@@ -43,13 +45,11 @@ VALUE_BYTES_MAX = 1 << 20
 TRACEBACK_LENGTH_MAX, ERRORS_LENGTH_MAX = 8_000, 100_000
 """A job's earlier errors are dropped when they exceed the latter."""
 ANSWER_S_MAX = 15
-ENQUEUE_WAIT_S = 1
-"""Then the write goes on in the background: on SQLite, it may be waiting for the caller's own transaction."""
-PAUSES_S = (0.1, 1, 2, 4)
-"""Between the tries to store how an attempt has ended."""
+RELAY_PATIENCE = 5
+"""A relay waits longer than others: between its delete and its write, a job is unknown."""
+_STATUSES = {"completed": "succeeded", "dead": "failed", "expired": "failed"}
 THREADS_MAX, CALLS_MAX, IDLE_S = 4, 1_000, 1
 _T = TypeVar("_T")
-_log = logging.getLogger("cqs.consumer")
 
 _COLUMNS = """id, task, zone, arguments, status, attempt, worker, value, errors,
     enqueued_ms, started_ms, attempted_ms, finished_ms"""
@@ -64,8 +64,10 @@ _WRITE = f"""{_INSERT} (:id, :task, :zone, :arguments, :status, :attempt, :worke
         started_ms = coalesce(was.started_ms, excluded.started_ms),
         attempted_ms = coalesce(excluded.attempted_ms, was.attempted_ms), finished_ms = excluded.finished_ms,
         received_ms = excluded.received_ms, expires_ms = excluded.expires_ms
-    WHERE was.status <> 'succeeded' AND (was.received_ms < excluded.received_ms
-        OR was.finished_ms IS NULL AND (was.received_ms = excluded.received_ms OR excluded.status = 'succeeded'))"""
+    WHERE was.status <> 'succeeded' AND (was.status <> 'cancelled' OR excluded.finished_ms IS NOT NULL)
+        AND (was.received_ms < excluded.received_ms
+            OR was.status = 'running' AND was.received_ms = excluded.received_ms
+            OR was.finished_ms IS NULL AND excluded.status = 'succeeded')"""
 
 
 class StoredResults:
@@ -84,18 +86,20 @@ class StoredResults:
         self._databases = databases
         self._keep_ms = keep // timedelta(milliseconds=1)
         self._table = table
+        self._upsert = _WRITE.format(table=table)
         self._list_transactions = list_transactions
         self._threads = _Threads(databases[0])
+        self._backlog = Backlog(self._threads.submit)
         self._readers = {database: _Threads(database) for database in databases}
         """For the outboxes. One that hangs takes no thread from the others, or from the results."""
 
     def install(self, app: App) -> None:
         app.hooks.results = self
-        app.hooks.on_failure.append(self._record_failure)
-        app.hooks.on_retry.append(self._record_failure)
         app.add_service(self)
 
-    def start(self, registry: object) -> None:
+    def start(self, registry: CollectorRegistry) -> None:
+        owed = Gauge("cqs_worker_statuses_owed", "Jobs whose status is not yet stored.", registry=registry)
+        owed.set_function(self._backlog.__len__)
         self._threads.submit(self._check).result()
 
     def run_once(self) -> float:
@@ -121,72 +125,63 @@ class StoredResults:
         return self._ask(lambda: self._read(job_id))
 
     def add(self, jobs: Sequence[PreparedJob]) -> None:
-        self._ask(lambda: self._insert([job for job in jobs if job.id]))
+        if jobs := [job for job in jobs if job.id]:
+            self._add(jobs, RELAY_PATIENCE)
 
     def add_sent(self, job: PreparedJob, job_id: str) -> None:
-        def log(written: Future[None]) -> None:
-            if error := written.exception():
-                _log.warning("the job %s is enqueued, but has no status until it starts: %s", job_id, error)
-
-        written = self._threads.submit(lambda: self._insert([msgspec.structs.replace(job, id=job_id)]))
-        written.add_done_callback(log)
-        wait([written], ENQUEUE_WAIT_S)
+        self._add([msgspec.structs.replace(job, id=job_id)])
 
     def add_unsent(self, job_id: str) -> None:
-        if self._ask(lambda: self._read(job_id)) is None and (job := self._find_unsent(job_id)):
-            self.add([job])
+        with suppress(Exception):  # the caller goes on to ask the same databases
+            if job := self._find_unsent(job_id):
+                self.add([job])
 
     def record_cancelled(self, job_id: str | None, pool: str, zone: str | None, key: str | None) -> None:
+        now_ms = read_clock_ms()
         if key is None:
-            self._cancel("id = :id", id=job_id)
+            cancel = partial(self._cancel, "id = :id", now_ms, id=job_id)
         else:
-            waiting = f"SELECT id FROM {self._table} WHERE key = :key AND finished_ms IS NULL"
-            self._cancel(f"id = ({waiting} ORDER BY enqueued_ms DESC LIMIT 1)", key=_hash_key(pool, zone, key))
+            waiting = f"SELECT id FROM {self._table} WHERE key = :key AND finished_ms IS NULL AND enqueued_ms <= :now"
+            newest = f"id = ({waiting} ORDER BY enqueued_ms DESC LIMIT 1)"
+            cancel = partial(self._cancel, newest, now_ms, key=_hash_key(pool, zone, key))
+        self._backlog.add(Write(job_id or f"the one with the key {key}", "cancelled", cancel)).result()
 
-    def record_duplicate(self, job_id: str, original_id: str) -> None:
+    def record_duplicate(self, job: PreparedJob, original_id: str) -> None:
         """A job that an earlier send has brought to a worker stays as it is."""
+        now_ms = read_clock_ms()
         error = _encode_error(f"not sent, because the job {original_id} has the same key", "", "")
-        self._cancel("id = :id AND received_ms = 0", error, id=job_id)
 
-    async def record_start(self, job: Job, arguments: bytes) -> None:
-        await self._try_write(job, "running", arguments=arguments.decode())
+        def cancel() -> None:
+            self._insert([job], now_ms)  # that of its batch may still be owed
+            self._cancel("id = :id AND received_ms = 0", now_ms, error, id=job.id)
 
-    async def record_snooze(self, job: Job) -> None:
-        await self._try_write(job, "waiting")
+        self._backlog.add(Write(job.id, "cancelled", cancel, len(job.args))).result()
 
-    async def record_success(self, job: Job, value: object) -> None:
-        try:
-            encoded = msgspec.json.encode(value, enc_hook=_dump_model)
-            if len(encoded) > VALUE_BYTES_MAX:
-                raise ValueError(f"it has {len(encoded)} bytes; expected at most {VALUE_BYTES_MAX}")
-        except Exception as error:  # the job has done its work, so it is not repeated
-            reason, kind = f"the return value was not stored: {error}"[:1_000], type(error)
-            log_failure("value_not_stored", task=job.task, job=job.id, reason=reason)
-            line = _encode_error(reason, "", f"{kind.__module__}.{kind.__qualname__}")
-            await self._write_patiently(job, "succeeded", error=line)
-        else:
-            await self._write_patiently(job, "succeeded", value=encoded.decode())
+    def record_start(self, job: Job, arguments: bytes) -> Future[None]:
+        return self._write(job, "running", arguments=arguments.decode(errors="replace"))
 
-    async def _record_failure(self, job: Job, failure: Failure) -> None:
-        line = _encode_error(failure.reason, failure.traceback, failure.exception)
-        await self._write_patiently(job, "waiting" if failure.outcome == "retried" else "failed", error=line)
+    def encode_value(self, value: object) -> str:
+        encoded = msgspec.json.encode(value, enc_hook=_convert)
+        if len(encoded) > VALUE_BYTES_MAX:
+            raise ValueError(f"it has {len(encoded)} bytes; expected at most {VALUE_BYTES_MAX}")
+        return encoded.decode()
 
-    async def _try_write(self, job: Job, status: str, **columns: str) -> None:
-        try:
-            await self._write(job, status, **columns)
-        except Exception as error:
-            log_failure("status_not_stored", error, task=job.task, job=job.id)
+    def record_end(self, job: Job, outcome: Ending) -> Future[None]:
+        if outcome.name == "completed" and outcome.reason:
+            log_failure("value_not_stored", task=job.task, job=job.id, reason=outcome.reason)
+        error = _encode_error(outcome.reason, outcome.traceback, outcome.exception) if outcome.reason else ""
+        return self._write(job, _STATUSES.get(outcome.name, "waiting"), value=outcome.value, error=error)
 
-    async def _write_patiently(self, job: Job, status: str, **columns: str) -> None:
-        for pause_s in PAUSES_S:
-            with suppress(Exception):
-                return await self._write(job, status, **columns)
-            await asyncio.sleep(pause_s)
-        return await self._write(job, status, **columns)
+    async def finish(self, wait_s: float) -> None:
+        await self._backlog.finish(wait_s)
 
-    async def _write(
+    def _add(self, jobs: Sequence[PreparedJob], patience: int = 1) -> None:
+        insert, size = partial(self._insert, jobs, read_clock_ms()), sum(len(job.args) for job in jobs)
+        self._backlog.add(Write(jobs[0].id, "waiting", insert, size), patience).result()
+
+    def _write(
         self, job: Job, status: str, arguments: str = "{}", value: str | None = None, error: str = ""
-    ) -> None:
+    ) -> Future[None]:
         now_ms, is_finished = read_clock_ms(), status in ("succeeded", "failed")
         parameters = {
             "id": job.id,
@@ -204,12 +199,12 @@ class StoredResults:
             "received": job.received_ms,
             "expires": self._compute_expiry_ms(now_ms, is_finished),
         }
-        written = self._threads.submit(lambda: self._run(_WRITE.format(table=self._table), **parameters))
-        await asyncio.wait_for(asyncio.wrap_future(written), ANSWER_S_MAX)
+        write = partial(self._run, self._upsert, **parameters)
+        return self._backlog.add(Write(job.id, status, write, len(arguments) + len(value or "") + len(error)))
 
-    def _insert(self, jobs: Sequence[PreparedJob]) -> None:
+    def _insert(self, jobs: Sequence[PreparedJob], now_ms: int) -> None:
         """A worker may have been first."""
-        now_ms, rows = read_clock_ms(), []
+        rows = []
         parameters: dict[str, object] = {}
         for number, job in enumerate(jobs):
             due_ms = max(job.at_ms or 0, now_ms + (job.delay_s or 0) * 1_000)
@@ -219,15 +214,13 @@ class StoredResults:
             named = {f"v{number}_{place}": value for place, value in enumerate((*values, *times))}
             rows.append(f"(:{', :'.join(named)})")
             parameters |= named
-        if rows:
-            self._run(f"{_INSERT.format(table=self._table)} {', '.join(rows)} ON CONFLICT DO NOTHING", **parameters)
+        self._run(f"{_INSERT.format(table=self._table)} {', '.join(rows)} ON CONFLICT DO NOTHING", **parameters)
 
-    def _cancel(self, condition: str, error: str = "", **parameters: object) -> None:
+    def _cancel(self, condition: str, now_ms: int, error: str = "", **parameters: object) -> None:
         statement = f"""UPDATE {self._table} SET status = 'cancelled', errors = errors || :error, finished_ms = :now,
             expires_ms = :expires WHERE {condition} AND finished_ms IS NULL"""
-        now_ms = read_clock_ms()
         expires_ms = self._compute_expiry_ms(now_ms, is_finished=True)
-        self._ask(lambda: self._run(statement, error=error, now=now_ms, expires=expires_ms, **parameters))
+        self._run(statement, error=error, now=now_ms, expires=expires_ms, **parameters)
 
     def _compute_expiry_ms(self, from_ms: int, is_finished: bool) -> int:
         return from_ms + self._keep_ms + (0 if is_finished else RETENTION_S_MAX * 1_000)
@@ -344,8 +337,10 @@ def _encode_error(reason: str, traceback: str, exception: str) -> str:
     return msgspec.json.encode(JobError(*texts)).decode() + "\n"
 
 
-def _dump_model(value: Any) -> object:
-    """For Pydantic."""
+def _convert(value: Any) -> object:
+    """For Pydantic, and for subclasses of str, such as a rendered template."""
+    if isinstance(value, str):
+        return str.__str__(value)
     if not hasattr(value, "model_dump"):
         raise TypeError(f"{type(value).__name__} is not JSON")
     return value.model_dump(mode="json")

@@ -27,6 +27,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from concurrent.futures import Future
 from typing import Any
 
 import msgspec
@@ -77,6 +78,8 @@ class Lease(Attempt):
     extend_at_s: float
     started_s: float = 0.0
     received_s: float = field(default_factory=time.monotonic)
+    recorded: Future[None] | None = None
+    """Of `Results.record_end`. The lease ends after it, so a crash loses no result that the database would take."""
 
 
 class Manager:
@@ -240,7 +243,7 @@ class Manager:
             self._settle(self._suspects.pop(), GIVEN_BACK)
 
     def give_back_all(self) -> None:
-        self._settle_ended()
+        self._settle_ended(is_last=True)
         with self._lock:
             self._waiting.clear()
         for lease in list(self._leases.values()):
@@ -278,6 +281,7 @@ class Manager:
         """Does nothing if the lease was lost or has ended."""
         if lease.source.keeper and (lease.failed or lease.handler.timeout):
             lease.source.keeper.set_deadline(lease.handle, 0)
+        self._record(lease, outcome)
         if outcome.reason and not lease.failed and lease.handler.hooks.get_failure_hooks(outcome.name):
             successor = replace(lease, job=replace(lease.job, is_cancelled=False), failed=outcome)
             with self._lock:
@@ -320,9 +324,16 @@ class Manager:
             with contextlib.suppress(RuntimeError):  # the loop has ended
                 self._loop.call_soon_threadsafe(self._settle_ended)
 
-    def _settle_ended(self) -> None:
+    def _record(self, lease: Lease, outcome: Outcome) -> None:
+        if (results := lease.handler.hooks.results) and lease.recorded is None:
+            lease.recorded = results.record_end(lease.job, outcome)
+            lease.recorded.add_done_callback(lambda _: self._wake())
+
+    def _settle_ended(self, is_last: bool = False) -> None:
         self._is_woken = False
         while self._ended:
+            if (recorded := self._ended[0][0].recorded) and not recorded.done() and not is_last:
+                break
             self._settle(*self._ended.popleft())
         self.on_progress()
 
@@ -376,9 +387,11 @@ class Manager:
             source.end(handle, task, outcome.name, outcome.change)
 
         def fail(handler: Handler, outcome: Outcome) -> Lease | None:
-            if handler.hooks.on_failure:
+            lease = Lease(job, handler, body, {}, {}, source, handle, now_s + self._lease_s / 3, failed=outcome)
+            self._record(lease, outcome)
+            if handler.hooks.on_failure or lease.recorded:
                 if count_crashes(handler, job) <= CRASHES_MAX + HOOK_CRASHES_MAX:
-                    return Lease(job, handler, body, {}, {}, source, handle, now_s + self._lease_s / 3, failed=outcome)
+                    return lease
                 log_failure("failure_hook_failed", task=job.task, job=job.id, reason="skipped: it may crash workers")
             end(handler.name, outcome)
             return None

@@ -84,6 +84,10 @@ class Workers:
 
     async def _work(self, lease: Lease) -> None:
         handler = lease.handler
+        results = None if lease.failed else handler.hooks.results
+        if results and not handler.is_expired(lease.body, time.time() * 1_000):
+            await asyncio.wrap_future(results.record_start(lease.job, bytes(lease.body.args)))
+            lease.started_s = time.monotonic()
         if handler.is_interrupted_anywhere:
             await self._runner.prepare(lease)
             lease.started_s = time.monotonic()

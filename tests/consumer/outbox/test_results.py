@@ -3,28 +3,34 @@
 import asyncio
 import dataclasses
 import threading
+from collections import Counter
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import create_async_engine
 
-from cqs.consumer import App, Failure, Job, PermanentError, Snooze, get_current_job
+from cqs.consumer import App, Job, PermanentError, Snooze, get_current_job
+from cqs.consumer.outbox import backlog
 from cqs.consumer.outbox import relay as relaying
 from cqs.consumer.outbox import results as storing
+from cqs.consumer.outcomes import COMPLETED, GIVEN_BACK, dead_letter
 from cqs.consumer.sqlalchemy import SQLAlchemyOutbox
 from cqs.errors import ConfigError
 from tests.consumer.helpers import count_messages, until
+from tests.needs import needs
 from tests.unit.sources import ROOT
 
 pytestmark = pytest.mark.slow
 WEEK = timedelta(days=7)
+POSTGRESQL = pytest.param("postgresql", marks=needs("pg_ctlcluster"))
 
 
 @pytest.fixture
 def build(engine, cqs_server, monkeypatch):
     monkeypatch.setattr(relaying, "SEND_TIMEOUT_S", 60)
-    monkeypatch.setattr(storing, "ENQUEUE_WAIT_S", 60)
+    monkeypatch.setattr(backlog, "WAIT_S", 60)
     monkeypatch.setattr(storing, "IDLE_S", 0.05)
     built = []
 
@@ -126,32 +132,131 @@ async def test_every_other_end_has_its_status(build, engine, client):
     assert (retried.status, retried.value, len(retried.errors)) == ("succeeded", None, 1)
 
 
-async def test_a_worker_that_lost_its_lease_overwrites_nothing_later(build):
+def test_a_write_that_comes_late_or_twice_overwrites_nothing_later(build):
     app = build()
     results = app.hooks.results
     old, new, newest = (Job("j", "", 1, task="t", received_ms=ms) for ms in (100, 200, 300))
 
-    await results.record_start(new, b"{}")
-    await results._record_failure(old, Failure("dead", "stale", "", {}))
+    def succeed(job, value):
+        results.record_end(job, COMPLETED._replace(value=results.encode_value(value))).result()
+
+    results.record_start(new, b"{}").result()
+    results.record_end(old, dead_letter("dead", "stale", 1)).result()
     assert app.get_result_sync("j").status == "running"
-    await results._record_failure(new, Failure("dead", "broken", "", {}))
+    results.record_end(new, dead_letter("dead", "broken", 1)).result()
     for job in (old, new):
-        await results.record_start(job, b"{}")
-        await results.record_success(job, 1)
+        results.record_start(job, b"{}").result()
+        succeed(job, 1)
     assert app.get_result_sync("j").status == "failed"
-    await results.record_start(newest, b"{}")
-    await results.record_success(newest, 2)
-    await results.record_success(dataclasses.replace(newest, received_ms=400), 3)
+    results.record_start(newest, b"{}").result()
+    succeed(newest, 2)
+    succeed(dataclasses.replace(newest, received_ms=400), 3)
     assert app.get_result_sync("j").value == 2
+
+    job, retried = Job("k", "", 1, task="t", received_ms=100), GIVEN_BACK._replace(name="retried", reason="once")
+    results.record_start(job, b"{}").result()
+    for _ in range(2):
+        results.record_end(job, retried).result()
+    results.record_cancelled("k", "jobs", None, None)
+    job.received_ms = 200
+    results.record_start(job, b"{}").result()
+    results.record_end(job, retried).result()
+    assert (app.get_result_sync("k").status, len(app.get_result_sync("k").errors)) == ("cancelled", 1)
+
+
+@contextmanager
+def take_away(engine, how):
+    """The table of results fails, or hangs."""
+    with engine.connect() as connection:
+        if how == "hangs":
+            connection.exec_driver_sql("LOCK TABLE cqs_results")
+            yield
+            return
+        connection.exec_driver_sql("ALTER TABLE cqs_results RENAME TO away")
+        connection.commit()
+        yield
+        connection.exec_driver_sql("ALTER TABLE away RENAME TO cqs_results")
+        connection.commit()
+
+
+@pytest.mark.parametrize("engine", [POSTGRESQL], indirect=True)
+@pytest.mark.parametrize("how", ["fails", pytest.param("hangs", marks=pytest.mark.extended)])
+async def test_jobs_end_as_ever_without_their_database_and_the_writes_follow(build, engine, client, monkeypatch, how):
+    monkeypatch.setattr(backlog, "WAIT_S", 3)  # longer than the timeout
+    app, runs, hooked = build(), Counter(), []
+    app.on_failure(lambda job, failure: hooked.append(failure.arguments["what"]))
+
+    @app.task(retries=1, backoff=0, timeout=2, soft_timeout=1.9)
+    async def do(what: str):
+        runs[what] += 1
+        await asyncio.sleep(0)
+        if what == "snooze":
+            raise Snooze(600)
+        if what == "die" or (what == "retry" and runs[what] == 1):
+            raise KeyError(runs[what])
+        return what
+
+    consumer = app.build_consumer()
+    consumer.on_started = (started := asyncio.Event()).set
+    ids = {what: await do.with_options(delay=600).enqueue(what) for what in ("cancel",)}
+    running = asyncio.create_task(consumer.run())
+    await started.wait()
+    with take_away(engine, how):
+        with engine.begin() as connection:
+            ids["relayed"] = do.with_options(transaction=connection).enqueue_sync("relayed")
+        sent = ("succeed", "snooze", "retry", "die")
+        ids |= dict(zip(sent, await asyncio.gather(*map(do.enqueue, sent)), strict=True))
+        assert await app.cancel(ids["cancel"]) == "cancelled"
+        outcomes = {"completed": 3, "snoozed": 1, "retried": 2, "dead": 1}
+        await until(lambda: consumer.metrics.count_outcomes() == outcomes)
+        assert hooked == ["die"] and count_messages(client, "jobs-dead")[0] == 1
+        assert consumer.metrics.registry.get_sample_value("cqs_worker_statuses_owed") == 6
+        consumer.stop(60)
+    await running
+
+    assert runs == {"succeed": 1, "relayed": 1, "snooze": 1, "retry": 2, "die": 2}
+    results = {what: app.get_result_sync(one) for what, one in ids.items()}
+    assert {what: (one.status, [error.reason for error in one.errors]) for what, one in results.items()} == {
+        **dict.fromkeys(["succeed", "relayed"], ("succeeded", [])),
+        "snooze": ("waiting", []),
+        "retry": ("succeeded", ["KeyError: 1"]),
+        "die": ("failed", ["KeyError: 1", "KeyError: 2"]),
+        "cancel": ("cancelled", []),
+    }
+    assert (results["succeed"].value, results["succeed"].arguments) == ("succeed", {"what": "succeed"})
 
 
 @pytest.mark.extended
-async def test_a_result_that_cannot_be_stored_fails_the_attempt(build, sql, monkeypatch):
-    monkeypatch.setattr(storing, "PAUSES_S", ())
+async def test_a_worker_that_stops_names_the_statuses_that_it_owes(build, sql, client, caplog):
     app = build()
-    await app.task(name="drop", backoff=600)(lambda: sql("DROP TABLE cqs_results")).enqueue()
-    await (consumer := app.build_consumer()).run(until_idle=True)
-    assert consumer.metrics.count_outcomes() == {"retried": 1}
+    rename = app.task(name="rename")(lambda: sql("ALTER TABLE cqs_results RENAME TO away"))
+    job_id, consumer = await rename.enqueue(), app.build_consumer()
+    running = asyncio.create_task(consumer.run())
+    await until(lambda: consumer.metrics.count_outcomes() == {"completed": 1} and "statuses_delayed" in caplog.text)
+    consumer.stop(0)
+    await running
+    assert f"status_not_stored job={job_id} status=succeeded" in caplog.text
+    assert count_messages(client) == (0, 0, 0)
+    sql("ALTER TABLE away RENAME TO cqs_results")
+    await app.hooks.results.finish(60)
+
+
+@pytest.mark.extended
+async def test_a_job_that_is_given_back_waits_again(build):
+    app, started = build(), asyncio.Event()
+
+    @app.task
+    async def hang():
+        started.set()
+        await asyncio.Event().wait()
+
+    job_id, consumer = await hang.enqueue(), app.build_consumer()
+    running = asyncio.create_task(consumer.run())
+    await started.wait()
+    consumer.stop(0)
+    await running
+    await app.hooks.results.finish(60)
+    assert app.get_result_sync(job_id).status == "waiting"
 
 
 async def test_the_first_format_is_read_and_old_results_are_deleted(build, sql):

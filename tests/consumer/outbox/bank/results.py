@@ -14,9 +14,9 @@ from django.db import transaction
 
 from bank.jobs import app, note, outbox
 from bank.tasks import crash, echo, fail_once, return_no_json
-from cqs.consumer.outbox import results
+from cqs.consumer.outbox import backlog
 
-results.ENQUEUE_WAIT_S = 60
+backlog.WAIT_S = 60
 assert echo.get_backend().supports_get_result
 with transaction.atomic():
     rolled_back = echo.enqueue("never")
