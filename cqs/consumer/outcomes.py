@@ -86,7 +86,7 @@ def decide(handler: Handler, job: Job, error: BaseException | None) -> Outcome:
         outcome = dead_letter("dead", reason, job.attempt, _format(error))
     else:
         change = Change("requeue", handler.choose_backoff_s(job.attempt), is_counted)
-        trace = _format(error) if handler.hooks.on_retry or handler.hooks.results else ""
+        trace = _format(error) if handler.hooks.results else ""
         outcome = Outcome("retried", change, reason, trace)
     return outcome._replace(exception=f"{type(error).__module__}.{type(error).__qualname__}")
 

@@ -13,8 +13,7 @@ pytestmark = pytest.mark.slow
 
 
 async def test_the_hook_hears_of_the_last_failure_while_the_job_is_still_leased(app, client):
-    heard, retries = [], []
-    app.hooks.on_retry.append(lambda job, failure: retries.append((job.attempt, failure.outcome)))
+    heard = []
 
     @app.on_failure
     def note(job, failure):
@@ -30,7 +29,7 @@ async def test_the_hook_hears_of_the_last_failure_while_the_job_is_still_leased(
         await until(lambda: outcomes()["dead"])
 
     assert heard == [(id, 2, "dead", "ZeroDivisionError: division by zero", {"numbers": [4]}, (0, 1, 0)), True]
-    assert (retries, outcomes()) == ([(1, "retried")], {"retried": 1, "dead": 1})
+    assert outcomes() == {"retried": 1, "dead": 1}
 
 
 async def test_the_hook_hears_of_jobs_that_expire_hang_do_not_fit_or_crash_workers(app, client, cqs_server):

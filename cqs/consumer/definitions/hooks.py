@@ -98,8 +98,6 @@ class Hooks:
     on_start: list[Callable[[], object]] = field(default_factory=list)
     on_stop: list[Callable[[], object]] = field(default_factory=list)
     on_failure: list[Callable[[Job, Failure], object]] = field(default_factory=list)
-    on_retry: list[Callable[[Job, Failure], object]] = field(default_factory=list)
-    """As `on_failure`, for the outcome "retried". A stopping worker may skip them."""
     around_enqueue: list[Callable[[PreparedJob], AbstractContextManager[object]]] = field(default_factory=list)
     around_run: list[Callable[[Job], AbstractContextManager[object] | AbstractAsyncContextManager[object]]] = field(
         default_factory=list
@@ -124,7 +122,7 @@ class Hooks:
                 log_failure("stop_hook_failed", error)
 
     def get_failure_hooks(self, outcome: str) -> Sequence[Callable[[Job, Failure], object]]:
-        return self.on_failure if outcome in ("dead", "expired") else self.on_retry if outcome == "retried" else ()
+        return self.on_failure if outcome in ("dead", "expired") else ()
 
     async def report(self, job: Job, failure: Failure) -> None:
         """Calls the hooks side by side, so that one that hangs keeps no other from running. Logs their failures."""

@@ -25,9 +25,9 @@ import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
-from concurrent.futures import Future
 from typing import Any
 
 import msgspec
@@ -340,8 +340,6 @@ class Manager:
     def _settle(self, lease: Lease, outcome: Outcome) -> None:
         if self._leases.get(lease.handle) is lease:
             del self._leases[lease.handle]
-            if lease.failed and lease.failed.name == "retried":  # giving it back would not count the attempt
-                outcome = lease.failed
             self.has_given_back |= outcome.name == GIVEN_BACK.name
             if lease.handler.overlap or outcome.name not in ("completed", "dead"):
                 lease.source.end(lease.handle, lease.handler.name, outcome.name, outcome.change)
