@@ -104,6 +104,7 @@ async def _serve(app: App, link: socket.socket, served: Calls | None = None) -> 
     runner.on_soft_timeout = lambda outcome: _send(link, outcome)
     await runner.start()
     asyncio.get_running_loop().add_reader(link.fileno(), read)
+    link.setblocking(True)  # uvloop has changed that, and a large outcome would not be sent
     _send(link, READY)
     while (request := pickle.loads(await inbox.get())) is not None:
         _send(link, STARTED)

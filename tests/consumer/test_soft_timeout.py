@@ -1,8 +1,10 @@
 """A soft timeout lets a job clean up."""
 
 import asyncio
+import sqlite3
 import threading
 import time
+from contextlib import closing
 
 import pytest
 
@@ -179,3 +181,52 @@ async def test_an_application_that_starts_only_once_still_runs_its_jobs(site):
     assert site.run() == 0
 
     assert site.read("soft") == site.read("on_stop") and "soft_timeout_unsafe" in site.log
+
+
+@slow
+@pytest.mark.extended
+async def test_an_application_whose_second_start_waits_for_the_first_still_runs_its_jobs(site):
+    site.add_code(
+        "import fcntl\nfrom cqs.consumer.execution import isolation\nisolation.START_S_MIN = 0\n"
+        "lock = open('lock', 'w')\napp.on_start(lambda: fcntl.flock(lock, fcntl.LOCK_EX))\n"
+        "@app.task(soft_timeout=100)\ndef soft(): record('soft')"
+    )
+    await enqueue_added("soft")
+
+    assert site.run() == 0
+
+    assert site.read("soft") == site.read("on_stop") != [] and "soft_timeout_unsafe" in site.log
+
+
+STORED = """
+import datetime, sqlalchemy
+from cqs.consumer import SoftTimeout
+from cqs.consumer.sqlalchemy import SQLAlchemyOutbox
+engine, metadata = sqlalchemy.create_engine("sqlite:///results.db"), sqlalchemy.MetaData()
+app = App(pool="jobs", outbox=SQLAlchemyOutbox(engine, metadata, keep_results=datetime.timedelta(days=1)))
+metadata.create_all(engine)
+
+@app.task(retries=0, soft_timeout=0.5)
+def repeat(how: str):
+    try:
+        time.sleep(600 if how.startswith("late") else 0)
+    except SoftTimeout:
+        pass
+    return how
+"""
+
+
+@slow
+@pytest.mark.parametrize("mode", ["--concurrency=1", pytest.param("--processes=1", marks=pytest.mark.extended)])
+async def test_a_child_returns_a_value_that_is_larger_than_its_sockets_buffer(site, client, mode):
+    site.add_code(STORED)
+    values = ["late" * 250_000, "soon" * 250_000]
+    for value in values:
+        await enqueue_added("repeat", how=value)
+
+    assert site.run(mode) == 0
+
+    assert read_reasons(client) == []
+    with closing(sqlite3.connect(site.path / "results.db")) as database:
+        stored = database.execute("SELECT status, value FROM cqs_results ORDER BY value").fetchall()
+    assert stored == [("succeeded", f'"{value}"') for value in values]

@@ -92,6 +92,7 @@ def command(
     keeper = None if processes else Keeper(concurrency)
     if keeper:
         atexit.register(keeper.stop)  # runs after the application's functions
+    began_s = time.monotonic()
     app = load_app(target, endpoint)
     try:
         consumer = app.build_consumer(pools=pools, endpoint=endpoint, concurrency=concurrency, lease=lease)
@@ -103,7 +104,7 @@ def command(
         consumer.runner = Processes(Options(directory, target, endpoint, processes, *limits))
     elif any(handler.is_interrupted_anywhere for handler in app.handlers.values()):
         children = Processes(Options(directory, target, endpoint, 1, math.inf, math.inf, count_max=concurrency))
-        consumer.runner = IsolatingRunner(app.hooks, children)
+        consumer.runner = IsolatingRunner(app.hooks, children, began_s)
     log = _log.bind(
         server=", ".join(dict.fromkeys(Settings(one.endpoint, {}).join_endpoints() for one in consumer.locations)),
         pools=[one.name for one in consumer.locations],

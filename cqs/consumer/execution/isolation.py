@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Callable
 
 from cqs.consumer.definitions.hooks import Hooks
@@ -11,23 +13,31 @@ from cqs.consumer.log import log_failure
 from cqs.consumer.outcomes import Outcome
 from cqs.errors import CqsError
 
+START_S_MIN, START_FACTOR = 60.0, 3
+"""The first child may take this long to start, plus so many times what this process took."""
+
 
 class IsolatingRunner:
-    """A `Runner`. If the application can't start a second time, as when a start hook opens a port, all runs here."""
+    """A `Runner`. If the application can't start a second time, as when a start hook opens a port or waits
+    for a lock, all runs here. `began_s` is when this process began to import it."""
 
-    def __init__(self, hooks: Hooks, children: Processes) -> None:
+    def __init__(self, hooks: Hooks, children: Processes, began_s: float) -> None:
+        self._began_s = began_s
         self._hooks = hooks
         self._children: Runner = children
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
         self._local = LocalRunner(self._hooks)
         await self._local.start()
+        limit_s = START_S_MIN + START_FACTOR * (time.monotonic() - self._began_s)
         try:
-            await self._children.start(lambda _: None)
+            async with asyncio.timeout(limit_s):
+                await self._children.start(lambda _: None)
         except (OSError, CqsError) as error:
             self._children = self._local
             hint = "tasks with a soft_timeout run in threads, where an interruption can harm other jobs"
-            log_failure("soft_timeout_unsafe", reason=str(error), hint=hint)
+            reason = str(error) or f"a child process did not start within {limit_s:.0f} s"
+            log_failure("soft_timeout_unsafe", reason=reason, hint=hint)
 
     async def prepare(self, attempt: Attempt) -> None:
         await self._choose(attempt).prepare(attempt)
