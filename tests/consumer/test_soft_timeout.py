@@ -230,3 +230,17 @@ async def test_a_child_returns_a_value_that_is_larger_than_its_sockets_buffer(si
     with closing(sqlite3.connect(site.path / "results.db")) as database:
         stored = database.execute("SELECT status, value FROM cqs_results ORDER BY value").fetchall()
     assert stored == [("succeeded", f'"{value}"') for value in values]
+
+
+@slow
+@pytest.mark.extended
+async def test_while_no_child_can_start_the_other_tasks_run(site):
+    site.add_code("app.on_start(lambda: os.path.exists('broken') and 1 / 0)")
+    site.add_code("@app.task(retries=0, soft_timeout=0.1)\ndef soft(): open('broken', 'w'); time.sleep(600)")
+    await enqueue_added("soft")
+    await enqueue_added("soft")
+    await jobs.healthy.with_options(priority=9).enqueue()
+
+    assert site.run("--concurrency=1") == 0
+
+    assert site.read("healthy") and "process_failed" in site.log and '"given_back": 1' in site.log

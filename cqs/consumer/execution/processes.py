@@ -29,7 +29,7 @@ import structlog
 
 from cqs.consumer.execution.runner import Attempt
 from cqs.consumer.log import log_failure
-from cqs.consumer.outcomes import GIVEN_BACK, Outcome, ProcessDied, judge
+from cqs.consumer.outcomes import GIVEN_BACK, Outcome, ProcessDied, judge, postpone
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.util.child_process import Child
 from cqs.util.descendants import kill_group, watch_group
@@ -40,6 +40,8 @@ RESTART_S = 1.0
 """The pause after a child has died without a job."""
 FIRST_STARTS_MAX = 5
 """For a child that signals end before it is ready. They may come from outside, or from a crash of its own."""
+NO_CHILD = postpone("given_back", 10)
+"""While no child can start, its jobs must not take the place of those that need none."""
 _log = structlog.get_logger("cqs.consumer")
 
 
@@ -146,6 +148,8 @@ class Processes:
         self._busy: dict[Attempt, _Process] = {}
         self._supervisors: list[asyncio.Task[None]] = []
         self._waiting = 0
+        self._is_failing = False
+        """The last start of a child has failed."""
         self._changed = asyncio.Event()
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
@@ -163,6 +167,8 @@ class Processes:
         """No more children start at once than there are cores: short jobs soon find one that is free again."""
         self._waiting += 1
         while not self._idle and not attempt.job.is_cancelled and self._options.count_max:
+            if self._is_failing and not self._busy:
+                break
             count = len(self._supervisors)
             if count < self._options.count_max and count - len(self._busy) < min(self._waiting, os.cpu_count() or 1):
                 self._supervisors.append(asyncio.create_task(self._supervise(None)))
@@ -172,7 +178,7 @@ class Processes:
 
     async def run(self, attempt: Attempt) -> Outcome:
         if not self._idle or attempt.job.is_cancelled:
-            return GIVEN_BACK
+            return NO_CHILD if self._is_failing and self._options.count_max else GIVEN_BACK
         process = self._busy[attempt] = self._idle.pop()
         process.send((attempt.job, bytes(attempt.body.args), attempt.trace, attempt.failed))
         has_started = await process.receive() == STARTED
@@ -226,6 +232,8 @@ class Processes:
                     started.set_exception(error)
                     return
                 log_failure("process_failed", reason=str(error))
+                self._is_failing = not isinstance(error, ChildProcessError)
+                self._changed.set()
                 await asyncio.sleep(RESTART_S)
 
     async def _run_child(self, started: asyncio.Future[None] | None) -> None:
@@ -237,6 +245,7 @@ class Processes:
                 failure = _KilledAtStart if process.was_killed else CannotStart
                 raise failure(f"a child process ended while it was starting, with {process.death}")
             self._idle.append(process)
+            self._is_failing = False
             self._report_capacity()
             if started and not started.done():
                 started.set_result(None)
