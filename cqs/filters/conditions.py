@@ -40,7 +40,7 @@ class Projection(NamedTuple):
         if self.part is Part.NONE:
             return ""
         if self.part is Part.ROUNDED:
-            return round(value, NUMBER_DECIMALS) if _is_number(value) else None
+            return round(value, NUMBER_DECIMALS) if is_number(value) else None
         if not isinstance(value, str):
             return None
         if self.part is Part.LOWER_CASE:
@@ -63,8 +63,12 @@ ABSENT = Condition(lambda _: False)
 """`{"exists": false}`, which is about a key and not about one of its scalars."""
 
 
-def parse(element: object) -> Condition:
-    """Raises ValueError with the reason."""
+Operators = Mapping[str, Callable[[object], Condition]]
+
+
+def parse(element: object, operators: Operators | None = None) -> Condition:
+    """By default with SNS's operators. Raises ValueError with the reason."""
+    operators = operators or OPERATORS
     if element is None or isinstance(element, str | int | float):
         return _compare(Projection(Part.WHOLE), element)
     if not isinstance(element, dict):
@@ -74,9 +78,14 @@ def parse(element: object) -> Condition:
     if len(element) > 1:
         raise ValueError("Only one key allowed in match expression")
     ((name, operand),) = element.items()
-    if name not in OPERATORS:
+    if name not in operators:
         raise ValueError(f"Unrecognized match type {name}")
-    return OPERATORS[name](operand)
+    return operators[name](operand)
+
+
+def is_alternative(value: object) -> bool:
+    """Otherwise `$or` is a key like any other."""
+    return isinstance(value, dict) and OPERATORS.keys().isdisjoint(value)
 
 
 def _compare(projection: Projection, operand: Scalar) -> Condition:
@@ -84,24 +93,24 @@ def _compare(projection: Projection, operand: Scalar) -> Condition:
     return Condition(lambda value: projection.apply(value) == key, projection, key)
 
 
-def _check_text(name: str, operand: object) -> str:
+def check_text(name: str, operand: object) -> str:
     if not isinstance(operand, str):
         raise ValueError(f"{name} match pattern must be a string")
     return operand
 
 
 def _parse_prefix(operand: object) -> Condition:
-    text = _check_text("prefix", operand)
+    text = check_text("prefix", operand)
     return _compare(Projection(Part.PREFIX, len(text)), text)
 
 
 def _parse_suffix(operand: object) -> Condition:
-    text = _check_text("suffix", operand)
+    text = check_text("suffix", operand)
     return _compare(Projection(Part.SUFFIX, len(text)), text)
 
 
 def _parse_any_case(operand: object) -> Condition:
-    return _compare(Projection(Part.LOWER_CASE), _check_text("equals-ignore-case", operand))
+    return _compare(Projection(Part.LOWER_CASE), check_text("equals-ignore-case", operand))
 
 
 def _parse_exists(operand: object) -> Condition:
@@ -111,7 +120,7 @@ def _parse_exists(operand: object) -> Condition:
 
 
 def _parse_cidr(operand: object) -> Condition:
-    text = _check_text("cidr", operand)
+    text = check_text("cidr", operand)
     if text.count("/") != 1:
         raise ValueError("Malformed CIDR, one '/' required")
     address, bits = text.split("/")
@@ -131,10 +140,10 @@ def _parse_cidr(operand: object) -> Condition:
     return Condition(test)
 
 
-def _parse_wildcard(operand: object) -> Condition:
+def parse_wildcard(operand: object, stars_max: float = WILDCARDS_MAX) -> Condition:
     """`*` is any text; a backslash escapes a star or a backslash."""
     parts = [""]
-    for token in re.findall(r"\\.?|\*|[^\\*]+", _check_text("wildcard", operand), re.DOTALL):
+    for token in re.findall(r"\\.?|\*|[^\\*]+", check_text("wildcard", operand), re.DOTALL):
         if token == "*":
             if len(parts) > 1 and not parts[-1]:
                 raise ValueError("Consecutive wildcard characters are not allowed")
@@ -148,8 +157,8 @@ def _parse_wildcard(operand: object) -> Condition:
     stars = len(parts) - 1
     if not stars:
         return _compare(Projection(Part.WHOLE), parts[0])
-    if stars > WILDCARDS_MAX:
-        raise ValueError(f"A wildcard pattern can not have more than {WILDCARDS_MAX} wildcards")
+    if stars > stars_max:
+        raise ValueError(f"A wildcard pattern can not have more than {stars_max} wildcards")
     first, *middle, last = parts
 
     def test(value: Scalar) -> bool:
@@ -167,15 +176,17 @@ def _parse_wildcard(operand: object) -> Condition:
     return by_end._replace(test=test, points=1 if stars == 1 else 3 * stars)
 
 
-def _is_number(value: object) -> TypeGuard[int | float]:
+def is_number(value: object) -> TypeGuard[int | float]:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
 _COMPARISONS = {"=": operator.eq, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
 
-def _parse_numeric(operand: object) -> Condition:
-    """One comparison, or a lower and an upper bound."""
+def read_bounds(
+    operand: object, number_max: float, adjust: Callable[[float], float]
+) -> list[tuple[Callable[[float, float], bool], float]]:
+    """Of `numeric`: one comparison, or a lower and an upper bound."""
     if not isinstance(operand, list):
         raise ValueError("Value of numeric must be an array.")
     if not operand or not isinstance(operand[0], str):
@@ -190,44 +201,51 @@ def _parse_numeric(operand: object) -> Condition:
         raise ValueError(f"Bad value in numeric range: {operand[2]}")
     if len(operand) > 2 and operand[2] not in ("<", "<="):
         raise ValueError(f"Bad numeric range operator: {operand[2]}")
-    bounds = []
+    bounds: list[tuple[Callable[[float, float], bool], float]] = []
     for sign, number in zip(operand[::2], [*operand[1::2], None], strict=False):
-        if not _is_number(number):
+        if not is_number(number):
             raise ValueError(f"Value of {'equals' if sign == '=' else sign} must be numeric")
-        if abs(number) > NUMBER_MAX:
-            raise ValueError(f"Value of {sign} must be between -{NUMBER_MAX:.0f} and {NUMBER_MAX:.0f}, inclusive")
-        bounds.append((_COMPARISONS[sign], round(number, NUMBER_DECIMALS)))
+        if abs(number) > number_max:
+            raise ValueError(f"Value of {sign} must be between -{number_max:.0f} and {number_max:.0f}, inclusive")
+        bounds.append((_COMPARISONS[sign], adjust(number)))
     if len(bounds) == 2 and bounds[0][1] >= bounds[1][1]:
         raise ValueError("Bottom must be less than top")
-    if operand[0] == "=":
-        return _compare(Projection(Part.ROUNDED), operand[1])
+    return bounds
+
+
+def _parse_numeric(operand: object) -> Condition:
+    bounds = read_bounds(operand, NUMBER_MAX, lambda number: round(number, NUMBER_DECIMALS))
+    if bounds[0][0] is operator.eq:
+        return _compare(Projection(Part.ROUNDED), bounds[0][1])
     return Condition(
-        lambda value: _is_number(value) and all(holds(round(value, NUMBER_DECIMALS), bound) for holds, bound in bounds)
+        lambda value: is_number(value) and all(holds(round(value, NUMBER_DECIMALS), bound) for holds, bound in bounds)
     )
 
 
-def _parse_anything_but(operand: object) -> Condition:
+def parse_anything_but(operand: object, operators: Operators | None = None) -> Condition:
     if isinstance(operand, dict):
         name, inner = next(iter(operand.items()), ("", None))
         if len(operand) != 1 or name not in ("prefix", "suffix", "equals-ignore-case", "wildcard"):
             raise ValueError(f"Unsupported anything-but pattern: {name}")
-        excluded = [OPERATORS[name](one) for one in (inner if isinstance(inner, list) and inner else [inner])]
+        excluded = [
+            (operators or OPERATORS)[name](one) for one in (inner if isinstance(inner, list) and inner else [inner])
+        ]
         points = sum(one.points for one in excluded)
         return Condition(lambda value: not any(one.test(value) for one in excluded), points=max(1, points))
     values = operand if isinstance(operand, list) else [operand]
-    if not values or not all(isinstance(one, str) or _is_number(one) for one in values):
+    if not values or not all(isinstance(one, str) or is_number(one) for one in values):
         raise ValueError("Value of anything-but must be an array or single string/number value.")
     keys, whole = frozenset(values), Projection(Part.WHOLE)
     return Condition(lambda value: whole.apply(value) not in keys, points=1)
 
 
-OPERATORS: Mapping[str, Callable[[object], Condition]] = {
+OPERATORS: Operators = {
     "prefix": _parse_prefix,
     "suffix": _parse_suffix,
     "equals-ignore-case": _parse_any_case,
     "exists": _parse_exists,
     "cidr": _parse_cidr,
-    "wildcard": _parse_wildcard,
+    "wildcard": parse_wildcard,
     "numeric": _parse_numeric,
-    "anything-but": _parse_anything_but,
+    "anything-but": parse_anything_but,
 }

@@ -64,16 +64,11 @@ def _parse_object(members: documents.Document, depth: int = 1, *, is_dotted: boo
             raise ValueError(f'"{key}" must be an object or an array')
         elif not value:
             raise ValueError("Empty arrays are not allowed")
-        elif key == "$or" and len(value) > 1 and all(map(_is_alternative, value)):
+        elif key == "$or" and len(value) > 1 and all(map(conditions.is_alternative, value)):
             alternatives = [_parse_object(one, depth, is_dotted=is_dotted) for one in value]
         else:
             leaves[key] = [conditions.parse(one) for one in value]
     return Pattern(leaves, children, alternatives)
-
-
-def _is_alternative(value: object) -> bool:
-    """Otherwise `$or` is a key like any other."""
-    return isinstance(value, dict) and conditions.OPERATORS.keys().isdisjoint(value)
 
 
 def _check_limits(pattern: Pattern) -> None:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any
 
 import msgspec
 
-from cqs.errors import ConfigError, InvalidParameter
-from cqs.filters import documents, parser
+from cqs.errors import ConfigError
+from cqs.filters import event_patterns
 
 PAYLOAD_BYTES_MAX = 6 * 2**20
 """Of an event, and of a response."""
@@ -20,6 +21,7 @@ _MEMBERS = (
     *("messageId", "receiptHandle", "body", "attributes", "messageAttributes", "md5OfMessageAttributes"),
     *("md5OfBody", "eventSource", "eventSourceARN", "awsRegion"),
 )
+_ERROR_MEMBERS = {"errorType", "errorMessage", "requestId", "stackTrace", "trace", "cause", "causes"}
 
 
 class FunctionError(Exception):
@@ -52,44 +54,62 @@ def build_event(records: Iterable[bytes]) -> bytes:
 
 
 class Filters:
-    """The patterns have the grammar and the limits of SNS's filter policies."""
+    """A mapping's event patterns."""
 
     def __init__(self, patterns: Sequence[str | dict[str, Any]]) -> None:
         """Raises ConfigError."""
         if isinstance(patterns, str | dict) or len(patterns) > FILTERS_MAX:
             raise ConfigError(f"expected a list of at most {FILTERS_MAX} filters")
-        self._patterns = []
+        self._rules: list[event_patterns.Rule] = []
         for text in (one if isinstance(one, str) else json.dumps(one) for one in patterns):
             try:
-                self._patterns.append(parser.parse(text, is_for_body=True))
-            except InvalidParameter as error:
-                reason = str(error).removeprefix("FilterPolicy: ")
-                raise ConfigError(f"the filter {text} can't be used: {reason}") from error
-            if unknown := {name.partition(".")[0] for name in json.loads(text or "{}")} - {*_MEMBERS, "$or"}:
+                rules = event_patterns.parse(text)
+            except ValueError as error:
+                raise ConfigError(f"the filter {text} can't be used: {error}") from error
+            self._rules += rules
+            if unknown := set.intersection(*map(_find_unknown_members, rules)):
                 reason = f'a record has no member {min(unknown)}; for one of the body, write {{"body": {text}}}'
                 raise ConfigError(f"the filter {text} would delete every message: {reason}")
 
     def accept(self, record: dict[str, Any]) -> bool:
-        """Also a record that can't be matched, since it would otherwise be deleted: one that is nested too deeply, or
-        whose body only a lenient reader takes for JSON."""
-        if not self._patterns:
+        """Also a record that is too complex to be matched, since it would otherwise be deleted."""
+        if not self._rules:
             return True
-        body = record["body"]
         try:
-            decoded = json.loads(body)
-        except RecursionError:
+            body = _read_object(record["body"])
+            event = event_patterns.Event(record if body is None else record | {"body": body}, self._rules)
+            return any(
+                event.matches(rule)
+                for rule in self._rules
+                if body is not None or not any(name.startswith("body.") for name in rule)
+            )
+        except (RecursionError, event_patterns.TooComplex):
             return True
-        except ValueError:
-            decoded = None
-        if isinstance(decoded, dict):
-            if decoded and not documents.read_body(body):
-                return True
-            body = msgspec.Raw(body)
-        document = documents.read_body(msgspec.json.encode(record | {"body": body}).decode())
-        return not document or any(
-            one is None or (one.matches(document) and not (isinstance(body, str) and "body" in one.children))
-            for one in self._patterns
-        )
+
+
+def _find_unknown_members(rule: event_patterns.Rule) -> set[str]:
+    return {name.partition(".")[0] for name in rule}.difference(_MEMBERS)
+
+
+def _read_object(body: str) -> object:
+    """None for any other body, which is matched as text."""
+    try:
+        decoded = event_patterns.decode(body)
+    except ValueError:
+        return None
+    return decoded if isinstance(decoded, dict) else None
+
+
+def is_error(response: bytes) -> bool:
+    """Whether it is what a runtime writes for an error, or Lambda's emulator for a timeout."""
+    try:
+        decoded = json.loads(response.decode(errors="replace"))
+    except (ValueError, RecursionError):
+        return bool(re.search(rb"Task timed out after [\d.]+ seconds", response))
+    if not isinstance(decoded, dict):
+        return False
+    named = [isinstance(decoded.get(name), str) for name in ("errorType", "errorMessage")]
+    return all(named) or (any(named) and decoded.keys() <= _ERROR_MEMBERS)
 
 
 class _Failure(msgspec.Struct, rename="camel"):

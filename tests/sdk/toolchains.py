@@ -3,6 +3,8 @@
 npm         tests/sdk/clients/node/package-lock.json    build/node-clients
             tests/sdk/clients/serverless/package.json   build/serverless
 pip         tests/sdk/clients/powertools                build/powertools
+pip         tests/sdk/clients/emulator                  build/lambda-emulator
+mvn         tests/sdk/clients/ruler/pom.xml             build/ruler
 npm, pip    tests/sdk/clients/templates                 build/template-tools
 mvn         examples/java/pom.xml                       build/java-sdk
 go          examples/go/go.mod, go.sum                  Go's own caches; also a newer Go if the installed one is too old
@@ -27,6 +29,7 @@ ROOT = Path(__file__).parents[2]
 BUILD = ROOT / "build"
 NODE = ROOT / "tests" / "sdk" / "clients" / "node"
 OPENTOFU = ROOT / "tests" / "sdk" / "clients" / "opentofu"
+RULER = NODE.with_name("ruler")
 GO = ROOT / "examples" / "go"
 JAVA = ROOT / "examples" / "java"
 JAVA_PROGRAM = ("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp")
@@ -78,6 +81,17 @@ def serverless_folder() -> Path:
 
 
 @cache
+def lambda_emulator_folder() -> Path:
+    """Returns a folder for PYTHONPATH with Lambda's Python runtime, and the emulator in samcli/local/rapid."""
+    folder, pins = BUILD / "lambda-emulator", NODE.with_name("emulator") / "requirements.txt"
+    with _fetching(folder, pins) as is_missing:
+        if is_missing:
+            options = "--upgrade", "--no-deps", "--no-compile", "--target", "lib"
+            run([sys.executable, "-m", "pip", "install", *options, "-r", str(pins)], folder)
+    return folder / "lib"
+
+
+@cache
 def powertools_folder() -> Path:
     """Returns a folder for PYTHONPATH with Powertools for AWS Lambda."""
     folder, pins = BUILD / "powertools", NODE.with_name("powertools") / "requirements.txt"
@@ -123,11 +137,20 @@ def opentofu_folder() -> Path:
 @cache
 def java_class_path() -> str:
     """Returns the class path of the SDK's jars and their dependencies."""
-    folder = BUILD / "java-sdk"
-    with _fetching(folder, JAVA / "pom.xml") as is_missing:
+    return _fetch_jars(JAVA, BUILD / "java-sdk")
+
+
+@cache
+def ruler_class_path() -> str:
+    """Returns the class path of AWS's event-ruler."""
+    return _fetch_jars(RULER, BUILD / "ruler")
+
+
+def _fetch_jars(project: Path, folder: Path) -> str:
+    with _fetching(folder, project / "pom.xml") as is_missing:
         if is_missing:
             shutil.rmtree(folder / "jars", ignore_errors=True)
-            run(["mvn", "-q", "-B", _GOAL, f"-DoutputDirectory={folder / 'jars'}"], JAVA)
+            run(["mvn", "-q", "-B", _GOAL, f"-DoutputDirectory={folder / 'jars'}"], project)
     return f"{folder / 'jars'}/*"
 
 
