@@ -13,13 +13,15 @@ from typing import Any, Protocol
 from urllib.parse import urlsplit
 
 from cqs.errors import ConfigError, CqsError
-from cqs.trigger.events import PAYLOAD_BYTES_MAX, FunctionError
+from cqs.trigger.events import PAYLOAD_BYTES_MAX, FunctionError, is_error
 from cqs.trigger.mapping import Mapping, is_url
 from cqs.trigger.runtime import EXIT_S_MAX, OK, call_handler
 from cqs.util.child_process import Child
 from cqs.util.descendants import kill_group
 
 IMPORT_S_MAX = 60
+START_S_MAX = 300
+"""What an Invoke API may take beyond the timeout, which it enforces itself: it may have to fetch and start an image."""
 INVOKE_PATH = "/2015-03-31/functions/{}/invocations"
 _INVOKE_PATH = re.compile(INVOKE_PATH.format("([^/]+)") + "$")
 
@@ -31,8 +33,8 @@ class Unavailable(CqsError):
 class Function(Protocol):
     name: str
 
-    async def start(self) -> None:
-        """Raises Unavailable."""
+    async def start(self, region: str) -> None:
+        """`region` is the queue's. Raises Unavailable."""
 
     async def invoke(self, event: bytes) -> bytes:
         """The response. Raises FunctionError or Unavailable."""
@@ -40,10 +42,10 @@ class Function(Protocol):
     async def close(self) -> None: ...
 
 
-def build_function(mapping: Mapping, local_lock: asyncio.Lock) -> Function:
+def build_function(mapping: Mapping) -> Function:
     """Raises ConfigError."""
     if callable(mapping.function):
-        return _Local(mapping, mapping.function, local_lock)
+        return _Local(mapping, mapping.function)
     return (_Url if is_url(mapping.function) else _Processes)(mapping, mapping.function)
 
 
@@ -52,20 +54,20 @@ def _time_out(mapping: Mapping) -> FunctionError:
 
 
 class _Local:
-    """Such handlers run one at a time, since Lambda lets them keep a call's state in globals. A thread can't be
-    stopped, so one that exceeds its timeout fails when it returns."""
+    """A thread can't be stopped, so a handler that exceeds its timeout fails when it returns."""
 
-    def __init__(self, mapping: Mapping, handler: Callable[[Any, Any], object], lock: asyncio.Lock) -> None:
+    def __init__(self, mapping: Mapping, handler: Callable[[Any, Any], object]) -> None:
         self.name = mapping.name or str(getattr(handler, "__name__", "function"))
-        self._mapping, self._handler, self._lock = mapping, handler, lock
+        self._mapping, self._handler = mapping, handler
 
-    async def start(self) -> None:
+    async def start(self, region: str) -> None:
         pass
 
     async def invoke(self, event: bytes) -> bytes:
-        async with self._lock:
-            started_s = time.monotonic()
-            response = await asyncio.to_thread(call_handler, self._handler, event, self.name, self._mapping.timeout)
+        started_s, mapping = time.monotonic(), self._mapping
+        response = await asyncio.to_thread(
+            call_handler, self._handler, event, self.name, mapping.timeout, mapping.memory_size
+        )
         if time.monotonic() - started_s > self._mapping.timeout:
             raise _time_out(self._mapping)
         return response
@@ -134,7 +136,8 @@ class _Processes:
         self._directory = os.path.abspath(mapping.directory)
         self._idle: list[_Process] = []
 
-    async def start(self) -> None:
+    async def start(self, region: str) -> None:
+        self._region = region
         self._idle.append(await self._spawn())
 
     async def invoke(self, event: bytes) -> bytes:
@@ -152,7 +155,17 @@ class _Processes:
         await asyncio.gather(*(process.stop() for process in idle))
 
     async def _spawn(self) -> _Process:
-        settings = self._target, self.name, self._mapping.timeout, self._directory, self._mapping.environment
+        mapping = self._mapping
+        paths = [self._directory, *map(os.path.abspath, mapping.import_paths)]
+        settings = (
+            self._target,
+            self.name,
+            mapping.timeout,
+            mapping.memory_size,
+            self._region,
+            paths,
+            mapping.environment,
+        )
         process = None
         try:
             process = _Process()
@@ -179,8 +192,9 @@ class _Url:
         self.name = mapping.name or (invoked[1] if invoked else parts.netloc.rpartition("@")[2] + parts.path)
         self._mapping, self._url = mapping, url
         self._unavailable_statuses = (401, 403, 404, 429, 503) if invoked else (429, 503)
+        self._is_invoke_api = bool(invoked)
 
-    async def start(self) -> None:
+    async def start(self, region: str) -> None:
         import aiohttp  # slow to import, and a handler's process does not need it
 
         self._session = aiohttp.ClientSession(
@@ -194,9 +208,10 @@ class _Url:
         import aiohttp
 
         body, data = bytearray(), io.BytesIO(event)
+        timeout_s = self._mapping.timeout + (START_S_MAX if self._is_invoke_api else 0)
         try:
             async with (
-                asyncio.timeout(self._mapping.timeout),
+                asyncio.timeout(timeout_s),
                 self._session.post(self._url, data=data, allow_redirects=False) as response,
             ):
                 async for chunk in response.content.iter_any():
@@ -207,7 +222,7 @@ class _Url:
             reason = str(error) if isinstance(error, aiohttp.ClientConnectorError) else "no connection in time"
             raise Unavailable(f"can't reach the function {self.name}: {reason}") from None
         except TimeoutError:
-            raise _time_out(self._mapping) from None
+            raise FunctionError(f"timed out after {timeout_s} s") from None
         except aiohttp.ClientError as error:
             raise FunctionError(f"no whole response: {type(error).__name__}") from None
         text = body[:2_000].decode(errors="replace")
@@ -217,6 +232,11 @@ class _Url:
             raise FunctionError(f"{kind}: {text}")
         if not 200 <= response.status < 300:
             raise FunctionError(f"status {response.status}: {text}")
+        if self._is_invoke_api and is_error(bytes(body)):
+            raise FunctionError(text)
+        # So SAM CLI answers if it has lost the container, while serverless-offline does for a handler without a result.
+        if self._is_invoke_api and not body.strip() and response.headers.get("Server", "").startswith("Werkzeug"):
+            raise FunctionError("an empty response: the function timed out, crashed or did not start")
         return bytes(body)
 
     async def close(self) -> None:

@@ -9,7 +9,7 @@ from typing import Any
 from cqs.errors import ConfigError
 from cqs.limits import RECEIVE_COUNT_MAX
 
-BATCH_SIZE, CONCURRENCY, TIMEOUT_S = 10, 5, 30
+BATCH_SIZE, CONCURRENCY, TIMEOUT_S, MEMORY_SIZE = 10, 5, 30, 128
 _RANGES = {"batch_size": (1, 10_000), "window": (0, 300), "concurrency": (1, 1_000), "timeout": (1, 900)}
 
 
@@ -37,18 +37,29 @@ class Mapping:
     """In which `module:function` is imported and run."""
     environment: dict[str, str] = field(default_factory=dict, repr=False)
     """Further variables for `module:function`."""
+    import_paths: Sequence[str] = ()
+    """Where `module:function` finds modules after `directory`, such as in its layers."""
+    memory_size: int = MEMORY_SIZE
+    """The megabytes that a Python handler is told it has. They are no limit."""
+    reserved_concurrency: int | None = None
+    """The most calls at once of all mappings with this function and name together."""
 
     def __post_init__(self) -> None:
         for name, (low, high) in _RANGES.items():
             if type(value := getattr(self, name)) is not int or not low <= value <= high:
                 raise ConfigError(f"{self.queue}: the {name.replace('_', ' ')} is {value!r}; expected {low} to {high}")
+        if self.reserved_concurrency is not None and self.reserved_concurrency < 1:
+            raise ConfigError(
+                f"{self.queue}: the reserved concurrency is {self.reserved_concurrency}; expected 1 or more"
+            )
         if self.is_fifo and (self.window or self.batch_size > RECEIVE_COUNT_MAX):
             raise ConfigError(
                 f"{self.queue}: a FIFO queue allows no window, and batches of {RECEIVE_COUNT_MAX} at most"
             )
         if self.batch_size > RECEIVE_COUNT_MAX and not self.window:
             raise ConfigError(f"{self.queue}: a batch size over {RECEIVE_COUNT_MAX} needs a window of a second or more")
-        if (self.environment or self.directory != ".") and (callable(self.function) or is_url(self.function)):
+        is_placed = self.environment or self.import_paths or self.directory != "."
+        if is_placed and (callable(self.function) or is_url(self.function)):
             raise ConfigError(f"{self.queue}: only a module:function can be given a directory or an environment")
 
     @property

@@ -4,7 +4,9 @@
                   └──► deleted          ├──────► failed: left to return after the queue's visibility timeout
                                         └──────► unavailable: the batch is kept, and tried again
 
-Messages are received only while a call could start, and their leases are extended until their outcome is known.
+Messages are received only while a call could start, and their leases are extended until their outcome is known. An
+extension would replace a delay that the function has set, so a call starts with the queue's whole visibility timeout,
+and its leases are left alone until that is about to end.
 
 The order of a FIFO queue is the server's: it hands out no message of a group while another is in flight. Only a receive
 that is too large for one event needs care here. Its events run in turn, and skip the groups that have failed.
@@ -14,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 import time
 from collections import Counter, deque
 from collections.abc import Iterable, Sequence
@@ -25,7 +28,7 @@ import msgspec
 import structlog
 
 from cqs.client import CallFailed
-from cqs.consumer.transport.source import PAUSE_S_MAX, PAUSE_S_MIN, Change, extend_due
+from cqs.consumer.transport.source import PAUSE_S_MAX, PAUSE_S_MIN, Change
 from cqs.consumer.worker.manager import TICK_S
 from cqs.limits import RECEIVE_COUNT_MAX
 from cqs.trigger import events
@@ -36,19 +39,31 @@ from cqs.trigger.source import QueueSource
 
 WAIT_S = 2
 """Of a receive. A stop waits for it, since the messages of a cancelled one would stay hidden."""
+MARGIN_S = 5
+"""How long before its end the lease of a running call is first extended; at most half of it."""
+_LATENCY_S = 0.25
+"""How much earlier than its answer a receive is taken to have hidden its messages."""
 _log = structlog.get_logger("cqs.trigger")
 
 
 @dataclass(slots=True, eq=False)
 class _Lease:
-    source: QueueSource
     handle: str
-    extend_at_s: float
     id: str
     group: str | None
     """Only in a FIFO queue."""
     record: bytes
     """Empty once the message has failed."""
+    began_s: float
+    """When it was last given the length of a receive's."""
+    extend_at_s: float
+    held_until_s: float
+    """As far as the server has confirmed."""
+    confirmed_s: float = -math.inf
+    """When the last confirmed extension was sent."""
+    is_extended: bool = False
+    """Since `began_s`."""
+    is_in_call: bool = False
 
 
 class Poller:
@@ -56,9 +71,15 @@ class Poller:
     failed messages until `release`, so that a run tries each message once."""
 
     def __init__(
-        self, mapping: Mapping, function: Function, endpoint: str | None, stopping: asyncio.Event, until_idle: bool
+        self,
+        mapping: Mapping,
+        function: Function,
+        turns: asyncio.Semaphore,
+        endpoint: str | None,
+        stopping: asyncio.Event,
+        until_idle: bool,
     ) -> None:
-        """Raises ConfigError."""
+        """Each call holds one of `turns`, which other pollers may share. Raises ConfigError."""
         self.function = function
         self.source = QueueSource(mapping.queue, endpoint, is_retrying=not until_idle)
         self.outcomes: Counter[str] = Counter()
@@ -68,17 +89,23 @@ class Poller:
         self._until_idle = until_idle
         self._leases: dict[str, _Lease] = {}
         self._gathered: deque[_Lease] = deque()
-        self._slots = asyncio.Semaphore(mapping.concurrency)
+        self._slots = asyncio.Semaphore(min(mapping.concurrency, mapping.reserved_concurrency or mapping.concurrency))
+        self._turns = turns
         self._changed = asyncio.Event()
         self._pause_s = 0.0
         self._log = _log.bind(queue=self.source.location.name, function=function.name)
         self.source.on_lost, self.source.on_changed = self._lose, self._changed.set
+        self.source.on_extended = self._note_extension
 
     async def keep_leases(self) -> None:
         """Runs until cancelled."""
         while True:
             await asyncio.sleep(TICK_S)
-            extend_due(self._leases.values(), self.source.lease_s, time.monotonic())
+            now_s, length_s = time.monotonic(), self.source.extension_s
+            for lease in self._leases.values():
+                if lease.extend_at_s <= now_s:
+                    lease.extend_at_s, lease.is_extended = now_s + length_s / 3, True
+                    self.source.change(lease.handle, Change("extend", length_s))
 
     async def poll(self) -> None:
         """Returns when the calls have ended, after a stop or, with `until_idle`, an empty receive."""
@@ -134,9 +161,17 @@ class Poller:
 
     def _admit(self, record: dict[str, Any]) -> int:
         """The bytes that it adds to an event."""
-        handle, extend_at_s = record["receiptHandle"], time.monotonic() + self.source.lease_s / 3
+        handle, now_s, length_s = record["receiptHandle"], time.monotonic(), self.source.lease_s
         group = record["attributes"]["MessageGroupId"] if self._mapping.is_fifo else None
-        lease = _Lease(self.source, handle, extend_at_s, record["messageId"], group, msgspec.json.encode(record))
+        lease = _Lease(
+            handle,
+            record["messageId"],
+            group,
+            msgspec.json.encode(record),
+            began_s=now_s,
+            extend_at_s=now_s + length_s / 3,
+            held_until_s=now_s + length_s - _LATENCY_S,
+        )
         self._leases[handle] = lease
         if not self._filters.accept(record):
             self._end(lease, "filtered", Change("complete"))
@@ -174,9 +209,11 @@ class Poller:
     async def _invoke(self, batch: list[_Lease]) -> set[str] | None:
         """The ids that have failed; None if a stop or the loss of a lease came before the function could be called."""
         ids, event = {one.id for one in batch}, events.build_event(one.record for one in batch)
-        while all(one.handle in self._leases for one in batch):
+        while True:
             try:
-                failed = self._read_response(await self.function.invoke(event), ids)
+                if (response := await self._call(batch, event)) is None:
+                    break
+                failed = self._read_response(response, ids)
             except Unavailable as error:
                 if self._until_idle:
                     raise
@@ -193,6 +230,33 @@ class Poller:
                 self._pause_s = 0.0
                 return failed
         return None
+
+    async def _call(self, batch: list[_Lease], event: bytes) -> bytes | None:
+        """None if a lease was lost before the call."""
+        async with self._turns:
+            await self._renew([one for one in batch if one.handle in self._leases])
+            if not all(one.handle in self._leases for one in batch):
+                return None
+            for lease in batch:
+                lease.is_in_call = True
+            try:
+                return await self.function.invoke(event)
+            finally:
+                for lease in batch:
+                    lease.is_in_call = False
+
+    async def _renew(self, leases: list[_Lease]) -> None:
+        """Leases that have waited begin anew, before the function can change them."""
+        now_s, length_s = time.monotonic(), self.source.lease_s
+        aged = [one for one in leases if now_s - one.began_s > min(length_s / 10, MARGIN_S)]
+        for lease in aged:
+            lease.began_s, lease.is_extended = now_s, False
+            self.source.change(lease.handle, Change("extend", length_s))
+        for lease in leases:
+            lease.extend_at_s = lease.began_s + length_s - min(length_s / 2, MARGIN_S)
+        while aged := [one for one in aged if one.confirmed_s < now_s and one.handle in self._leases]:
+            self._changed.clear()
+            await self._changed.wait()
 
     def _read_response(self, response: bytes, ids: set[str]) -> set[str]:
         if self._mapping.report_batch_item_failures:
@@ -228,10 +292,17 @@ class Poller:
     def _leave(self, lease: _Lease) -> None:
         """Changes only a lease that is longer than the queue's own: the function may have set a delay itself."""
         del self._leases[lease.handle]
-        if self.source.visibility_s < self.source.lease_s:
+        if self.source.visibility_s < (self.source.extension_s if lease.is_extended else self.source.lease_s):
             self.source.change(lease.handle, Change("requeue", self.source.visibility_s))
 
+    def _note_extension(self, handle: str, sent_s: float, length_s: float) -> None:
+        if lease := self._leases.get(handle):
+            lease.confirmed_s, lease.held_until_s = sent_s, sent_s + length_s
+
     def _lose(self, handle: str) -> None:
-        if (lease := self._leases.pop(handle, None)) and lease.record:
+        """A lease that is gone before its time was ended on purpose, as by the function, whose outcome then counts."""
+        if (lease := self._leases.get(handle)) and lease.is_in_call and time.monotonic() < lease.held_until_s:
+            lease.extend_at_s = math.inf
+        elif (lease := self._leases.pop(handle, None)) and lease.record:
             self.outcomes["lost"] += 1
             self._log.warning("lease_lost", message=lease.id, hint="it was deleted, or may be delivered again")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AsyncExitStack, suppress
 
 import structlog
@@ -31,8 +31,10 @@ async def run(
     mappings: Sequence[Mapping], endpoint: str | None, stopping: asyncio.Event, grace_s: float, *, until_idle: bool
 ) -> Counter[str]:
     """Once `stopping` is set, the messages that were received have `grace_s` to succeed, and are then given back."""
-    lock = asyncio.Lock()
-    pollers = [Poller(one, build_function(one, lock), endpoint, stopping, until_idle) for one in mappings]
+    pollers = [
+        Poller(one, build_function(one), turns, endpoint, stopping, until_idle)
+        for one, turns in zip(mappings, _share_turns(mappings), strict=True)
+    ]
     async with AsyncExitStack() as stack:
         loops: list[asyncio.Task[None]] = []
         for poller in pollers:
@@ -56,14 +58,27 @@ async def run(
     return sum((poller.outcomes for poller in pollers), Counter())
 
 
+def _share_turns(mappings: Sequence[Mapping]) -> Iterator[asyncio.Semaphore]:
+    """For each mapping, what a call must hold. Handlers of this process run one at a time, since Lambda lets them keep
+    a call's state in globals."""
+    local, reserved = asyncio.Semaphore(), dict[tuple[str, str], asyncio.Semaphore]()
+    for one in mappings:
+        if callable(one.function):
+            yield local
+        elif one.reserved_concurrency:
+            yield reserved.setdefault((one.function, one.name), asyncio.Semaphore(one.reserved_concurrency))
+        else:
+            yield asyncio.Semaphore(one.concurrency)
+
+
 async def _start(pollers: Sequence[Poller], stack: AsyncExitStack) -> None:
     for poller in pollers:
+        await poller.source.open()
         try:
-            await poller.function.start()
+            await poller.function.start(poller.source.arn.split(":")[3])
         except Unavailable as error:
             raise ConfigError(str(error)) from None
         stack.push_async_callback(poller.function.close)
-        await poller.source.open()
 
 
 async def _poll(pollers: Sequence[Poller], until_idle: bool) -> None:

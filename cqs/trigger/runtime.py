@@ -31,6 +31,7 @@ from cqs.util.descendants import kill_group
 from cqs.util.frames import framed, take_frames
 
 OK, ERROR = b"+", b"-"
+_LOG_GROUP = "/aws/lambda/{}"
 _ORPHAN_S = 5
 """How long after its timeout a call ends whose parent is not there to kill it."""
 EXIT_S_MAX = 2.0
@@ -41,15 +42,15 @@ class Context:
     """A handler's second argument."""
 
     function_version = "$LATEST"
-    memory_limit_in_mb = "128"
     log_stream_name = "cqs-trigger"
     identity = client_context = tenant_id = None
 
-    def __init__(self, name: str, queue_arn: str, timeout_s: int) -> None:
+    def __init__(self, name: str, queue_arn: str, timeout_s: int, memory_mb: int) -> None:
         _, partition, _, region, account, _ = queue_arn.split(":")
         self.function_name = name
+        self.memory_limit_in_mb = str(memory_mb)
         self.invoked_function_arn = f"arn:{partition}:lambda:{region}:{account}:function:{name}"
-        self.log_group_name = f"/aws/lambda/{name}"
+        self.log_group_name = _LOG_GROUP.format(name)
         self.aws_request_id = str(uuid.uuid4())
         self._deadline_s = time.monotonic() + timeout_s
 
@@ -57,11 +58,13 @@ class Context:
         return max(0, int((self._deadline_s - time.monotonic()) * 1_000))
 
 
-def call_handler(handler: Callable[[Any, Any], object], event: bytes, name: str, timeout_s: int) -> bytes:
+def call_handler(
+    handler: Callable[[Any, Any], object], event: bytes, name: str, timeout_s: int, memory_mb: int
+) -> bytes:
     """The response, as JSON. Raises FunctionError."""
     decoded = json.loads(event)
     try:
-        response = handler(decoded, Context(name, decoded["Records"][0]["eventSourceARN"], timeout_s))
+        response = handler(decoded, Context(name, decoded["Records"][0]["eventSourceARN"], timeout_s, memory_mb))
         if inspect.iscoroutine(response):
             response.close()
             raise TypeError("as on Lambda, a handler can't be async; let a plain one call asyncio.run")
@@ -98,13 +101,13 @@ def main(link_fd: str, output_fd: str) -> None:
 
 
 def _serve(frames: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
-    target, name, timeout_s, directory, environment = json.loads(next(frames))
+    target, name, timeout_s, memory_mb, region, paths, environment = json.loads(next(frames))
     module, _, attribute = target.partition(":")
     try:
-        os.environ.update({"AWS_LAMBDA_FUNCTION_NAME": name} | environment)
-        os.chdir(directory)
+        os.environ.update(_build_variables(name, memory_mb, region, paths[0]) | environment)
+        os.chdir(paths[0])
         logging.basicConfig()  # As on Lambda, a handler need only set the level.
-        sys.path.insert(0, os.getcwd())
+        sys.path[:0] = paths
         if not callable(handler := getattr(importlib.import_module(module), attribute)):
             raise TypeError(f"{attribute} is no function")
     except (Exception, SystemExit) as error:
@@ -117,11 +120,26 @@ def _serve(frames: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
     for event in frames:
         faulthandler.dump_traceback_later(timeout_s + _ORPHAN_S, exit=True)
         try:
-            answer = OK, call_handler(handler, event, name, timeout_s)
+            answer = OK, call_handler(handler, event, name, timeout_s, memory_mb)
         except FunctionError as error:
             answer = ERROR, str(error).encode(errors="replace")
         faulthandler.cancel_dump_traceback_later()
         yield answer
+
+
+def _build_variables(name: str, memory_mb: int, region: str, directory: str) -> dict[str, str]:
+    """A region that the user has set stays, since the handler may call other services there."""
+    region = os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION") or region
+    return {
+        "AWS_REGION": region,
+        "AWS_DEFAULT_REGION": os.environ.get("AWS_DEFAULT_REGION") or region,
+        "AWS_LAMBDA_FUNCTION_NAME": name,
+        "AWS_LAMBDA_FUNCTION_VERSION": Context.function_version,
+        "AWS_LAMBDA_FUNCTION_MEMORY_SIZE": str(memory_mb),
+        "AWS_LAMBDA_LOG_GROUP_NAME": _LOG_GROUP.format(name),
+        "AWS_LAMBDA_LOG_STREAM_NAME": Context.log_stream_name,
+        "LAMBDA_TASK_ROOT": directory,
+    }
 
 
 def _read_frames(link: socket.socket) -> Iterator[bytes]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
+import time
+from collections.abc import Callable
 from typing import Any
 
 from cqs.client import CallFailed
@@ -16,8 +18,10 @@ from cqs.limits import BATCH_ENTRIES_MAX
 
 
 class QueueSource(Source):
-    """A lease lasts for the queue's visibility timeout, or LEASE_S if that is longer."""
+    """A receive hides a message for the queue's visibility timeout, or for LEASE_S if it has none."""
 
+    on_extended: Callable[[str, float, float], None]
+    """Called with a handle, the monotonic time at which its extension was sent, and the seconds."""
     arn: str
     visibility_s: int
     refused_deletes = 0
@@ -35,7 +39,12 @@ class QueueSource(Source):
 
     @property
     def lease_s(self) -> int:
+        """Of a receive."""
         return self._lease_s
+
+    @property
+    def extension_s(self) -> int:
+        return max(self._lease_s, LEASE_S)
 
     async def open(self) -> None:
         """Raises CallFailed, or with `is_retrying` waits for a server that is down."""
@@ -54,7 +63,7 @@ class QueueSource(Source):
         url = str((await self.client.call("GetQueueUrl", QueueName=name, QueueOwnerAWSAccountId=account))["QueueUrl"])
         attributes = await self.client.get_queue_attributes(url, ["QueueArn", "VisibilityTimeout"])
         self.arn, self.visibility_s = attributes["QueueArn"], int(attributes["VisibilityTimeout"])
-        self._lease_s = max(self.visibility_s, LEASE_S)
+        self._lease_s = self.visibility_s or LEASE_S
         return url
 
     async def _send(self, batch: list[tuple[str, Change]]) -> dict[str, Any]:
@@ -71,12 +80,16 @@ class QueueSource(Source):
             for action, entries in (("DeleteMessageBatch", deleted), ("ChangeMessageVisibilityBatch", hidden))
             for start in range(0, len(entries), BATCH_ENTRIES_MAX)
         ]
+        sent_s = time.monotonic()
         merged: dict[str, Any] = {"Successful": [], "Failed": []}
         for answer in await asyncio.gather(*calls, return_exceptions=True):  # none may overtake a later change
             if isinstance(answer, BaseException):
                 raise answer
             for key, results in merged.items():
                 results.extend(answer.get(key, ()))
+        for handle, change in (batch[int(entry["Id"])] for entry in merged["Successful"]):
+            if change.kind == "extend" and change.seconds:
+                self.on_extended(handle, sent_s, change.seconds)
         refused = (batch[int(entry["Id"])][1] for entry in merged["Failed"] if entry["SenderFault"])
         self.refused_deletes += sum(change.seconds is None for change in refused)
         return merged

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -15,7 +15,7 @@ from cqs.config.cloudformation.mappings import EventSourceMapping, Function, rea
 from cqs.config.cloudformation.template import Stack
 from cqs.errors import ConfigError
 from cqs.trigger.functions import INVOKE_PATH
-from cqs.trigger.mapping import CONCURRENCY, TIMEOUT_S, Mapping, is_url
+from cqs.trigger.mapping import CONCURRENCY, MEMORY_SIZE, TIMEOUT_S, Mapping, is_url
 
 _log = structlog.get_logger("cqs.trigger")
 
@@ -46,8 +46,9 @@ def read_template(
         raise ConfigError(f"template {path}: no queue calls a function named {min(unknown)}")
     mappings = []
     for one in declared:
-        if not one.is_enabled:
-            _log.info("mapping_disabled", mapping=one.logical_id, queue=one.queue)
+        if not one.is_enabled or one.function.reserved_concurrency == 0:
+            reason = "ReservedConcurrentExecutions is 0" if one.is_enabled else "Enabled is false"
+            _log.info("mapping_disabled", mapping=one.logical_id, queue=one.queue, reason=reason)
             continue
         given = functions.get(one.function.logical_id) or functions.get(one.function.name)
         if not given and lambda_endpoint:
@@ -77,7 +78,21 @@ def _build_mapping(declared: EventSourceMapping, given: str | Callable[[Any, Any
         name=function.name,
         directory="." if given else str(function.code_directory),
         environment=dict(function.environment) if is_imported else {},
+        import_paths=tuple(_list_import_paths(function)) if is_imported else (),
+        memory_size=function.memory_size or MEMORY_SIZE,
+        reserved_concurrency=function.reserved_concurrency,
     )
+
+
+def _list_import_paths(function: Function) -> Iterator[str]:
+    """Of its layers, of which a later one hides the modules of an earlier one."""
+    for layer in reversed(function.layers):
+        if layer.content is None or not layer.content.exists():
+            hint = "it is not on this machine; install its packages beside cqs"
+            _log.warning("layer_missing", function=function.name, layer=layer.name, hint=hint)
+        else:
+            folders = f"python/lib/{function.runtime}/site-packages", "python", *([""] if layer.is_source else [])
+            yield from (str(layer.content / one) for one in folders)
 
 
 def _find_handler(function: Function) -> str:

@@ -12,6 +12,7 @@ from cqs.trigger import Mapping, running, source
 from cqs.trigger.functions import Unavailable
 
 pytestmark = pytest.mark.slow
+INVOKE = "/2015-03-31/functions/brew/invocations"
 
 
 @pytest.fixture
@@ -33,8 +34,8 @@ async def serve(port, handler):
         await runner.cleanup()
 
 
-def start(port, stopping=None, grace_s=60, **options):
-    mapping = Mapping("q", f"http://127.0.0.1:{port.getsockname()[1]}/f", **options)
+def start(port, stopping=None, grace_s=60, path="/f", **options):
+    mapping = Mapping("q", f"http://127.0.0.1:{port.getsockname()[1]}{path}", **options)
     run = running.run([mapping], None, stopping or asyncio.Event(), grace_s, until_idle=not stopping)
     return asyncio.create_task(run)
 
@@ -63,6 +64,39 @@ async def test_only_a_successful_response_deletes(create, port, response, outcom
     async with serve(port, handler):
         assert await start(port) == {outcome: 1}
     assert queue.count() == (0, outcome == "failed")
+
+
+@pytest.mark.parametrize(
+    ("path", "response", "outcome"),
+    [
+        (INVOKE, {"text": '{"errorType": "KeyError", "errorMessage": "", "requestId": "1"}'}, "failed"),
+        (INVOKE, {"text": '{"errorType": "java.lang.NullPointerException", "stackTrace": []}'}, "failed"),
+        (INVOKE, {"text": "Task timed out after 9.00 seconds"}, "failed"),
+        (INVOKE, {"headers": {"Server": "Werkzeug/3.1.3 Python/3.11.7"}}, "failed"),
+        (INVOKE, {}, "completed"),
+        (INVOKE, {"text": '{"errorMessage": "one was skipped", "count": 9}'}, "completed"),
+        (INVOKE, {"text": '{"errorType": null, "errorMessage": null}'}, "completed"),
+        ("/f", {"text": '{"errorType": "KeyError", "errorMessage": ""}'}, "completed"),
+    ],
+)
+async def test_an_invoke_api_may_report_a_failure_with_status_200(create, port, path, response, outcome):
+    async def handler(request):
+        return web.Response(**response)
+
+    create("q").send("a")
+    async with serve(port, handler):
+        assert await start(port, path=path) == {outcome: 1}
+
+
+@pytest.mark.extended
+async def test_an_invoke_api_may_take_longer_than_the_timeout_to_start_the_function(create, port):
+    async def handler(request):
+        await asyncio.sleep(2)
+        return web.Response(text="null")
+
+    create("q").send("a")
+    async with serve(port, handler):
+        assert await start(port, path=INVOKE, timeout=1) == {"completed": 1}
 
 
 async def test_a_run_until_idle_fails_if_the_url_is_down_and_gives_its_messages_back(create, port):

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from cqs.config.cloudformation import sam
+from cqs.config.cloudformation.layers import Layer, find_path, read_layers
 from cqs.config.cloudformation.template import (
     FUNCTIONS,
     Resource,
@@ -42,6 +43,9 @@ class Function:
     timeout_seconds: int | None = None
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
     unresolved: Mapping[str, str] = field(default_factory=dict)
+    memory_size: int | None = None
+    reserved_concurrency: int | None = None
+    layers: tuple[Layer, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +122,7 @@ def _read_function(reference: Value, folder: Path) -> Function:
                 environment[variable] = value.text()
         except Unresolved as error:
             unresolved[variable] = str(error)
+    reserved = properties["ReservedConcurrentExecutions"]
     return Function(
         name,
         function.id,
@@ -127,15 +132,19 @@ def _read_function(reference: Value, folder: Path) -> Function:
         _try(lambda: properties["Timeout"].number(_TIMEOUT_DEFAULT)),
         environment,
         unresolved,
+        _try(lambda: properties["MemorySize"].number(0)) or None,
+        _try(lambda: reserved.number(0) if reserved.is_present() else None),
+        tuple(read_layers(properties["Layers"], folder)),
     )
 
 
 def _find_code(function: Resource, folder: Path) -> Path | None:
     """None for code that is inline, in an image or only in a bucket."""
     properties = function.properties
-    for place in (function.definition["Metadata"]["aws:asset:path"], properties["CodeUri"], properties["Code"]):
-        if isinstance(written := place.choose().written, str) and "://" not in written:
-            return folder / written
+    if path := find_path(
+        (function.definition["Metadata"]["aws:asset:path"], properties["CodeUri"], properties["Code"]), folder
+    ):
+        return path
     if folder.name == ".serverless":
         return folder.parent
     return None if {"CodeUri", "Code", "InlineCode", "ImageUri"} & properties.members().keys() else folder

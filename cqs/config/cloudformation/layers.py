@@ -1,0 +1,46 @@
+"""Where a function's layers are on this machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from cqs.config.cloudformation.template import Unresolved, Value
+
+
+@dataclass(frozen=True, slots=True)
+class Layer:
+    """`content` is a folder or an archive. `is_source`: `sam build` would put it below `python`."""
+
+    name: str
+    content: Path | None = None
+    is_source: bool = False
+
+
+def read_layers(layers: Value, folder: Path) -> Iterator[Layer]:
+    """Of one layer or a list. A reference is not resolved, since only AWS knows a layer's ARN."""
+    try:
+        match layers.written:
+            case {"Fn::If": argument}:
+                condition, if_so, if_not = replace(layers, written=argument).arguments(3)
+                yield from read_layers(if_so if layers.template.holds(condition) else if_not, folder)
+            case {"Ref": str(name)} if layer := layers.template.resources.get(name):
+                metadata = layer.definition["Metadata"]
+                places = metadata["aws:asset:path"], layer.properties["ContentUri"], layer.properties["Content"]
+                yield Layer(name, find_path(places, folder), metadata["BuildMethod"].is_present())
+            case _ if isinstance(layers.choose().written, list):
+                for one in layers.arguments():
+                    yield from read_layers(one, folder)
+            case _ if layers.is_present():
+                yield Layer(layers.text())
+    except Unresolved:
+        yield Layer(str(layers.written))
+
+
+def find_path(places: Iterable[Value], folder: Path) -> Path | None:
+    """The first that names a local file or folder."""
+    for place in places:
+        if isinstance(written := place.choose().written, str) and "://" not in written:
+            return folder / written
+    return None
