@@ -134,6 +134,7 @@ def test_until_idle_fails_after_a_lost_lease(create, start, tmp_path):
 
     process.send_signal(signal.SIGSTOP)
     wait_for(lambda: queue.count() == (1, 0))
+    queue.client.purge_queue(queue.url)
     process.send_signal(signal.SIGCONT)
     assert any("lease_lost" in line for line in process.stderr)
     (tmp_path / "go").touch()
