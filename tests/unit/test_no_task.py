@@ -15,6 +15,7 @@ IN_TASKS = {
     "client/asynchronous.py",
     "cluster/worker_rpc.py",
     "consumer/consumer.py",
+    "consumer/execution/isolation.py",
     "consumer/transport/keeper.py",
     "consumer/transport/source.py",
     "cache/redis/connection.py",
