@@ -69,6 +69,8 @@ class Filters:
             self._rules += rules
             if unknown := set.intersection(*map(_find_unknown_members, rules)):
                 reason = f'a record has no member {min(unknown)}; for one of the body, write {{"body": {text}}}'
+                if same := [name for name in _MEMBERS if name.lower() == min(unknown).lower()]:
+                    reason = f"a record has no member {min(unknown)}; write {same[0]}"
                 raise ConfigError(f"the filter {text} would delete every message: {reason}")
 
     def accept(self, record: dict[str, Any]) -> bool:
@@ -126,7 +128,16 @@ def read_failures(response: bytes, ids: Collection[str]) -> set[str]:
         decoded: _Response | None = msgspec.json.decode(response.strip() or b"null", type=_Response | None)
     except (ValueError, RecursionError) as error:
         raise FunctionError(f"the partial batch response can't be used: {error}") from None
+    if misspelt := _find_misspelling(response) if decoded and decoded.batch_item_failures is None else "":
+        raise FunctionError(f"the partial batch response has {misspelt[:200]!r}; expected 'batchItemFailures'")
     failed = {one.item_identifier for one in (decoded and decoded.batch_item_failures) or ()}
     if unknown := failed.difference(ids):
         raise FunctionError(f"the partial batch response names {min(unknown)[:200]!r}, which is not in the batch")
     return failed
+
+
+def _find_misspelling(response: bytes) -> str:
+    """A member that seems to name failures. Ignoring it would delete those messages."""
+    members = msgspec.json.decode(response, type=dict[str, msgspec.Raw])
+    similar = (name for name in members if name.lower().replace("_", "").startswith("batchitemfail"))
+    return next((name for name in similar if b"{" in bytes(members[name])), "")

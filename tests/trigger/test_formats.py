@@ -21,6 +21,8 @@ def test_these_responses_are_a_complete_success(response):
         b'"\xff"',
         b'"ok"',
         b'{"batchItemFailures": {}}',
+        b'{"BatchItemFailures": [{"itemIdentifier": "a"}]}',
+        b'{"batch_item_failure": [{"itemIdentifier": "a"}]}',
         b'{"batchItemFailures": ["a"]}',
         b'{"batchItemFailures": [{"itemIdentifier": ""}]}',
         b'{"batchItemFailures": [{"itemIdentifier": null}]}',

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,6 +29,7 @@ from cqs.queue import name_of_arn
 T = TypeVar("T")
 _TIMEOUT_DEFAULT = 3
 _BATCH_SIZE_DEFAULT = 10
+_DECISIVE = ("Enabled", "FilterCriteria", "FunctionResponseTypes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +97,15 @@ def _find_queue(mapping: Resource) -> str:
 
 
 def _read(mapping: Resource, queue: str, folder: Path) -> EventSourceMapping:
+    """A misspelt property is refused, since without it messages would be deleted that were to stay."""
     properties = mapping.properties
+    for name, value in properties.members().items():
+        if name not in _DECISIVE and (meant := difflib.get_close_matches(name[:100], _DECISIVE, 1, 0.8)):
+            raise value.refuse(f"is no property of a mapping; write {meant[0]}")
+    responses = list(properties["FunctionResponseTypes"].elements())
+    for one in responses:
+        if one.text() != "ReportBatchItemFailures":
+            raise one.refuse(f"must be ReportBatchItemFailures, not {one.text()!r}")
     return EventSourceMapping(
         mapping.id,
         queue,
@@ -103,7 +113,7 @@ def _read(mapping: Resource, queue: str, folder: Path) -> EventSourceMapping:
         properties["BatchSize"].number(_BATCH_SIZE_DEFAULT),
         properties["MaximumBatchingWindowInSeconds"].number(0),
         properties["ScalingConfig"]["MaximumConcurrency"].number(0) or None,
-        any(one.text() == "ReportBatchItemFailures" for one in properties["FunctionResponseTypes"].elements()),
+        bool(responses),
         properties["Enabled"].switch(default=True),
         tuple(one["Pattern"].document() for one in properties["FilterCriteria"]["Filters"].elements()),
     )

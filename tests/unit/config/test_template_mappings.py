@@ -7,6 +7,7 @@ import pytest
 
 from cqs.config.cloudformation.mappings import read_mappings
 from cqs.config.cloudformation.template import Stack
+from cqs.errors import ConfigError
 
 TEMPLATES = Path(__file__).with_name("templates")
 
@@ -47,3 +48,20 @@ def test_sams_mappings_are_those_of_its_translator():
     # The translator drops a literal `Enabled: false` of an SqsSubscription, against its own reference.
     theirs["WorkAllEventSourceMapping"] = replace(theirs["WorkAllEventSourceMapping"], is_enabled=False)
     assert ours == theirs
+
+
+@pytest.mark.parametrize(
+    ("written", "words"),
+    [
+        ("enabled: false", "write Enabled"),
+        ("FilterCritera: {}", "write FilterCriteria"),
+        ("FunctionResponseTypes: [ReportBatchItemFailure]", "must be ReportBatchItemFailures"),
+    ],
+)
+def test_a_misspelling_that_would_delete_messages_is_refused(tmp_path, written, words):
+    event = "{Type: SQS, Properties: {Queue: 'arn:aws:sqs:us-east-1:000000000000:q', " + written + "}}"
+    function = "{Type: AWS::Serverless::Function, Properties: {Events: {E: " + event + "}}}"
+    (file := tmp_path / "t.yaml").write_text("Resources: {F: " + function + "}")
+
+    with pytest.raises(ConfigError, match=words):
+        read_mappings(file, Stack())
