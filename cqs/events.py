@@ -144,8 +144,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     publish_id: str = ""
     """The message id that the publisher got."""
     outcome: str = ""
-    """A `cqs.topic.Outcome`, UNMATCHED or DUPLICATE. If a queue took the copy, `queue` is that one and `address` the id
-    that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`."""
+    """A `cqs.topic.CopyOutcome`, UNMATCHED or DUPLICATE. If a queue took the copy, `queue` is that one and `address`
+    the id that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`."""
     endpoint: str = ""
     reason: str = ""
     """The ARN of a subscribed queue that did not take the copy, and why. A webhook's URL is always given."""

@@ -185,7 +185,7 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Once it is checked: the texts for the protocols of webhooks, where they differ from `message`."""
 
 
-class Outcome(StrEnum):
+class CopyOutcome(StrEnum):
     """A webhook's copy is first QUEUED. Then it has one more outcome for each call: RETRIED, or a final one."""
 
     DELIVERED = "delivered"
@@ -201,7 +201,7 @@ class Copy(msgspec.Struct, frozen=True, gc=False):
     `message_id`. `reason`: why the subscriber did not take it."""
 
     subscription: Subscription
-    outcome: Outcome
+    outcome: CopyOutcome
     queue: Queue | None = None
     message_id: str = ""
     reason: str = ""

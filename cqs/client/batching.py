@@ -40,7 +40,7 @@ class BatchAction(Generic[T]):
         self.calls_max = calls_max
 
 
-class Outcome(Protocol):
+class PendingResult(Protocol):
     """Where a caller gets its result: a future. It is done early if the caller has left."""
 
     def done(self) -> bool: ...
@@ -53,7 +53,7 @@ class Entry(msgspec.Struct):
 
     members: bytes
     may_repeat: bool
-    outcome: Outcome
+    outcome: PendingResult
 
 
 class Backlog:

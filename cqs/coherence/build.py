@@ -12,6 +12,7 @@ from cqs.cache.wakeups import Wakeups
 from cqs.clock import Clock, SystemClock
 from cqs.cluster.cluster import Cluster
 from cqs.coherence.activity import Activity
+from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.clock_guard import ClockGuard
 from cqs.coherence.damaged import DamagedMessages
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
@@ -25,6 +26,8 @@ from cqs.coherence.loading.loader import Loader
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.loading.windows import Windows
 from cqs.coherence.paths.dead_letters import DeadLetters
+from cqs.coherence.paths.fifo_path import FifoPath
+from cqs.coherence.paths.lease_path import LeasePath
 from cqs.coherence.paths.pools import Pools
 from cqs.coherence.paths.pop_path import PopPath
 from cqs.coherence.paths.read_path import ReadPath
@@ -36,11 +39,16 @@ from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.handoff import Handoff
+from cqs.coherence.recovery.lost_leases import LostLeases
+from cqs.coherence.recovery.originals import Originals
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.recovery.row_heads import RowHeads
+from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.sweep import Sweep
+from cqs.coherence.recovery.without_cache import WithoutCache
 from cqs.coherence.registry import Registry
 from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.releases import Releases
 from cqs.event_listener import EventListener
 from cqs.ids import Addresses
 from cqs.message import Attribute
@@ -238,13 +246,69 @@ class Coherence:
             marks=self.marks,
             idle=self.idle,
         )
-        self.write_path = WritePath(
-            clock=clock,
+        self.updates = CacheUpdates(
+            cache=cache,
+            waiters=waiters,
+            epochs=self.epochs,
+            marks=self.marks,
+            filler=self.filler,
+            fallback_leases=self.fallback_leases,
+            idle=self.idle,
+        )
+        self.releases = Releases(
+            store=store,
+            cache=cache,
+            waiters=waiters,
+            listener=listener,
+            fallback_leases=self.fallback_leases,
+            is_leases_on=is_leases_on,
+        )
+        self.originals = Originals(
             store=store,
             cache=cache,
             cluster=cluster,
             scans=scans,
+            activity=self.activity,
+            registry_sync=self.registry_sync,
+            entries=self.entries,
+            epochs=self.epochs,
+            marks=self.marks,
+            updates=self.updates,
+        )
+        self.lost_leases = LostLeases(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
             waiters=waiters,
+            listener=listener,
+            filler=self.filler,
+            background=background,
+            releases=self.releases,
+        )
+        self.suspect = SuspectCache(
+            clock=clock,
+            store=store,
+            cache=cache,
+            cluster=cluster,
+            registry_sync=self.registry_sync,
+            marks=self.marks,
+            fallback_leases=self.fallback_leases,
+            updates=self.updates,
+            releases=self.releases,
+            lost_leases=self.lost_leases,
+        )
+        self.without_cache = WithoutCache(
+            cluster=cluster,
+            registry_sync=self.registry_sync,
+            marks=self.marks,
+            filler=self.filler,
+            fallback=self.fallback,
+        )
+        self.write_path = WritePath(
+            clock=clock,
+            store=store,
+            cluster=cluster,
             listener=listener,
             addresses=addresses,
             activity=self.activity,
@@ -253,34 +317,56 @@ class Coherence:
             epochs=self.epochs,
             dirty=self.dirty,
             marks=self.marks,
-            filler=self.filler,
+            idle=self.idle,
+            updates=self.updates,
+        )
+        self.fifo_path = FifoPath(
+            clock=clock,
+            store=store,
+            cluster=cluster,
+            scans=scans,
+            listener=listener,
+            entries=self.entries,
+            epochs=self.epochs,
+            dirty=self.dirty,
+            marks=self.marks,
+            cross_dc=self.cross_dc,
+            write_path=self.write_path,
+            originals=self.originals,
+        )
+        self.lease_path = LeasePath(
+            clock=clock,
+            store=store,
+            cache=cache,
+            registry_sync=self.registry_sync,
+            epochs=self.epochs,
+            marks=self.marks,
             fallback=self.fallback,
             fallback_leases=self.fallback_leases,
-            cross_dc=self.cross_dc,
             deadlines=self.deadlines,
-            idle=self.idle,
+            updates=self.updates,
         )
         self.read_path = ReadPath(
             clock=clock,
-            background=background,
             store=store,
             cache=cache,
             cluster=cluster,
             waiters=waiters,
-            wakeups=wakeups,
             listener=listener,
-            metrics=metrics,
-            registry_sync=self.registry_sync,
             dirty=self.dirty,
             marks=self.marks,
-            expiry=self.expiry,
             filler=self.filler,
-            fallback=self.fallback,
-            fallback_leases=self.fallback_leases,
-            write_path=self.write_path,
             idle=self.idle,
-            top_ups=self.top_ups,
             deadlines=self.deadlines,
+            wakeups=wakeups,
+            metrics=metrics,
+            expiry=self.expiry,
+            top_ups=self.top_ups,
+            updates=self.updates,
+            releases=self.releases,
+            lost_leases=self.lost_leases,
+            suspect=self.suspect,
+            without_cache=self.without_cache,
             is_leases_on=is_leases_on,
         )
         self.pop_path = PopPath(
@@ -289,7 +375,9 @@ class Coherence:
             cluster=cluster,
             listener=listener,
             read_path=self.read_path,
-            write_path=self.write_path,
+            suspect=self.suspect,
+            releases=self.releases,
+            updates=self.updates,
         )
         self.pools = Pools(
             clock=clock,
@@ -301,6 +389,7 @@ class Coherence:
             fallback=self.fallback,
             fallback_leases=self.fallback_leases,
             write_path=self.write_path,
+            originals=self.originals,
             idle=self.idle,
         )
         self.transfer = Transfer(
@@ -315,7 +404,7 @@ class Coherence:
             epochs=self.epochs,
             expiry=self.expiry,
             filler=self.filler,
-            write_path=self.write_path,
+            updates=self.updates,
             idle=self.idle,
         )
         self.dead_letters: DeadLetters = DeadLetters(

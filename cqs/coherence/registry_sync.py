@@ -45,7 +45,7 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.membership import HEARTBEAT_MS
 from cqs.coherence.registry import Registry
-from cqs.errors import CacheUnavailable, QueueDoesNotExist
+from cqs.errors import CacheUnavailable, QueueDoesNotExist, ServiceUnavailable
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
@@ -155,6 +155,11 @@ class RegistrySync:
         `drop_cached`; nodes that share the cache then find the shard absent."""
         if not self.cluster.is_standalone and not (is_dropped and self.cluster.homes is None):
             await self.clock.sleep(SYNC_MS / 1_000)
+
+    async def check_not_purged(self, queue: Queue) -> None:
+        """After a send. Raises ServiceUnavailable if it went to an old generation, and as `reread`."""
+        if (await self.reread(queue)).storage_id != queue.storage_id:
+            raise ServiceUnavailable(f"{queue.name} was purged while this was sent. Send it again.")
 
     async def finish_purge(self, queue: Queue) -> None:
         """For a delete that found nothing: returns when no node delivers from a generation that was purged just now.

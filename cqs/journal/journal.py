@@ -22,7 +22,7 @@ from cqs.journal.recorder_process import RecorderProcess
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
-from cqs.topic import Copy, Outcome, Published, Topic
+from cqs.topic import Copy, CopyOutcome, Published, Topic
 
 NOTHING_MS = 1_000
 """Empty receives of a queue are summed up for about this long."""
@@ -155,7 +155,7 @@ class Journal:
         self._add_copy(topic.arn, replace(_NO_QUEUE, account=topic.account), publish_id, copy)
 
     def _add_copy(self, arn: str, nowhere: Queue, publish_id: str, copy: Copy) -> None:
-        is_plain = copy.outcome is Outcome.DELIVERED and copy.subscription.is_queue
+        is_plain = copy.outcome is CopyOutcome.DELIVERED and copy.subscription.is_queue
         endpoint = "" if is_plain else copy.subscription.endpoint
         fields = arn, publish_id, copy.outcome.value, endpoint, copy.reason[:STATED_MAX]
         self._add_published(copy.queue or nowhere, copy.message_id or publish_id, fields)

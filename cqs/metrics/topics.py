@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from cqs.metrics.queues import OTHER, PLACES
-from cqs.topic import Outcome, Published, TopicName
+from cqs.topic import CopyOutcome, Published, TopicName
 
 IDLE_KEPT_MS = 3_600_000
 
@@ -23,7 +23,7 @@ class TopicStats:
     published: int = 0
     deduplicated: int = 0
     unmatched: int = 0
-    copies: dict[Outcome, int] = field(default_factory=lambda: dict.fromkeys(Outcome, 0))
+    copies: dict[CopyOutcome, int] = field(default_factory=lambda: dict.fromkeys(CopyOutcome, 0))
     used_ms: int = 0
 
 
@@ -56,7 +56,7 @@ class TopicTable:
             for copy in one.copies:
                 stats.copies[copy.outcome] += 1
 
-    def count_outcome(self, name: TopicName, outcome: Outcome) -> None:
+    def count_outcome(self, name: TopicName, outcome: CopyOutcome) -> None:
         self._meet(name).copies[outcome] += 1
 
     def _meet(self, name: TopicName) -> TopicStats:

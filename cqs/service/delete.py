@@ -98,7 +98,7 @@ async def _delete(
     leased = {index: one for index, one in enumerate(receipts) if one and one.receive_number != POPPED}
     if queue.settings.is_fifo and leased:
         tickets = [Ticket(one.address, one.receive_number) for one in leased.values()]
-        outcomes = await engine.coherence.write_path.fence(queue, tickets, FENCE_MS)
+        outcomes = await engine.coherence.lease_path.fence(queue, tickets, FENCE_MS)
         for index, outcome in zip(leased, outcomes, strict=True):
             if outcome is Outcome.STALE:
                 errors[index] = ReceiptHandleExpired(handles[index])

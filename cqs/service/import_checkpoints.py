@@ -73,4 +73,4 @@ async def _undo(engine: Engine, shard: Queue, addresses: Sequence[int]) -> None:
     if others := [one for one in addresses if one not in stored]:
         engine.listener.doubtful(shard, others)
         await engine.store.delete(shard, others)
-        await write_path.remove_from_cache(shard, others)
+        await engine.coherence.updates.remove(shard, others)

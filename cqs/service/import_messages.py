@@ -91,7 +91,7 @@ async def append(engine: Engine, parts: Sequence[Part]) -> list[str]:
 async def _append_part(engine: Engine, part: Part) -> list[str]:
     write_path, queue, messages = engine.coherence.write_path, part.shard, part.messages
     if queue.settings.is_fifo:
-        await write_path.append_deduplicated(queue, messages, [Wanted("", "", one) for one in part.addresses], 0)
+        await engine.coherence.fifo_path.append(queue, messages, [Wanted("", "", one) for one in part.addresses], 0)
     elif queue.pool is not None:
         results = await pool_send.append(engine, queue, messages, is_import=True)
         if errors := [one for one in results if not isinstance(one, Message)]:

@@ -206,7 +206,7 @@ async def _store(
     if queue.settings.is_fifo:
         by_group = queue.settings.dedup_scope is DedupScope.GROUP
         requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in messages]
-        claims = await write_path.append_deduplicated(queue, messages, requests, limits.DEDUP_WINDOW_MS)
+        claims = await engine.coherence.fifo_path.append(queue, messages, requests, limits.DEDUP_WINDOW_MS)
         return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
     if queue.pool is not None and not engine.tuning.is_strict:
         stored = await pool_send.append(engine, queue, messages)

@@ -16,8 +16,8 @@ import msgspec
 
 from cqs import limits
 from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.paths.lease_path import QueuePurged
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.coherence.paths.write_path import QueuePurged
 from cqs.errors import (
     InvalidParameterValue,
     OutcomeUnknown,
@@ -73,7 +73,7 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
                     errors.append(None)
                     done.append((receipt, now_ms + one.timeout_ms))
             if done:
-                await engine.coherence.write_path.store_leases(queue, done)
+                await engine.coherence.lease_path.store_leases(queue, done)
     except QueuePurged as purged:
         return await _change_in_shard(engine, purged.queue, changes)
     return errors
@@ -105,15 +105,15 @@ async def _hide(engine: Engine, queue: Queue, change: _Change, now_ms: int) -> R
             "VisibilityTimeout",
             f"Total VisibilityTimeout for the message is beyond the limit [{limits.VISIBILITY_S_MAX} seconds]",
         )
-    write_path, address = engine.coherence.write_path, receipt.address
-    outcome = await write_path.hide(queue, Ticket(address, receipt.receive_number), now_ms + timeout_ms)
+    lease_path, address = engine.coherence.lease_path, receipt.address
+    outcome = await lease_path.hide(queue, Ticket(address, receipt.receive_number), now_ms + timeout_ms)
     if outcome is Outcome.STALE and queue.settings.is_fifo:
         raise ReceiptHandleExpired(handle)
     for _ in range(_LOOKUPS_MAX):
-        if outcome is not Outcome.STALE or (ticket := await write_path.find_lease(queue, address)) is None:
+        if outcome is not Outcome.STALE or (ticket := await lease_path.find_lease(queue, address)) is None:
             break
         receipt = msgspec.structs.replace(receipt, receive_number=ticket.receive_number)
-        outcome = await write_path.hide(queue, ticket, now_ms + timeout_ms)
+        outcome = await lease_path.hide(queue, ticket, now_ms + timeout_ms)
     if outcome is not Outcome.DONE:
         raise ReceiptHandleExpired(handle, _GONE)
     if not timeout_ms:

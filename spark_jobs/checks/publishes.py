@@ -24,13 +24,13 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from cqs.events import DUPLICATE, UNMATCHED, EventName
-from cqs.topic import Outcome
+from cqs.topic import CopyOutcome
 from spark_jobs.checks.findings import Kind, Rule, apply_rules, kind_in
 from spark_jobs.common.staging import aggregate, collect_all, union_all, write_parquet
 from spark_jobs.journal.tables import is_event, sent_at_ms
 
 TABLES = ("topics", "dropped_copies", "webhooks")
-_OUTCOMES = (*(outcome.value for outcome in Outcome), UNMATCHED, DUPLICATE)
+_OUTCOMES = (*(outcome.value for outcome in CopyOutcome), UNMATCHED, DUPLICATE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,11 +74,11 @@ def count_publishes(publishes: DataFrame, found: DataFrame, output: str, rows_ma
     acknowledged = f"count(DISTINCT if(outcome != '{DUPLICATE}', publish_id, NULL)) AS acknowledged"
     topics = write_parquet(aggregate(publishes, ["topic"], acknowledged, *_count(_OUTCOMES)), f"{output}/topics")
     by = ["topic", "endpoint", "reason"]
-    dropped = publishes.where(f"outcome = '{Outcome.DROPPED}'").select(*by, "publish_id", "at_ms")
+    dropped = publishes.where(f"outcome = '{CopyOutcome.DROPPED}'").select(*by, "publish_id", "at_ms")
     dropped = write_parquet(dropped, f"{output}/dropped_copies")
     drops = aggregate(dropped, by, "count(*) AS copies", "min(publish_id) AS publish_id")
     reason = "coalesce(max_by(reason, if(reason = '', NULL, at_ms)), '') AS reason"
-    calls = aggregate(publishes.where("endpoint LIKE 'http%'"), ["topic", "endpoint"], *_count(Outcome), reason)
+    calls = aggregate(publishes.where("endpoint LIKE 'http%'"), ["topic", "endpoint"], *_count(CopyOutcome), reason)
     webhooks = write_parquet(calls, f"{output}/webhooks")
     tables = {
         "sums": topics.selectExpr(*[f"coalesce(sum({name}), 0) AS {name}" for name in ("acknowledged", *_OUTCOMES)]),

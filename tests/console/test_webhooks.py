@@ -10,7 +10,7 @@ from cqs.node.statistics import Sampler
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from cqs.service.topics import topics
-from cqs.topic import Copy, Outcome
+from cqs.topic import Copy, CopyOutcome
 from tests.console.desk import make_desk
 from tests.console.hostile import let_through
 from tests.console.test_topics import EVENTS, OTHER, RAW, write_policy
@@ -170,7 +170,7 @@ async def test_the_journal_tells_each_outcome_of_a_webhook_without_its_url(tmp_p
     run.engine = (await make_bench(clock=run.clock, listener=run.journal, tuning=LOOPBACK)).engine
     topic = await make_topic(run.engine, "events", {})
     webhook, publish_id = await subscribe(run.engine, topic, URL), (await run.publish("events")).message_id
-    for copy in (Copy(webhook, Outcome.RETRIED, reason=FAILURE), Copy(webhook, Outcome.DELIVERED)):
+    for copy in (Copy(webhook, CopyOutcome.RETRIED, reason=FAILURE), Copy(webhook, CopyOutcome.DELIVERED)):
         run.journal.posted(topic, publish_id, copy)
     run.flush()
     await desk.bench.create("orders")

@@ -97,7 +97,7 @@ EMPTIED = ("flush_cache", "kill_cache")
 HELD_UP = ("disturb_cache", "pause_node", "pause_cache")
 MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
 _MARKS = "coherence.recovery.dirty_marks."
-_READ, _WRITE = "coherence.paths.read_path.ReadPath.", "coherence.paths.write_path.WritePath."
+_LEASES = "coherence.paths.lease_path.LeasePath."
 _FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
 ROAMING_SENDERS = Plan(
     datacenters=2, nodes=1, queues=(FIFO,), faults=("move_traffic",) * 2, calls=(("claim",),), duration_s=30.0,
@@ -113,7 +113,9 @@ STEPS = {
     "repair": Step("coherence.recovery.repair.Repair.step", answers(), (FIFO, UNREACHED)),
     "dirty marks": Step(_MARKS + "DirtyMarks._cover", answers(), (UNREACHED,)),
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
-    "check of a suspect cache": Step(_READ + "_read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)),
+    "check of a suspect cache": Step(
+        "coherence.recovery.suspect_cache.SuspectCache._read_truth", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)
+    ),
     "handoff": Step("coherence.recovery.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
     "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), plan=SLOW_FILLS),
     "sweep": Step("coherence.recovery.sweep.Sweep.run", answers(), ("kill_node",)),
@@ -127,20 +129,28 @@ STEPS = {
     "sorting by sequence": Step(
         "coherence.loading.loader.sort_by_sequence", becomes(lambda same: same), (WINDOW, FIFO, SKEW)
     ),
-    "stored extensions": Step(_WRITE + "store_leases", answers(), (EMPTIED,)),
+    "stored extensions": Step(_LEASES + "store_leases", answers(), (EMPTIED,)),
     "check of a FIFO lease": Step(
-        _READ + "_filter_still_held", answers(lambda _, __, taken, ___: taken), (FIFO, EMPTIED)
+        "coherence.recovery.lost_leases.LostLeases.filter_still_held",
+        answers(lambda _, __, taken, ___: taken),
+        (FIFO, EMPTIED),
     ),
     "fence of a delete": Step(
-        _WRITE + "fence", answers(lambda _, __, tickets, ___: [Outcome.DONE] * len(tickets)), (FIFO,)
+        _LEASES + "fence", answers(lambda _, __, tickets, ___: [Outcome.DONE] * len(tickets)), (FIFO,)
     ),
-    "fallback": Step(_READ + "_take_from_store", answers(lambda *_: []), (PLAIN,)),
+    "fallback": Step(
+        "coherence.recovery.without_cache.WithoutCache._take_from_store", answers(lambda *_: []), (PLAIN,)
+    ),
     "entry of fallback leases": Step(
         _FALLBACK + "_enter_in_cache", answers(lambda _, __, held, ___: held), (PLAIN, EMPTIED)
     ),
-    "completion of originals": Step(_WRITE + "complete_originals", answers(), (FIFO, "kill_node", ("append", "put"))),
+    "completion of originals": Step(
+        "coherence.recovery.originals.Originals.complete", answers(), (FIFO, "kill_node", ("append", "put"))
+    ),
     "dates by sequence": Step(
-        _WRITE + "_date_by_sequence", becomes(lambda _, messages, __: messages), (FIFO, DELAY, SKEW, BUSY)
+        "coherence.paths.fifo_path.FifoPath._date_by_sequence",
+        becomes(lambda _, messages, __: messages),
+        (FIFO, DELAY, SKEW, BUSY),
     ),
     "reread of a queue": Step(_SYNC + "reread", answers(lambda _, queue: queue), (OPERATOR,)),
     "wait after a purge": Step(_SYNC + "wait_until_synced", answers(), (OPERATOR, TWO_DATACENTERS)),

@@ -136,7 +136,8 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
         "tuning",
         "waiters",
     }
-    assert of_coherence - {"router"} in ({"write_path"}, {"read_path"}, {"read_path", "pop_path"})
+    writing, reading = {"write_path", "fifo_path", "lease_path"}, {"read_path", "pop_path", "releases"}
+    assert of_coherence - {"router"} <= writing or of_coherence - {"router"} <= reading
     assert not re.findall(r"(?i)\b(?:cluster|epoch|mark|home|shard_of)s?\b", source.text)
 
 

@@ -30,6 +30,7 @@ from cqs.coherence.loading.fill import LOAD_S_MAX, Filler
 from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.recovery.originals import Originals
 from cqs.errors import CacheUnavailable, ServiceUnavailable, StoreUnavailable, after_a_write
 from cqs.event_listener import EventListener
 from cqs.message import Message
@@ -58,6 +59,7 @@ class Pools:
     fallback: Fallback
     fallback_leases: FallbackLeases
     write_path: WritePath
+    originals: Originals
     idle: IdleQueues
 
     async def append(
@@ -122,7 +124,7 @@ class Pools:
         stored = {one.address: one for one, owner in zip(keyed, owners, strict=True) if owner == one.address}
         earlier = await self.store.read(queue, wanted) if (wanted := sorted(set(owners) - stored.keys())) else []
         if earlier:
-            await self.write_path.complete_originals(queue, [one.address for one in earlier])
+            await self.originals.complete(queue, [one.address for one in earlier])
             stored |= {one.address: one for one in earlier}
         return {one.address: stored[owner] for one, owner in zip(keyed, owners, strict=True) if owner in stored}
 

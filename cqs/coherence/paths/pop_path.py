@@ -39,9 +39,12 @@ from msgspec.structs import replace
 from cqs.cache.interface import TOMBSTONE_MS, Received, Taken, TakeRequest
 from cqs.clock import Clock
 from cqs.cluster.cluster import Cluster
+from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.deletion import delete_from_store
-from cqs.coherence.paths.read_path import FromStore, ReadPath
-from cqs.coherence.paths.write_path import WritePath
+from cqs.coherence.paths.read_path import ReadPath
+from cqs.coherence.recovery.suspect_cache import SuspectCache
+from cqs.coherence.recovery.without_cache import FromStore
+from cqs.coherence.releases import Releases
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.event_listener import EventListener
 from cqs.queue import Queue
@@ -63,7 +66,9 @@ class PopPath:
     cluster: Cluster
     listener: EventListener
     read_path: ReadPath
-    write_path: WritePath
+    suspect: SuspectCache
+    releases: Releases
+    updates: CacheUpdates
 
     def check_possible(self) -> None:
         """Raises UnsupportedOperation where a data centre may miss a delete."""
@@ -93,7 +98,7 @@ class PopPath:
         """Deletes messages just taken for LEASE_MS. Returns those that may be delivered, with their contents; None if
         all were released, since the client is gone or this node may not pop now. Raises StoreUnavailable,
         OutcomeUnknown and what `is_wanted` raises, after it has released them."""
-        taken = await self.read_path.drop_stale(queue, taken, "")
+        taken = await self.suspect.drop_stale(queue, taken, "")
         if not taken:
             return taken
         try:
@@ -105,16 +110,14 @@ class PopPath:
             if may_delete and found:
                 await delete_from_store(self.store, self.listener, queue, addresses)
         except CqsError:
-            await self.read_path.release(queue, taken, "")
+            await self.releases.release(queue, taken, "")
             raise
         if not may_delete:
-            await self.read_path.release(queue, taken, "")
+            await self.releases.release(queue, taken, "")
             return None
         won: list[Received] = []
         try:
-            await self.write_path.remove_from_cache(
-                queue, [one.address for one in taken if one.address not in addresses]
-            )
+            await self.updates.remove(queue, [one.address for one in taken if one.address not in addresses])
             won = await self._remove(queue, found, began_s) if found else []
         finally:
             if won:
@@ -147,7 +150,7 @@ class PopPath:
             is_arbiter = await self._is_arbiter(queue)
         except (StoreUnavailable, OutcomeUnknown):
             is_arbiter = False
-        known = await asyncio.gather(*(self.write_path.remove_from_cache(queue, [one.address]) for one in deleted))
+        known = await asyncio.gather(*(self.updates.remove(queue, [one.address]) for one in deleted))
         if not (is_arbiter and self._is_within(began_s, LEASE_MS)):
             return []
         return [one for one, count in zip(deleted, known, strict=True) if count]

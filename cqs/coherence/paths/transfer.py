@@ -34,13 +34,13 @@ from cqs.cache.interface import Entry, QueueCache, Received, Residency, State, T
 from cqs.cache.long_poll import Waiters
 from cqs.clock import Clock
 from cqs.coherence.activity import Activity
+from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.paths.shard_router import split_by_shard
-from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
 from cqs.event_listener import EventListener
@@ -78,7 +78,7 @@ class Transfer:
     epochs: Epochs
     expiry: Expiry
     filler: Filler
-    write_path: WritePath
+    updates: CacheUpdates
     idle: IdleQueues
 
     def __post_init__(self) -> None:
@@ -154,8 +154,8 @@ class Transfer:
         if missing := [move.old_address for move in moves if move.message.address not in new]:
             self.listener.doubtful(source, missing)  # Deleted before the move, or in the target right after it.
         entries = self.entries.build_new(target, arrived)
-        await self.write_path.remove_from_cache(source, [move.old_address for move in moves])
-        await self.write_path.put_in_cache(target, entries, epoch)
+        await self.updates.remove(source, [move.old_address for move in moves])
+        await self.updates.put(target, entries, epoch)
         return arrived
 
     async def remove_moved(self, source: Queue) -> int:
@@ -175,7 +175,7 @@ class Transfer:
     async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> set[int]:
         """Returns the addresses that the store has, and removes the others from the cache."""
         stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
-        await self.write_path.remove_from_cache(source, [address for address in addresses if address not in stored])
+        await self.updates.remove(source, [address for address in addresses if address not in stored])
         return stored
 
     async def _assign_sequences(self, target: Queue, moves: Sequence[Move]) -> list[Move]:

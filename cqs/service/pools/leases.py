@@ -14,8 +14,8 @@ from functools import partial
 import msgspec
 
 from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.paths.lease_path import QueuePurged
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.coherence.paths.write_path import QueuePurged
 from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.failure import Failure
 from cqs.queue import Queue
@@ -82,13 +82,13 @@ async def _change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> li
 
 
 async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
-    write_path, now_ms = engine.coherence.write_path, engine.clock.now_ms()
-    hides = [partial(write_path.hide, queue, one.ticket, now_ms + one.for_ms) for one in changes]
+    lease_path, now_ms = engine.coherence.lease_path, engine.clock.now_ms()
+    hides = [partial(lease_path.hide, queue, one.ticket, now_ms + one.for_ms) for one in changes]
     outcomes = await run_concurrently(hides, _AT_ONCE)
     done = [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
     engine.waiters.wake(queue.uid, sum(until_ms == now_ms for _, until_ms in done), queue.shard)
     with reporting_changes(engine, queue, done):
-        await write_path.store_leases(queue, done)
+        await lease_path.store_leases(queue, done)
     return list(map(_to_result, outcomes))
 
 
@@ -142,11 +142,11 @@ async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) 
 
 async def _fence(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Outcome]:
     """Makes the leases last for FENCE_MS, also those that have run out and are still the newest."""
-    write_path = engine.coherence.write_path
-    outcomes = await write_path.fence(queue, [one.ticket for one in changes], FENCE_MS)
+    lease_path = engine.coherence.lease_path
+    outcomes = await lease_path.fence(queue, [one.ticket for one in changes], FENCE_MS)
     until_ms = engine.clock.now_ms() + FENCE_MS
     return [
-        outcome if outcome is Outcome.DONE else await write_path.hide(queue, one.ticket, until_ms)
+        outcome if outcome is Outcome.DONE else await lease_path.hide(queue, one.ticket, until_ms)
         for one, outcome in zip(changes, outcomes, strict=True)
     ]
 

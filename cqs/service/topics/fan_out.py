@@ -34,7 +34,7 @@ from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
 from cqs.store.group_commit import JOBS_MAX
-from cqs.topic import Copy, Outcome, Subscription, Topic
+from cqs.topic import Copy, CopyOutcome, Subscription, Topic
 
 ATTEMPTS_MAX = 10
 """How often a refused message is sent again because its queue has changed meanwhile."""
@@ -93,7 +93,7 @@ class FanOut:
             for one in envelopes
         ]
         queue, sent = await backlog.add(self.engine, self.compiled.topic, webhook, inputs)
-        return [Copy(webhook, Outcome.QUEUED, queue, one.message_id) for one in sent]
+        return [Copy(webhook, CopyOutcome.QUEUED, queue, one.message_id) for one in sent]
 
     async def dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
         """The copy is DROPPED if no dead-letter queue takes it. Raises as `run`."""
@@ -102,8 +102,8 @@ class FanOut:
             _log.warning("notification_refused", topic=envelope.topic.name, queue=subscription.endpoint, reason=reason)
         (result,) = await self._send(subscription.dead_letter_arn, subscription, [envelope])
         if isinstance(result, SqsError):
-            return Copy(subscription, Outcome.DROPPED, reason=reason)
-        return Copy(subscription, Outcome.DEAD_LETTERED, result.queue, result.message_id, reason)
+            return Copy(subscription, CopyOutcome.DROPPED, reason=reason)
+        return Copy(subscription, CopyOutcome.DEAD_LETTERED, result.queue, result.message_id, reason)
 
     async def _send(self, arn: str, subscription: Subscription, envelopes: Sequence[Envelope]) -> list[Copy | SqsError]:
         """Returns where each message is, or why it was refused. Only the store can tell that a queue is gone, or
@@ -144,7 +144,7 @@ class FanOut:
             if isinstance(result, ServiceUnavailable):
                 raise result
         return [
-            one if isinstance(one, SqsError) else Copy(subscription, Outcome.DELIVERED, queue, one.message_id)
+            one if isinstance(one, SqsError) else Copy(subscription, CopyOutcome.DELIVERED, queue, one.message_id)
             for one in results
         ]
 

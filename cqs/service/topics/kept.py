@@ -26,7 +26,7 @@ from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics import topics
 from cqs.service.topics.registry import KeptCount
-from cqs.topic import KEPT_ACCOUNT, Copy, Outcome, Subscription, Topic, TopicName
+from cqs.topic import KEPT_ACCOUNT, Copy, CopyOutcome, Subscription, Topic, TopicName
 
 DAY_MS = 86_400_000
 RETENTION_MS = 14 * DAY_MS
@@ -66,9 +66,9 @@ async def keep(
         if size <= COPY_BYTES_MAX and held.count < COUNT_MAX and (held.count + 1) * size <= BYTES_MAX:
             held.count += 1
             messages.append(_build_message(given, reason, address, engine.clock.now_ms(), topic.account))
-            copies.append(Copy(subscription, Outcome.KEPT, queue, messages[-1].message_id, reason))
+            copies.append(Copy(subscription, CopyOutcome.KEPT, queue, messages[-1].message_id, reason))
             continue
-        copies.append(Copy(subscription, Outcome.DROPPED, reason=reason))
+        copies.append(Copy(subscription, CopyOutcome.DROPPED, reason=reason))
         if engine.clock.monotonic_s() - held.logged_s >= LOG_S:
             held.logged_s = engine.clock.monotonic_s()
             _log.error(

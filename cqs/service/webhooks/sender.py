@@ -39,7 +39,7 @@ from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog, confirmation, policy, urls
 from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
-from cqs.topic import WEBHOOK_ACCOUNT, Copy, Notification, Outcome, Subscription
+from cqs.topic import WEBHOOK_ACCOUNT, Copy, CopyOutcome, Notification, Subscription
 from cqs.util.fair_semaphore import FairSemaphore, Permit
 from cqs.util.tasks import report_failure
 
@@ -277,9 +277,9 @@ class Sender:
             delay_s = policy.find_effective(topic, subscription).find_delay_s(letter.attempt)
         if is_copy:
             if failure is None:
-                copy = Copy(subscription, Outcome.DELIVERED)
+                copy = Copy(subscription, CopyOutcome.DELIVERED)
             elif delay_s is not None:
-                copy = Copy(subscription, Outcome.RETRIED, reason=failure.reason)
+                copy = Copy(subscription, CopyOutcome.RETRIED, reason=failure.reason)
             else:
                 copy = await self._give_up(target, letter, failure.reason)
             engine.listener.posted(topic, letter.heading.message_id, copy)

@@ -19,7 +19,7 @@ from unittest.mock import AsyncMock, Mock, patch
 import msgspec
 import pytest
 
-from cqs.coherence.paths.write_path import WritePath
+from cqs.coherence.paths.fifo_path import FifoPath
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import CassandraStore, Options
 from cqs.store.cassandra.dedup import batcher, window
@@ -118,7 +118,7 @@ class Race:
             pairs = zip(messages, claims, strict=True)
             if new := [msgspec.structs.replace(one, sequence=claim.sequence) for one, claim in pairs if claim.is_new]:
                 self._appended |= {one.address: one.dedup_id for one in new}
-                await WritePath._append_claimed(build_write_path(store), self._queue, new)
+                await FifoPath._append_claimed(build_fifo_path(store), self._queue, new)
         except (StoreUnavailable, OutcomeUnknown):
             return False
         for name, claim in zip(names, claims, strict=True):
@@ -149,14 +149,14 @@ class Race:
                 assert sequences[first] < sequences[second], f"seed {self._seed}: {second} overtook {first}"
 
 
-def build_write_path(store: CassandraStore) -> SimpleNamespace:
-    """As much of a `WritePath` as an append needs."""
+def build_fifo_path(store: CassandraStore) -> SimpleNamespace:
+    """As much of a `FifoPath` as an append needs."""
     return SimpleNamespace(
         store=store,
         cross_dc=SimpleNamespace(check_fifo_sender=AsyncMock()),
         entries=SimpleNamespace(filter_intact=store.filter_stored),
         scans=SimpleNamespace(filter_confirmed=store.takeovers.certain),
-        _record_in_doubt=Mock(),
+        write_path=Mock(),
     )
 
 

@@ -180,7 +180,7 @@ async def test_what_a_mover_that_was_killed_had_moved_is_not_handed_out_from_its
 ) -> None:
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
-    await kill_mover(town, a, handle, "cqs.coherence.paths.write_path.WritePath.remove_from_cache", monkeypatch)
+    await kill_mover(town, a, handle, "cqs.coherence.cache_updates.CacheUpdates.remove", monkeypatch)
     async with running(b):
         await until(lambda: not b.engine.moves.active())
     town.clock.advance_ms(LEASE_MS)

@@ -20,7 +20,7 @@ from cqs.service import queues
 from cqs.service.topics import fan_out, signing, topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from cqs.topic import Notification, Outcome
+from cqs.topic import CopyOutcome, Notification
 from tests.engine import make_bench
 from tests.patching import replace_in
 from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe, take_bodies
@@ -111,12 +111,12 @@ async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_kept(bench,
     long = "x" * 1_025
     published = await publish(bench, topic, long, "short")
     outcomes = [{copy.subscription.endpoint.split(":")[5]: copy.outcome for copy in one.copies} for one in published]
-    gone = {"gone": Outcome.DEAD_LETTERED, "gone-alone": Outcome.KEPT, "gone-twice": Outcome.KEPT}
+    gone = {"gone": CopyOutcome.DEAD_LETTERED, "gone-alone": CopyOutcome.KEPT, "gone-twice": CopyOutcome.KEPT}
     assert outcomes == [
-        gone | {"small": Outcome.DEAD_LETTERED, "gone-to-small": Outcome.KEPT},
-        gone | {"small": Outcome.DELIVERED, "gone-to-small": Outcome.DEAD_LETTERED},
+        gone | {"small": CopyOutcome.DEAD_LETTERED, "gone-to-small": CopyOutcome.KEPT},
+        gone | {"small": CopyOutcome.DELIVERED, "gone-to-small": CopyOutcome.DEAD_LETTERED},
     ]
-    assert all(bool(copy.reason) == (copy.outcome is not Outcome.DELIVERED) for copy in published[1].copies)
+    assert all(bool(copy.reason) == (copy.outcome is not CopyOutcome.DELIVERED) for copy in published[1].copies)
     assert sorted(await take_bodies(bench, dead)) == ["short", long, long]
     assert await take_bodies(bench, small) == ["short", "short"]
 
@@ -124,7 +124,7 @@ async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_kept(bench,
 async def test_a_dead_letter_queue_has_to_allow_the_topic_too(bench, topic):
     listeners = [await bench.create("dead"), await listen(bench, topic, "a", dead_letters="dead")]
     (published,) = await publish(bench, topic, "one", mode=Mode.ENFORCED)
-    assert [copy.outcome for copy in published.copies] == [Outcome.KEPT]
+    assert [copy.outcome for copy in published.copies] == [CopyOutcome.KEPT]
     assert [await bench.stored(queue) for queue in listeners] == [[], []]
 
 

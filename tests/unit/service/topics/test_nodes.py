@@ -9,7 +9,7 @@ from cqs.errors import NotFound, OutcomeUnknown, StoreUnavailable
 from cqs.identity import Mode
 from cqs.service import queues
 from cqs.service.topics import subscriptions, topics
-from cqs.topic import Outcome
+from cqs.topic import CopyOutcome
 from tests.cluster import two_nodes
 from tests.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
@@ -114,7 +114,7 @@ async def test_a_queue_takes_what_the_other_node_just_let_it_take(parts):
     policy = json.dumps({"Statement": [statement | {"Resource": queue.arn}]})
     await queues.change_settings(a.engine, queue, {"policy": policy})
     (published,) = await publish(b, topic, "allowed", mode=Mode.ENFORCED)
-    assert [copy.outcome for copy in published.copies] == [Outcome.DELIVERED]
+    assert [copy.outcome for copy in published.copies] == [CopyOutcome.DELIVERED]
 
 
 async def test_a_fifo_topic_has_one_window_and_one_order_on_both_nodes(parts):

@@ -16,7 +16,7 @@ from cqs.service.webhooks import sender
 from cqs.service.webhooks.assignment import Assignment
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCoordination, Node
-from cqs.topic import Outcome
+from cqs.topic import CopyOutcome
 from tests.cluster import Town
 from tests.engine import make_bench, until
 from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
@@ -57,7 +57,7 @@ async def test_retries_follow_the_policy_and_end_in_the_dead_letter_queue(bench)
         await pass_seconds(bench, queue, 40)
 
     assert [after - before for (*_, before), (*_, after) in pairwise(calls)] == [0, 2_000, 4_000, 8_000, 8_000]
-    assert list_outcomes(bench) == [Outcome.RETRIED] * 5 + [Outcome.DEAD_LETTERED]
+    assert list_outcomes(bench) == [CopyOutcome.RETRIED] * 5 + [CopyOutcome.DEAD_LETTERED]
     assert (await take_bodies(bench, dead), await bench.stored(queue)) == (["tea"], [])
 
 
@@ -122,7 +122,7 @@ async def test_signed_mode_calls_no_webhook_of_another_account(bench):
     async with calls.sending(queue):
         await until(lambda: bench.listener.posts)
 
-    assert (calls, list_outcomes(bench)) == ([], [Outcome.KEPT])
+    assert (calls, list_outcomes(bench)) == ([], [CopyOutcome.KEPT])
 
 
 class Receivers:

@@ -1,0 +1,75 @@
+"""Brings the cache up to date after a write to the store. What the cache does not confirm becomes dirty."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import Entry, QueueCache, Residency
+from cqs.cache.long_poll import Waiters
+from cqs.coherence.idle import IdleQueues
+from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+
+
+@dataclass(eq=False, kw_only=True)
+class CacheUpdates:
+    cache: QueueCache
+    waiters: Waiters
+    epochs: Epochs
+    marks: DirtyMarks
+    filler: Filler
+    fallback_leases: FallbackLeases
+    idle: IdleQueues
+
+    async def put(
+        self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
+    ) -> bool:
+        """Adds stored messages to their shard, or starts its fill. `epoch` was observed before the store was written or
+        read. Never raises. False: the shard was not ready or did not confirm, so another node may have purged or
+        deleted the queue."""
+        if not entries:
+            return True
+        try:
+            residency = await self.epochs.put_fenced(queue, entries, epoch, is_repeat)
+        except (CacheUnavailable, StoreUnavailable, OutcomeUnknown):
+            self.idle.mark_written(shard_of(queue))
+            await self.marks.record_unconfirmed(shard_of(queue), [entry.address for entry in entries])
+            return False
+        finally:
+            if queue.layout is not None:
+                self.waiters.ready_shards.add(queue)
+            self.waiters.wake(queue.uid, len(entries), queue.shard)
+        if residency is Residency.ABSENT:
+            self.idle.mark_written(shard_of(queue))
+            self.filler.start(queue)
+        return residency is Residency.READY
+
+    async def remove(self, queue: Queue, addresses: Sequence[int]) -> int | None:
+        """Removes messages that the store no longer has from their shard. Never raises. Returns how many the shard had;
+        None: it did not confirm."""
+        if not addresses:
+            return 0
+        shard = shard_of(queue)
+        removed: int | None = None
+        try:
+            removed = await self.cache.remove(shard, addresses)
+        except CacheUnavailable:
+            await self.marks.record_unconfirmed(shard, addresses)
+        finally:
+            if queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
+                self.waiters.wake(queue.uid, len(addresses), queue.shard)
+        self.fallback_leases.discard(shard, addresses)
+        return removed
+
+    async def look_up(self, queue: Queue, addresses: Sequence[int]) -> Sequence[Entry | None]:
+        """An unreachable cache knows none of them."""
+        try:
+            return await self.cache.lookup(shard_of(queue), addresses)
+        except CacheUnavailable:
+            return [None] * len(addresses)

@@ -1,0 +1,141 @@
+"""Checks and changes the leases of received messages: in the cache, and by the store where the cache can't tell."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import Outcome, QueueCache, Ticket
+from cqs.clock import Clock
+from cqs.coherence.cache_updates import CacheUpdates
+from cqs.coherence.deadlines import Deadlines
+from cqs.coherence.entries import to_changed_lease
+from cqs.coherence.loading.epochs import UNKNOWN, Epochs
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable, OutcomeUnknown
+from cqs.queue import Queue
+from cqs.receipt import Receipt
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+
+
+class QueuePurged(Exception):
+    """Another node purged the queue, so the call looked at an old generation. Repeat it on `queue`."""
+
+    def __init__(self, queue: Queue) -> None:
+        super().__init__(queue.name)
+        self.queue = queue
+
+
+@dataclass(eq=False, kw_only=True)
+class LeasePath:
+    """Unless stated otherwise, methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not
+    known."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    registry_sync: RegistrySync
+    epochs: Epochs
+    marks: DirtyMarks
+    fallback: Fallback
+    fallback_leases: FallbackLeases
+    deadlines: Deadlines
+    updates: CacheUpdates
+
+    async def fence(self, queue: Queue, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
+        """Checks these leases, and makes the valid ones last for `hold_ms` at least. Where the cache does not know a
+        message, which it may have lost, or refuses a lease while it is suspect, the store's leases decide."""
+        await self._prepare_lease()
+        try:
+            outcomes = await self.cache.fence(shard_of(queue), tickets, hold_ms)
+        except CacheUnavailable:
+            outcomes = [Outcome.GONE] * len(tickets)
+        if Outcome.STALE in outcomes and self.marks.is_suspect(shard_of(queue)):
+            await self.marks.read()  # If the mark has gone, the cache may be giving the message to another receiver.
+            if not self.marks.is_suspect(shard_of(queue)):
+                return await self.fence(queue, tickets, hold_ms)
+        doubted = (Outcome.GONE, Outcome.STALE) if self.marks.is_suspect(shard_of(queue)) else (Outcome.GONE,)
+        unknown = [ticket for ticket, outcome in zip(tickets, outcomes, strict=True) if outcome in doubted]
+        stored = iter(await self.fallback.check_leases(queue, unknown) if unknown else ())
+        return [next(stored) if outcome in doubted else outcome for outcome in outcomes]
+
+    async def hide(self, queue: Queue, ticket: Ticket, until_ms: int) -> Outcome:
+        """Changes the end of a lease; `store_leases` makes that durable. Where the cache does not know the message, the
+        store's leases decide. If they do not know it either, the queue is read again, as in a delete: raises
+        QueuePurged, QueueDoesNotExist."""
+        await self._prepare_lease()
+        shard = shard_of(queue)
+        try:
+            outcome = await self.cache.hide(shard, ticket, until_ms)
+        except CacheUnavailable:
+            outcome = Outcome.GONE
+        if outcome is Outcome.STALE and not queue.settings.is_fifo:
+            (entry,) = await self.updates.look_up(queue, [ticket.address])
+            if entry is not None and entry.receive_number < ticket.receive_number:
+                outcome = Outcome.GONE  # The cache has missed this lease, which was given from the store.
+        if outcome is not Outcome.GONE:
+            self.fallback_leases.discard(shard, [ticket.address])
+            return outcome
+        outcome = await self.fallback.hide(queue, ticket, until_ms)
+        if outcome is Outcome.GONE:
+            current = await self.registry_sync.reread(queue)
+            if current.storage_id != queue.storage_id:
+                raise QueuePurged(current)
+        return outcome
+
+    async def _prepare_lease(self) -> None:
+        if self.deadlines.is_outdated():
+            await self.deadlines.correct()
+        self.deadlines.has_new_leases = True
+
+    async def find_lease(self, queue: Queue, address: int) -> Ticket | None:
+        """The message's newest lease, by the cache or, where that does not know the message, by the store. None: it has
+        none, or is gone."""
+        (entry,) = await self.updates.look_up(queue, [address])
+        found = entry or (await self.store.leases(queue, [address]))[0]
+        return Ticket(address, found.receive_number) if found and found.receive_number else None
+
+    async def store_leases(self, queue: Queue, changes: Sequence[tuple[Receipt, int]]) -> None:
+        """Stores the new ends (ms) of leases that `hide` changed in the cache. A message that has been received again
+        since is skipped: its new receiver stores the lease. The cache may be lost before the store has the change:
+
+            this node                      cache                       a filler
+            ─────────                      ─────                       ────────
+            hides m until 60 s ──────────► lost                        reads the store: m until 30 s
+            stores m until 60 s            m until 30 s ◄───────────── fills
+            asks again: the cache is behind, so the lease is changed as if there were no cache
+
+        A cache that had the change and was not lost is behind only because somebody has changed the lease again.
+        """
+        epoch = self.epochs.observe(shard_of(queue)).epoch
+        last = {receipt.address: (receipt.receive_number, until_ms) for receipt, until_ms in changes}
+        cached = await self.updates.look_up(queue, list(last))
+        leases = [
+            to_changed_lease(entry, until_ms)
+            for entry, (number, until_ms) in zip(cached, last.values(), strict=True)
+            if entry is not None and entry.receive_number == number
+        ]
+        held = {one.address for one in cached if one and (one.receive_number, one.visible_ms) == last[one.address]}
+        if leases:
+            await self.store.lease(queue, leases)
+            cached = await self.updates.look_up(queue, list(last))
+        for entry, (address, (number, until_ms)) in zip(cached, last.items(), strict=True):
+            is_behind = entry is None or (entry.receive_number, entry.visible_ms) < (number, until_ms)
+            is_lost = is_behind and until_ms > self.clock.now_ms()
+            if is_lost and entry is not None and address in held:
+                is_lost = not await self._has_epoch(queue, epoch)
+            if is_lost and await self.fallback.hide(queue, Ticket(address, number), until_ms) is Outcome.STALE:
+                raise OutcomeUnknown(
+                    "The cache was lost while the visibility timeout was changed, so the change may not have "
+                    "taken effect. Try again."
+                )
+
+    async def _has_epoch(self, queue: Queue, epoch: int) -> bool:
+        try:
+            return epoch == (await self.cache.state(shard_of(queue))).epoch != UNKNOWN
+        except CacheUnavailable:
+            return False

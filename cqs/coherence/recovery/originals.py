@@ -1,0 +1,68 @@
+"""Completes the send that a duplicate repeats."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import QueueCache
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.activity import Activity
+from cqs.coherence.cache_updates import CacheUpdates
+from cqs.coherence.entries import Entries
+from cqs.coherence.loading.epochs import Epochs
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.errors import CacheUnavailable
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+from cqs.store.scans import StoreScans
+
+
+@dataclass(eq=False, kw_only=True)
+class Originals:
+    """Unless stated otherwise, methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not
+    known."""
+
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    scans: StoreScans
+    activity: Activity
+    registry_sync: RegistrySync
+    entries: Entries
+    epochs: Epochs
+    marks: DirtyMarks
+    updates: CacheUpdates
+
+    async def complete(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """A duplicate may be the retry of a send whose node died between append and put, so the original is put again.
+        Where sends must reach every data centre it is stored again too, or the other one could deliver later messages
+        without it. Idempotent; a concurrent delete wins. Raises as `WritePath.append` if the original is in a purged
+        generation, as is that of a send that was refused for this reason."""
+        if self.cluster.is_standalone:
+            return
+        await self.registry_sync.check_not_purged(queue)
+        epoch = self.epochs.observe(shard_of(queue))
+        messages = await self.store.read(queue, addresses)
+        if missing := sorted(set(addresses) - {message.address for message in messages}):
+            messages += await self.scans.read_underreplicated(queue, missing)
+        if messages and not self.store.reads_confirm:
+            await self.activity.mark(queue)
+            await self.store.append(queue, messages)
+        stored = [message.address for message in messages]
+        cached = await self.updates.look_up(queue, stored) if stored else []
+        uncached = [address for address, entry in zip(stored, cached, strict=True) if entry is None]
+        entries = await self.entries.load(queue, uncached)
+        if await self.updates.put(queue, entries, epoch, is_repeat=True) and await self._is_kept_out(queue, uncached):
+            await self.marks.record_unconfirmed(shard_of(queue), uncached)
+
+    async def _is_kept_out(self, queue: Queue, addresses: Sequence[int]) -> bool:
+        """Whether a tombstone may keep one of them out of a FIFO shard; see `Repair._put`."""
+        if not (queue.settings.is_fifo and addresses):
+            return False
+        try:
+            return bool(await self.cache.filter_removed(shard_of(queue), addresses))
+        except CacheUnavailable:
+            return True

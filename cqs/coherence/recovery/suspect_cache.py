@@ -1,0 +1,98 @@
+"""Checks a take against the store while the cache may have missed a delete, a purge or a lease."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import QueueCache, Received, State
+from cqs.clock import Clock
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.cache_updates import CacheUpdates
+from cqs.coherence.entries import to_entry, to_state
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.recovery.lost_leases import LostLeases
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.releases import Releases
+from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease, Store, Stored
+
+
+@dataclass(eq=False, kw_only=True)
+class SuspectCache:
+    """Raises StoreUnavailable, OutcomeUnknown."""
+
+    clock: Clock
+    store: Store
+    cache: QueueCache
+    cluster: Cluster
+    registry_sync: RegistrySync
+    marks: DirtyMarks
+    fallback_leases: FallbackLeases
+    updates: CacheUpdates
+    releases: Releases
+    lost_leases: LostLeases
+
+    async def drop_stale(self, queue: Queue, taken: list[Received], attempt_id: str) -> list[Received]:
+        """Returns the messages that exist and that nobody else holds. While the cache is suspect, the store decides:
+
+        node A, partitioned from the cache                node B, or A itself when the cache is back
+        ──────────────────────────────────                ──────────────────────────────────────────
+        deletes m: the cache still has it ready           takes m ── the store has no m ──► removed, not delivered
+        delivers n from the store, for 30 s               takes n ── n is leased ──► hidden until that lease ends
+        """
+        shard, now_ms = shard_of(queue), self.clock.now_ms()
+        leases = self.fallback_leases.get_active(shard, now_ms)
+        is_suspect = self.marks.is_suspect(shard)
+        may_be_purged = (is_suspect or self.cluster.homes is not None) and self.registry_sync.is_stale(queue.key)
+        if not (leases or is_suspect or may_be_purged):
+            return taken
+        try:
+            if may_be_purged and not await self.registry_sync.is_current(queue):
+                return []
+            gone, stored = await self._read_truth(queue, taken) if is_suspect else (set[int](), {})
+            outrun = await self._renumber(queue, taken, stored) if stored and not shard.is_fifo else set[int]()
+            leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
+            left = [one for one in taken if one.address not in gone and one.address not in outrun]
+            foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
+            for one in foreign:
+                lease = leases[one.address]
+                if to_state(queue, lease) is State.DELAYED:
+                    await self.cache.postpone(shard, one.ticket, lease.hidden_until_ms, False)
+                else:
+                    await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
+        except CqsError as error:
+            if not attempt_id:  # Not `release`: the lease that it stores would replace another receiver's.
+                await self.releases.give_back(queue, taken)
+            if not isinstance(error, CacheUnavailable):
+                raise
+            if attempt_id:
+                raise ServiceUnavailable from error
+            return []
+        await self.updates.remove(queue, sorted(gone))
+        return await self.lost_leases.skip(queue, left, {one.address for one in foreign}, attempt_id)
+
+    async def _read_truth(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
+        """The addresses that the store does not have, and the leases that it has."""
+        addresses = [one.address for one in taken]
+        stored = await self.store.filter_stored(queue, addresses)
+        leases = await self.store.leases(queue, addresses)
+        return set(addresses) - stored, {lease.address: lease for lease in leases if lease is not None}
+
+    async def _renumber(self, queue: Queue, taken: Sequence[Received], stored: Mapping[int, Lease]) -> set[int]:
+        """The store keeps the lease with the highest number, so it would ignore one below that of a receive that the
+        cache has missed. Such messages are given back, and the next take numbers them higher. Returns them."""
+        known = [(one, stored[one.address]) for one in taken if one.address in stored]
+        outrun = [(one, lease) for one, lease in known if lease.receive_number > one.receive_number]
+        if outrun:
+            found = [Stored(one.address, one.sent_ms, 0, one.group, one.sequence, lease) for one, lease in outrun]
+            await self.cache.put(shard_of(queue), [to_entry(queue, one, self.clock.now_ms()) for one in found])
+            await self.cache.give_back(shard_of(queue), [one.ticket for one, _ in outrun])
+        return {one.address for one, _ in outrun}
+
+
+def _is_foreign(received: Received, lease: Lease | None) -> bool:
+    return lease is not None and lease.receive_number != received.receive_number

@@ -1,0 +1,87 @@
+"""Serves a take that the cache could not.
+
+While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty or
+unreachable from this node, the store serves once the other nodes know, and nothing is delivered until then
+(`cqs.coherence.recovery.dirty_marks`).
+
+The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so
+there their receives wait for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+import msgspec
+
+from cqs.cache.interface import Received, Taken, TakeRequest
+from cqs.cluster.cluster import Cluster
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.registry_sync import RegistrySync
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+
+FILL_WAIT_S = 2.0
+
+
+class FromStore(msgspec.Struct, frozen=True):
+    """The result of a take for which the cache could not be used. The messages are leased and have their contents."""
+
+    received: list[Received]
+
+
+Retake = Callable[..., Awaitable[Taken | FromStore]]
+
+
+@dataclass(eq=False, kw_only=True)
+class WithoutCache:
+    """Raises StoreUnavailable, OutcomeUnknown."""
+
+    cluster: Cluster
+    registry_sync: RegistrySync
+    marks: DirtyMarks
+    filler: Filler
+    fallback: Fallback
+
+    async def take(
+        self,
+        queue: Queue,
+        request: TakeRequest,
+        retake: Retake,
+        *,
+        is_usable: bool,
+        is_cache_only: bool,
+        may_give_up: bool,
+    ) -> Taken | FromStore:
+        """Continues a `ReadPath.take`, which `retake` repeats. `is_usable`: the shard is reachable and not dirty."""
+        shard = shard_of(queue)
+        if self.cluster.election is not None and may_give_up and (is_cache_only or queue.pool or shard.is_fifo):
+            await self.filler.fill_now(queue, FILL_WAIT_S)
+            return await retake(is_cache_only=True, may_give_up=False)
+        if is_cache_only:
+            return FromStore([])
+        # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
+        if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
+            return FromStore([])
+        received = await self._take_from_store(queue, request, may_give_up)
+        if received is None:
+            return await retake(may_give_up=False)
+        if received or not is_usable:
+            return FromStore(received)
+        return await retake(is_cache_only=True)  # The fill may have ended meanwhile.
+
+    async def _take_from_store(self, queue: Queue, request: TakeRequest, may_give_up: bool) -> list[Received] | None:
+        """Returns nothing where others may deliver the same messages without checking the store: nodes that still reach
+        the cache, or another data centre. A shard is also absent if another node has just purged or deleted the queue,
+        whose messages may remain in the store for some time."""
+        cluster, shard = self.cluster, shard_of(queue)
+        if cluster.membership.is_partitioned_from(cluster.locate(shard)):
+            return []
+        if cluster.homes is not None and not await cluster.homes.may_serve_from_store(shard):
+            return []
+        if not await self.registry_sync.is_current(queue):
+            return []
+        return await self.fallback.take(queue, request.count_max, request.visibility_ms, may_give_up)

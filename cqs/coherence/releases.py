@@ -1,0 +1,54 @@
+"""Undoes a take whose messages are not delivered."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import QueueCache, Received
+from cqs.cache.long_poll import Waiters
+from cqs.coherence.entries import to_released_lease
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.errors import CacheUnavailable
+from cqs.event_listener import EventListener
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Store
+
+
+@dataclass(eq=False, kw_only=True)
+class Releases:
+    store: Store
+    cache: QueueCache
+    waiters: Waiters
+    listener: EventListener
+    fallback_leases: FallbackLeases
+    is_leases_on: bool
+    """Whether the leases of standard queues are stored, too."""
+
+    async def release(self, queue: Queue, taken: Sequence[Received], attempt_id: str) -> None:
+        """Makes the messages ready again in their old position, without counting the receive. With an attempt id they
+        stay hidden, since its retry may hold them by now:
+
+            receive, attempt x                     the same, retried when the connection broke
+            ──────────────────                     ───────────────────────────────────────────
+            takes m: lease 5
+                                                   takes m: lease 5 again ──► delivered, and being processed
+            the lease can't be stored, or the
+            client is gone: m is released          … and m goes to another consumer as well
+        """
+        if attempt_id:
+            return
+        await self.give_back(queue, taken)
+        self.fallback_leases.discard(shard_of(queue), [one.address for one in taken])
+        if queue.settings.is_fifo or self.is_leases_on:
+            self.store.lease_soon(queue, [to_released_lease(one) for one in taken])
+
+    async def give_back(self, queue: Queue, taken: Sequence[Received]) -> None:
+        """As `release`, in the cache alone."""
+        with contextlib.suppress(CacheUnavailable):
+            self.waiters.wake(
+                queue.uid, await self.cache.give_back(shard_of(queue), [one.ticket for one in taken]), queue.shard
+            )
+        self.listener.given_back(queue, taken)
