@@ -37,9 +37,10 @@ test-all: lint test-env .venv-cli/.done ## all tests: also rings, two data centr
 simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500; SIMULATE="--help")
 	@$(PY) -m tests.simulation $(or $(SEED),1-100) $(SIMULATE)
 
-docs: $(VENV)/.serve ## write the generated pages docs/reference/configuration.md and docs/reference/metrics.md
+docs: $(VENV)/.serve ## write the generated pages of docs/reference
 	$(VENV)/bin/cqs config --format markdown > docs/reference/configuration.md
 	$(VENV)/bin/cqs metrics --format markdown > docs/reference/metrics.md
+	$(PY) -m cqs.config.queue_reference > docs/reference/queue-options.md
 
 site: $(VENV)/.docs ## build the manual as a searchable site in build/site, and check its links
 	rm -rf build/site build/doctrees

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from difflib import get_close_matches
 
+from cqs.options.table import TAGS
+
 PREFIX = "cqs:"
-KNOWN = (
-    "autoscale", "consistency-hint", "delivery", "dequeue-max", "expired", "pool", "shard-bandwidth", "shard-clients",
-    "shard-latency", "shard-rate", "shards", "tenant-concurrency", "tenant-rate", "zone-concurrency",
-)  # fmt: skip
+KNOWN = [name.removeprefix(PREFIX) for name in TAGS]
 
 
 def describe_unknown_tags(keys: Iterable[str]) -> list[str]:

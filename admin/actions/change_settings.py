@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from cqs.options.kinds import SWITCH
 from cqs.queue import Queue
 from cqs.service import queue_update, queues, tags
 from cqs.service.queue_attributes import to_attributes
@@ -11,7 +12,7 @@ from cqs.service.queue_attributes import to_attributes
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_shown
 from ..forms.parse import Form
-from ..forms.queue import only_changes, read_settings, read_tags, write_editable
+from ..forms.queue import PLAIN, only_changes, read_settings, read_tags, write_editable
 from .undo import offer
 
 
@@ -47,8 +48,9 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
 def _read_changes(form: Form, queue: Queue, shown: dict[str, str], now: dict[str, str]) -> dict[str, object]:
     """A setting of several fields takes those that were not edited from the queue as it is now."""
     entered = {name: form.text(name, value) for name, value in shown.items()} | {"tags": shown["tags"]}
-    if queue.settings.is_fifo:
-        entered["is_content_dedup"] = form.text("is_content_dedup")  # a box that is not ticked is not sent
+    for one in PLAIN:
+        if one.kind is SWITCH and one.suits(is_fifo=queue.settings.is_fifo):
+            entered[one.field] = form.text(one.field)  # a box that is not ticked is not sent
     edited = find_edits(shown, entered, now, "this queue")
     merged = Form([*now.items(), *((name, entered[name]) for name in edited)])
     wanted = read_settings(merged, queue.key, queue.region, is_fifo=queue.settings.is_fifo, only=edited)

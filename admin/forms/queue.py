@@ -3,8 +3,8 @@
     "4 d"  ──read_settings───►  {"retention_ms": 345_600_000}  ──► queues.create / change_settings
     "4 d"  ◄─write_settings───  Settings(retention_ms=345_600_000)
 
-A duration is a number of seconds, or a number with s, m, h or d. Ranges are SQS's (`cqs.limits`); the service checks
-that the settings are consistent with each other, with the queue's type and with other queues.
+A duration is a number of seconds, or a number with s, m, h or d. Ranges are in `cqs.options.table`; the service
+checks that the settings are consistent with each other, with the queue's type and with other queues.
 """
 
 from __future__ import annotations
@@ -13,20 +13,11 @@ import json
 import re
 from collections.abc import Collection
 
-import msgspec
-
 from cqs import limits
 from cqs.auth.policy import parser
-from cqs.queue import (
-    DedupScope,
-    Queue,
-    QueueName,
-    Redrive,
-    RedriveAllow,
-    RedrivePermission,
-    Settings,
-    ThroughputLimit,
-)
+from cqs.options.kinds import SECONDS, SWITCH
+from cqs.options.table import ATTRIBUTES, BY_FIELD, QueueAttribute
+from cqs.queue import Queue, QueueName, Redrive, RedriveAllow, RedrivePermission, Settings
 
 from ..security.roles import Viewer
 from .parse import BadInput, Form
@@ -39,68 +30,34 @@ PERMISSIONS = (
 )
 _UNITS = {"s": 1, "m": 60, "min": 60, "h": 3_600, "d": 86_400}
 _DURATION = re.compile(r"([0-9]{1,9})\s*(s|m|min|h|d)?", re.IGNORECASE)
-_KMS_KEY_MAX = 2_048
 TAG_LINES_MAX = 200
 SETTINGS_BYTES_MAX = 1_000_000
 """The largest tags, twice (as shown and as entered), with every byte escaped."""
 _QUOTED = r'"(?:[^"\\]|\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})*"'
 _TAG = re.compile(rf"({_QUOTED}\s*(?==|$)|[^=]*)=?(.*)")
-
-
-class Limit(msgspec.Struct, frozen=True):
-    """A setting that is a duration or a size: its label, range (s or bytes) and meaning."""
-
-    field: str
-    label: str
-    low: int
-    high: int
-    help: str
-    is_time: bool = True
-
-    @property
-    def hint(self) -> str:
-        low, high = (_shown(self.low), _shown(self.high)) if self.is_time else (f"{self.low:,}", f"{self.high:,}")
-        return f"{self.help} {low} to {high}{'' if self.is_time else ' bytes'}."
-
-
-LIMITS = (
-    Limit("visibility_ms", "Visibility timeout", 0, limits.VISIBILITY_S_MAX, "How long a received message is hidden."),
-    Limit("retention_ms", "Retention", limits.RETENTION_S_MIN, limits.RETENTION_S_MAX, "Older messages are deleted."),
-    Limit("delay_ms", "Delivery delay", 0, limits.DELAY_S_MAX, "Time before a new message can be received."),
-    Limit("receive_wait_ms", "Receive wait time", 0, limits.WAIT_S_MAX, "How long a receive waits by default."),
-    Limit(
-        "message_size_max",
-        "Maximum message size",
-        limits.MESSAGE_SIZE_SETTING_MIN,
-        limits.MESSAGE_SIZE_MAX,
-        "Body and attributes.",
-        is_time=False,
-    ),
-)
-KMS_REUSE = Limit("kms_reuse_s", "Key reuse", limits.KMS_REUSE_S_MIN, limits.KMS_REUSE_S_MAX, "Of a data key.")
 ENCRYPTIONS = (("managed", "Managed by the server (SSE-SQS)"), ("kms", "A KMS key"), ("none", "Not declared"))
-SCOPES = ((DedupScope.QUEUE.value, "Queue"), (DedupScope.GROUP.value, "Message group"))
-THROUGHPUTS = ((ThroughputLimit.QUEUE.value, "Queue"), (ThroughputLimit.GROUP.value, "Message group"))
+_COMPOSED = ("is_fifo", "policy", "redrive", "redrive_allow", "kms_key_id", "kms_reuse_s", "is_sse_managed")
+"""These have fields of their own in the templates."""
+_PLAIN = [one for one in ATTRIBUTES.values() if one.field not in _COMPOSED]
+PLAIN = sorted(_PLAIN, key=lambda one: one.kind.unit != SECONDS)
+"""The attributes whose field is made from their row; durations come first."""
+
+
+def write_hint(one: QueueAttribute) -> str:
+    low, high, unit = one.kind.low, one.kind.high, one.kind.unit
+    span = f"{_shown(low)} to {_shown(high)}" if unit == SECONDS else f"{low:,} to {high:,} {unit}"
+    return f"{one.help} {span}." if unit else one.help
 
 
 def write_settings(settings: Settings, owner: Queue | None = None) -> dict[str, str]:
     """What the form shows for these settings, by field name."""
-    values = {one.field: _written(one, getattr(settings, one.field)) for one in LIMITS}
+    values = {one.field: _written(one, settings) for one in (*PLAIN, BY_FIELD["is_fifo"], BY_FIELD["kms_reuse_s"])}
     encryption = "kms" if settings.kms_key_id else "managed" if settings.is_sse_managed else "none"
     return (
         values
         | write_redrive(settings.redrive, owner)
         | write_allow(settings.redrive_allow, owner)
-        | {
-            "is_fifo": "1" if settings.is_fifo else "",
-            "policy": settings.policy,
-            "encryption": encryption,
-            "kms_key_id": "".join(settings.kms_key_id.splitlines()),
-            "kms_reuse_s": _shown(settings.kms_reuse_s),
-            "is_content_dedup": "1" if settings.is_content_dedup else "",
-            "dedup_scope": settings.dedup_scope.value,
-            "throughput_limit": settings.throughput_limit.value,
-        }
+        | {"policy": settings.policy, "encryption": encryption, "kms_key_id": "".join(settings.kms_key_id.splitlines())}
     )
 
 
@@ -113,7 +70,7 @@ def read_settings(
     def is_read(*names: str) -> bool:
         return only is None or any(name in only for name in names)
 
-    changes: dict[str, object] = {one.field: _read(form, one) for one in LIMITS if is_read(one.field)}
+    changes = {one.field: _read(form, one) for one in PLAIN if one.suits(is_fifo=is_fifo) and is_read(one.field)}
     if is_read("dead_letter", "receive_count_max"):
         changes["redrive"] = read_redrive(form, owner, region)
     if is_read("redrive_allow", "allowed_sources"):
@@ -124,8 +81,6 @@ def read_settings(
         changes["policy"] = policy = form.word("policy")
         if policy:
             parser.read(policy)
-    if is_fifo:
-        changes |= {field: value for field, value in _fifo(form).items() if is_read(field)}
     return changes
 
 
@@ -239,14 +194,25 @@ def may_own(viewer: Viewer, account: str) -> bool:
     return viewer.sees(account) and len(account) == 12 and account.isascii() and account.isdigit()
 
 
-def _read(form: Form, one: Limit) -> int:
-    if one.is_time:
-        return read_duration(form.word(one.field), one.label, one.low, one.high)
-    return form.number(one.field, one.label, one.low, one.high)
+def _read(form: Form, one: QueueAttribute, default: str = "") -> object:
+    """Turns what was entered into the API's text, and parses that."""
+    kind, text = one.kind, form.word(one.field, default)
+    if kind is SWITCH:
+        text = str(form.is_on(one.field))
+    elif kind.labels:
+        text = form.chosen(one.field, one.label, tuple(kind.labels), _written(one, Settings()))
+    elif kind.unit == SECONDS:
+        text = str(read_duration(text, one.label, kind.low, kind.high) // 1_000)
+    elif kind.unit:
+        text = str(form.number(one.field, one.label, kind.low, kind.high))
+    return one.parse(text)
 
 
-def _written(one: Limit, value: int) -> str:
-    return _shown(value // 1_000) if one.is_time else str(value)
+def _written(one: QueueAttribute, settings: Settings) -> str:
+    value = getattr(settings, one.field)
+    if one.kind is SWITCH:
+        return "1" if value else ""
+    return _shown(int(one.kind.write(value))) if one.kind.unit == SECONDS else one.kind.write(value)
 
 
 def _shown(seconds: int) -> str:
@@ -256,22 +222,12 @@ def _shown(seconds: int) -> str:
     return f"{seconds} s"
 
 
-def _fifo(form: Form) -> dict[str, object]:
-    return {
-        "is_content_dedup": form.is_on("is_content_dedup"),
-        "dedup_scope": DedupScope(form.chosen("dedup_scope", "Deduplication", tuple(DedupScope), "queue")),
-        "throughput_limit": ThroughputLimit(
-            form.chosen("throughput_limit", "Throughput limit", tuple(ThroughputLimit), "perQueue")
-        ),
-    }
-
-
 def _encryption(form: Form) -> dict[str, object]:
     kind = form.chosen("encryption", "Encryption", tuple(key for key, _ in ENCRYPTIONS), "managed")
     key_id = form.word("kms_key_id")
-    if kind == "kms" and (not key_id or len(key_id) > _KMS_KEY_MAX or limits.BAD_CHARACTER.search(key_id)):
+    if kind == "kms" and not BY_FIELD["kms_key_id"].kind.read(key_id):
         raise BadInput("Encryption: enter the ID of the KMS key.")
     if kind != "kms":
         return {"kms_key_id": "", "is_sse_managed": kind == "managed"}
-    reuse_ms = read_duration(form.word("kms_reuse_s", "300"), KMS_REUSE.label, KMS_REUSE.low, KMS_REUSE.high)
-    return {"kms_key_id": key_id, "is_sse_managed": False, "kms_reuse_s": reuse_ms // 1_000}
+    reuse_s = _read(form, BY_FIELD["kms_reuse_s"], "300")
+    return {"kms_key_id": key_id, "is_sse_managed": False, "kms_reuse_s": reuse_s}

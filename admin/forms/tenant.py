@@ -10,15 +10,15 @@ from collections.abc import Iterable
 
 from cqs import limits
 from cqs.errors import ResourceNotFound
+from cqs.options.table import QUOTA_MAX
 from cqs.pool import WEIGHT_MAX, Pool, Selection, TenantLimits, tenant_of
-from cqs.service.pools.rules import LIMIT_MAX
 
 from ..context import RequestContext
 from .parse import Form
 
 UNGROUPED = "(no group)"
 """Stands for the empty name. No group can be called so, as it has a space."""
-_RANGES = {"weight": (1, WEIGHT_MAX), "concurrency": (0, LIMIT_MAX), "rate": (0, LIMIT_MAX)}
+_RANGES = {"weight": (1, WEIGHT_MAX), "concurrency": (0, QUOTA_MAX), "rate": (0, QUOTA_MAX)}
 
 
 def read_tenant(context: RequestContext) -> str:

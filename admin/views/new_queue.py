@@ -5,11 +5,12 @@ from __future__ import annotations
 from aiohttp import web
 
 from cqs.errors import CqsError
+from cqs.options.kinds import SWITCH
 from cqs.queue import Settings
 
 from ..context import RequestContext
 from ..forms.parse import Form
-from ..forms.queue import ENCRYPTIONS, LIMITS, PERMISSIONS, SCOPES, THROUGHPUTS, write_settings
+from ..forms.queue import ENCRYPTIONS, PERMISSIONS, PLAIN, write_hint, write_settings
 from ..snippets import ELLIPSIS, snippets
 
 NAMES_MAX = 500
@@ -50,10 +51,8 @@ def form_parts(context: RequestContext) -> dict[str, object]:
     """What the settings fields need besides their values."""
     queues = context.console.engine.registry.page(context.account, "", "", NAMES_MAX)
     return {
-        "limits": LIMITS,
+        "options": [(one, one.kind is SWITCH, write_hint(one)) for one in PLAIN],
         "encryptions": ENCRYPTIONS,
-        "scopes": SCOPES,
-        "throughputs": THROUGHPUTS,
         "permissions": PERMISSIONS,
         "names": [queue.name for queue in queues],
     }

@@ -5,9 +5,9 @@ from __future__ import annotations
 from aiohttp import web
 
 from cqs.errors import CqsError
+from cqs.options.table import BY_FIELD
 from cqs.queue import Queue
 from cqs.service.queue_attributes import to_attributes
-from cqs.service.queue_rules import WIRE_NAMES
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
@@ -41,9 +41,8 @@ def _page(
     status: int = 200,
 ) -> web.StreamResponse:
     url = queue_url(context, queue)
-    shown = frozenset(WIRE_NAMES) - {"is_fifo", "policy", "kms_key_id", "kms_reuse_s"}
-    if not queue.settings.is_fifo:
-        shown -= {"is_content_dedup", "dedup_scope", "throughput_limit"}
+    fitting = frozenset(field for field, one in BY_FIELD.items() if one.suits(is_fifo=queue.settings.is_fifo))
+    shown = fitting - {"is_fifo", "policy", "kms_key_id", "kms_reuse_s"}
     calls: list[tuple[str, dict[str, object]]] = [
         ("SetQueueAttributes", {"QueueUrl": url, "Attributes": to_attributes(queue.settings, shown)})
     ]

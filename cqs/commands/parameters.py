@@ -11,6 +11,8 @@ import click
 
 from cqs.config import values
 from cqs.errors import InvalidParameterValue
+from cqs.options.kinds import SECONDS
+from cqs.options.table import ATTRIBUTES
 from cqs.util.json_syntax import check_policies, find_mistake
 from cqs.util.text import decode_text, read_lines, read_text
 
@@ -18,13 +20,7 @@ STDIN, STDIN_NAME = "-", "standard input"
 ATTRIBUTE_HELP = "For example VisibilityTimeout=5m, Policy=file://policy.json, or Policy=- for standard input."
 _FILE = "file://"
 _DURATION = values.duration(0, sys.maxsize)
-_IN_SECONDS = (
-    "DelaySeconds",
-    "KmsDataKeyReusePeriodSeconds",
-    "MessageRetentionPeriod",
-    "ReceiveMessageWaitTimeSeconds",
-    "VisibilityTimeout",
-)
+_IN_SECONDS = [name for name, one in ATTRIBUTES.items() if one.kind.unit == SECONDS]
 
 
 class Seconds(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.3

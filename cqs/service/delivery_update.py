@@ -2,34 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from msgspec.structs import replace
 
-from cqs import limits
-from cqs.errors import InvalidParameterValue
+from cqs.options.table import DELIVERY
 from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.store.coordination import SINGLE_DELIVERY
-
-DELIVERY_TAG, SINGLE = "cqs:delivery", "single"
-
-
-def parse_tags(tags: Mapping[str, str]) -> bool:
-    """Whether they ask for single delivery. Raises InvalidParameterValue."""
-    value = tags.get(DELIVERY_TAG)
-    if value is not None and value != SINGLE:
-        reason = f"The only value of {DELIVERY_TAG} is {SINGLE}. Without the tag, messages are delivered at least once."
-        raise InvalidParameterValue.of(value[: limits.TAG_VALUE_MAX], "TagValue", reason)
-    return value is not None
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     """`after` in the mode that its tags now ask for. `before` is None for a new queue. Raises InvalidParameterValue;
     UnsupportedOperation where the promise can't be kept; StoreUnavailable."""
-    if engine.tuning.is_strict or after.tags.get(DELIVERY_TAG) == (before and before.tags.get(DELIVERY_TAG)):
+    if engine.tuning.is_strict or after.tags.get(DELIVERY.name) == (before and before.tags.get(DELIVERY.name)):
         return after
-    is_single = parse_tags(after.tags)
+    is_single = DELIVERY.parse(after.tags) is not None
     if is_single:
         engine.coherence.pop_path.check_possible()
         await engine.cluster.require(SINGLE_DELIVERY, "Single delivery needs")

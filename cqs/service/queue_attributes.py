@@ -4,32 +4,18 @@ from __future__ import annotations
 
 import json
 
-from cqs.queue import Redrive, RedriveAllow, Settings
-from cqs.service.queue_rules import WIRE_NAMES
+from cqs.options.kinds import JSON
+from cqs.options.table import BY_FIELD
+from cqs.queue import Settings
 
 
 def to_attributes(settings: Settings, fields: frozenset[str] | None = None) -> dict[str, str]:
     """The texts of these fields; None = all fields that differ from the defaults."""
-    base = Settings()
-    chosen = fields if fields is not None else frozenset(f for f in WIRE_NAMES if _differs(settings, base, f))
-    return {name: _text(field, getattr(settings, field)) for field, name in WIRE_NAMES.items() if field in chosen}
-
-
-def _differs(settings: Settings, base: Settings, field: str) -> bool:
-    return bool(getattr(settings, field) != getattr(base, field))
-
-
-def _text(field: str, value: object) -> str:
-    if value is None:
-        return ""
-    if isinstance(value, bool):
-        return str(value).lower()
-    if isinstance(value, Redrive):
-        policy = {"deadLetterTargetArn": value.target_arn, "maxReceiveCount": str(value.receive_count_max)}
-        return json.dumps(policy)
-    if isinstance(value, RedriveAllow):
-        allow: dict[str, object] = {"redrivePermission": value.permission.value}
-        return json.dumps(allow | ({"sourceQueueArns": list(value.source_arns)} if value.source_arns else {}))
-    if isinstance(value, int):
-        return str(value // 1_000 if field.endswith("_ms") else value)
-    return str(value)
+    base, texts = Settings(), {}
+    for field in Settings.__struct_fields__:
+        option, value = BY_FIELD[field], getattr(settings, field)
+        if value != getattr(base, field) if fields is None else field in fields:
+            text = option.kind.write(value)
+            is_json = text and option.kind.allowed == JSON
+            texts[option.name] = json.dumps(json.loads(text, parse_int=str)) if is_json else text
+    return texts

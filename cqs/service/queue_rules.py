@@ -8,34 +8,10 @@ from collections.abc import Mapping
 from cqs import limits
 from cqs.coherence.registry import Registry
 from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
+from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.queue import DedupScope, Queue, QueueName, Redrive, RedrivePermission, Settings, ThroughputLimit, name_of_arn
 
 FIFO_SUFFIX = ".fifo"
-WIRE_NAMES = {
-    "is_fifo": "FifoQueue",
-    "delay_ms": "DelaySeconds",
-    "message_size_max": "MaximumMessageSize",
-    "retention_ms": "MessageRetentionPeriod",
-    "receive_wait_ms": "ReceiveMessageWaitTimeSeconds",
-    "visibility_ms": "VisibilityTimeout",
-    "policy": "Policy",
-    "redrive": "RedrivePolicy",
-    "redrive_allow": "RedriveAllowPolicy",
-    "kms_key_id": "KmsMasterKeyId",
-    "kms_reuse_s": "KmsDataKeyReusePeriodSeconds",
-    "is_sse_managed": "SqsManagedSseEnabled",
-    "is_content_dedup": "ContentBasedDeduplication",
-    "dedup_scope": "DeduplicationScope",
-    "throughput_limit": "FifoThroughputLimit",
-}
-"""SQS's names of the fields of `Settings`."""
-
-_FIFO_ONLY = {
-    "is_fifo": "Unknown Attribute FifoQueue.",
-    "is_content_dedup": "Unknown Attribute ContentBasedDeduplication.",
-    "dedup_scope": "You can specify the DeduplicationScope only when FifoQueue is set to true.",
-    "throughput_limit": "You can specify the FifoThroughputLimit only when FifoQueue is set to true.",
-}
 
 
 def check_name(name: str, *, is_fifo: bool) -> None:
@@ -54,11 +30,12 @@ def check_name(name: str, *, is_fifo: bool) -> None:
 def check_type(changes: Mapping[str, object], *, is_fifo: bool) -> None:
     """Raises InvalidAttributeName for a FIFO-only attribute on a standard queue, InvalidAttributeValue for a change of
     type."""
-    if not is_fifo:
-        for field, text in _FIFO_ONLY.items():
-            if field in changes:
-                raise InvalidAttributeName(text)
-    elif changes.get("is_fifo", True) is not True:
+    for name, option in ATTRIBUTES.items():
+        if option.field in changes and not option.suits(is_fifo=is_fifo):
+            if name in FIFO_SWITCHES:
+                raise InvalidAttributeName.unknown(name)
+            raise InvalidAttributeName(f"You can specify the {name} only when FifoQueue is set to true.")
+    if changes.get("is_fifo", True) is not True:
         raise InvalidAttributeValue.with_reason("FifoQueue", "Modifying queue type is not supported.")
 
 

@@ -39,6 +39,7 @@ from cqs.errors import (
     ServiceUnavailable,
     UnsupportedOperation,
 )
+from cqs.options.table import BY_FIELD
 from cqs.queue import GENERATION_BITS, UID_BITS, Queue, QueueName, Settings
 from cqs.service import queue_rules, queue_update, revisibility
 from cqs.service.engine import Engine
@@ -245,7 +246,7 @@ def _check_same(existing: Queue, changes: dict[str, object]) -> Queue:
     for field, value in changes.items():
         present = getattr(existing.settings, field)
         if present != value and not (field == "policy" and _is_same_json(present, str(value))):
-            raise QueueNameExists(queue_rules.WIRE_NAMES[field])
+            raise QueueNameExists(BY_FIELD[field].name)
     return existing
 
 

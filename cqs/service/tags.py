@@ -1,7 +1,5 @@
 """Tags of a queue: up to 50 names and values that mean something only to its owner. Unless the server is strict, the
-exceptions are `cqs:consistency-hint` (`cqs.coherence.recovery.consistency_hint`), `cqs:expired`
-(`cqs.coherence.expiry`) and those of pools, shards and single delivery (`cqs.service.pools.rules`,
-`cqs.service.shards.rules`, `cqs.service.delivery_update`)."""
+exceptions are those of `cqs.options.table`."""
 
 from __future__ import annotations
 
@@ -11,14 +9,11 @@ import msgspec
 import structlog
 
 from cqs import limits
-from cqs.coherence.recovery import consistency_hint
 from cqs.errors import InvalidParameterValue
-from cqs.queue import DEAD_LETTER, EXPIRED_TAG, Queue
-from cqs.service import delivery_update
+from cqs.options.table import AUTOSCALER_TAGS, TAGS
+from cqs.queue import Queue
 from cqs.service.engine import Engine
-from cqs.service.pools import rules as pool_rules
 from cqs.service.queue_update import edit
-from cqs.service.shards import rules as shard_rules
 from cqs.tag_names import describe_unknown_tags
 
 RESERVED_PREFIX = "aws:"
@@ -49,17 +44,11 @@ def check_new_tags(engine: Engine, queue_name: str, tags: Mapping[str, str]) -> 
 
 
 def check_own_tags(tags: Mapping[str, str]) -> None:
-    """Raises InvalidParameterValue for an invalid value of one of our own tags."""
-    pool_rules.parse_tags(tags)
-    delivery_update.parse_tags(tags)
-    shard_rules.parse_range(tags)
-    if tags.get(EXPIRED_TAG, DEAD_LETTER) != DEAD_LETTER:
-        raise _invalid(tags[EXPIRED_TAG], "TagValue", f"The only value of {EXPIRED_TAG} is {DEAD_LETTER}.")
-    value = tags.get(consistency_hint.TAG)
-    if value is not None and consistency_hint.parse(value) is None:
-        raise _invalid(
-            value, "TagValue", f"{consistency_hint.TAG} is a whole number from 1 to {consistency_hint.K_MAX}, or auto."
-        )
+    """Raises InvalidParameterValue for an invalid value of one of our own tags. Those of the autoscaler are checked
+    when they change (`cqs.service.shards.rules.check_limits`)."""
+    for name, option in TAGS.items():
+        if name not in AUTOSCALER_TAGS:
+            option.parse(tags)
 
 
 def log_unknown_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> None:

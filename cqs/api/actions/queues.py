@@ -10,6 +10,7 @@ from cqs.api.actions import parameters
 from cqs.api.context import Context
 from cqs.cache.interface import Counts
 from cqs.errors import InvalidAttributeName, MissingParameter
+from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.queue import QueueName
 from cqs.service import counts as counting
 from cqs.service import queues
@@ -31,7 +32,6 @@ from cqs.shapes.queues import (
     SetQueueAttributesRequest,
 )
 
-_FIFO_SWITCHES = ("FifoQueue", "ContentBasedDeduplication")
 _LOGGED_MAX = 20
 _log = structlog.get_logger("cqs.api")
 
@@ -103,8 +103,8 @@ def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, At
     unknown = [
         name
         for name, value in given.items()
-        if (value is not None and name not in attributes.SETTINGS)
-        or (name in _FIFO_SWITCHES and not is_fifo and str(value).lower() == "false")
+        if (value is not None and name not in ATTRIBUTES)
+        or (name in FIFO_SWITCHES and not is_fifo and str(value).lower() == "false")
     ]
     if not unknown:
         return given

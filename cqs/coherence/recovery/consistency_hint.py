@@ -19,12 +19,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+from cqs.options.table import HINT, HINT_AUTO, HINT_MAX
 from cqs.sharding.shard import Shard
 
-TAG = "cqs:consistency-hint"
-AUTO = 0
-"""The number that represents `auto`."""
-K_MAX = 1_000
+TAG, AUTO, K_MAX = HINT.name, HINT_AUTO, HINT_MAX
 SPREAD = 4
 """Positions per rival. More would cost more order than they save collisions: see docs/design/benchmarks.md."""
 FALL_MS = 50
@@ -36,14 +34,6 @@ class Spread:
 
     k: int = 1
     at_ms: int = 0
-
-
-def parse(value: str) -> int | None:
-    """K, AUTO, or None if the text is not a valid hint."""
-    if value == "auto":
-        return AUTO
-    is_number = value.isascii() and value.isdigit() and not value.startswith("0") and len(value) <= len(str(K_MAX))
-    return int(value) if is_number and int(value) <= K_MAX else None
 
 
 def compute_k(spread: Spread, rivals: int, now_ms: int) -> int:
@@ -123,5 +113,5 @@ class Hints:
 
 def parse_tags(tags: Mapping[str, str]) -> int | None:
     """K, AUTO, or None if the queue has no hint or an invalid one (tagged in strict mode)."""
-    value = tags.get(TAG)
-    return None if value is None else parse(value)
+    hint: int | None = HINT.find(tags)
+    return hint

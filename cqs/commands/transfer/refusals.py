@@ -6,8 +6,9 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from cqs.api.attributes import SETTINGS, parse_changes
+from cqs.api.attributes import parse_changes
 from cqs.errors import CqsError
+from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.queue import Settings
 from cqs.service import queue_rules, tags
 from cqs.service.topics import rules as topic_rules
@@ -32,9 +33,11 @@ class ServerRules:
 
     def list_unknown_attributes(self, line: QueueLine) -> Collection[str]:
         """Those that only a server with `lenient_attributes` passes over."""
-        switches = () if line.name.endswith(queue_rules.FIFO_SUFFIX) else ("FifoQueue", "ContentBasedDeduplication")
+        switches = () if line.name.endswith(queue_rules.FIFO_SUFFIX) else FIFO_SWITCHES
         given = line.attributes.items()
-        return [name for name, text in given if name not in SETTINGS or (name in switches and text.lower() == "false")]
+        return [
+            name for name, text in given if name not in ATTRIBUTES or (name in switches and text.lower() == "false")
+        ]
 
     def check_topic(self, line: TopicLine) -> None:
         attributes = {**infer_attributes(line.name), **line.attributes}

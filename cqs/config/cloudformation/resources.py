@@ -16,16 +16,13 @@ from cqs.config.cloudformation.template import QUEUE, TOPIC, OtherService, Resou
 from cqs.config.foreign import FIFO, describe_ignored, to_dead_letter
 from cqs.config.topics import FILTER_SCOPES
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, TOPIC_NAME
+from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.tag_names import PREFIX
 from cqs.topic import WEBHOOK_PROTOCOLS
 
 Table = dict[str, Any]
 _ATTRIBUTES = {
-    QUEUE: (
-        "ContentBasedDeduplication", "DeduplicationScope", "DelaySeconds", "FifoQueue", "FifoThroughputLimit",
-        "KmsDataKeyReusePeriodSeconds", "MaximumMessageSize", "MessageRetentionPeriod",
-        "ReceiveMessageWaitTimeSeconds", "RedriveAllowPolicy", "SqsManagedSseEnabled", "VisibilityTimeout",
-    ),
+    QUEUE: ATTRIBUTES.keys() - {"Policy", "RedrivePolicy"},
     TOPIC: (
         "ContentBasedDeduplication", "DisplayName", "FifoThroughputScope", "FifoTopic",
         "MaximumMessageSize", "SignatureVersion", "TracingConfig",
@@ -138,7 +135,7 @@ class _Translation:
     def _set(self, resource: Resource, table: Table, name: str, value: Value) -> None:
         if name in (*_ATTRIBUTES[resource.type], "KmsMasterKeyId"):
             with self._leaving_out(value, is_needed=name not in _WITHOUT_EFFECT):
-                is_for_fifo = name in ("FifoQueue", "ContentBasedDeduplication") and not table["name"].endswith(FIFO)
+                is_for_fifo = name in FIFO_SWITCHES and not table["name"].endswith(FIFO)
                 if value.is_present() and not (is_for_fifo and value.document().lower() == "false"):
                     table["attributes"][name] = value.document()
         elif name == "Tags":

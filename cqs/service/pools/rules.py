@@ -11,37 +11,23 @@ import msgspec
 
 from cqs.errors import InvalidParameterValue, UnsupportedOperation
 from cqs.message import Attribute, Message
+from cqs.options.table import POOL, POOL_TAGS
 from cqs.pool import KEY_LENGTH_MAX, PRIORITY_DEFAULT, PRIORITY_MAX, Pool, pack_sequence
 from cqs.queue import Queue
 
-POOL_TAG = "cqs:pool"
+POOL_TAG = POOL.name
 PRIORITY, DELIVER_AT, KEY = "cqs.priority", "cqs.deliver-at", "cqs.key"
 KEY_UNTIL, SEND_BEFORE = "cqs.key-until", "cqs.send-before"
 _TIME_MAX, _TIME_RULE = 1 << 48, "Must be a Number: a Unix time in whole milliseconds."
-LIMIT_MAX = 1_000_000
 RETENTION_MARGIN_MS = 3_600_000
 """The least time that a message with DELIVER_AT has left to be processed."""
-_NUMBER_TAGS = {
-    "cqs:dequeue-max": ("dequeue_max", 1, 10),
-    "cqs:zone-concurrency": ("zone_concurrency", 0, LIMIT_MAX),
-    "cqs:tenant-concurrency": ("tenant_concurrency", 0, LIMIT_MAX),
-    "cqs:tenant-rate": ("tenant_rate", 0, LIMIT_MAX),
-}
-TAGS = (POOL_TAG, *_NUMBER_TAGS)
+TAGS = (POOL_TAG, *(one.name for one in POOL_TAGS))
 
 
 def parse_tags(tags: Mapping[str, str]) -> Pool | None:
     """The pool that the tags describe, without version and tenants; None if they make none."""
-    switch = tags.get(POOL_TAG, "false")
-    if switch not in ("true", "false"):
-        raise InvalidParameterValue.of(switch, "TagValue", f"{POOL_TAG} is true or false.")
-    numbers = {}
-    for tag, (field, least, most) in _NUMBER_TAGS.items():
-        if (text := tags.get(tag)) is not None:
-            if not (text.isascii() and text.isdigit() and least <= int(text) <= most):
-                reason = f"{tag} is a whole number from {least} to {most}{'' if least else '; 0 means no limit'}."
-                raise InvalidParameterValue.of(text, "TagValue", reason)
-            numbers[field] = int(text)
+    switch = POOL.parse(tags)
+    numbers = {one.field: one.parse(tags) for one in POOL_TAGS if one.name in tags}
     return msgspec.structs.replace(Pool(), **numbers) if switch == "true" else None
 
 

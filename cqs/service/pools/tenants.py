@@ -5,10 +5,11 @@ from __future__ import annotations
 from msgspec.structs import asdict, replace
 
 from cqs.errors import InvalidParameterValue, OverLimit
+from cqs.options.table import QUOTA_MAX
 from cqs.pool import WEIGHT_MAX, TenantLimits
 from cqs.queue import Queue
 from cqs.service.engine import Engine
-from cqs.service.pools.rules import LIMIT_MAX, require_pool
+from cqs.service.pools.rules import require_pool
 from cqs.service.pools.zones import check_tenant
 from cqs.service.queue_update import edit
 
@@ -19,8 +20,8 @@ async def set_limits(engine: Engine, queue: Queue, tenant: str, changes: TenantL
     """Sets the limits that are not None, after removing all if `is_reset`. Returns the changed queue. Raises
     InvalidParameterValue, OverLimit, UnsupportedOperation, and as `edit`."""
     check_tenant(tenant)
-    ranges = ("Weight", changes.weight, 1, WEIGHT_MAX), ("Concurrency", changes.concurrency, 0, LIMIT_MAX)
-    for name, value, least, most in (*ranges, ("Rate", changes.rate, 0, LIMIT_MAX)):
+    ranges = ("Weight", changes.weight, 1, WEIGHT_MAX), ("Concurrency", changes.concurrency, 0, QUOTA_MAX)
+    for name, value, least, most in (*ranges, ("Rate", changes.rate, 0, QUOTA_MAX)):
         if value is not None and not least <= value <= most:
             raise InvalidParameterValue.of(value, name, f"Must be between {least} and {most}, if provided.")
 

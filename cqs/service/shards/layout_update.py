@@ -34,7 +34,7 @@ async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
     is_retagged = after.tags.get(SHARDS_TAG) != (before and before.tags.get(SHARDS_TAG))
     is_new_pool = before is not None and before.pool is None and after.pool is not None
     if not engine.tuning.is_strict and (is_retagged or (is_new_pool and after.layout is not None)):
-        wanted = shard_rules.parse_range(after.tags)
+        wanted = shard_rules.parse_shard_range(after.tags)
         shard_rules.check_change(before, after, wanted)
         layout = after.layout or Layout()
         layout = layout.resize(wanted.clamp(layout.writable), engine.clock.now_ms())

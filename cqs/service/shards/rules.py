@@ -2,28 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from cqs import limits
 from cqs.errors import InvalidParameterValue
-from cqs.layout import SHARDS_MAX
+from cqs.options.table import AUTOSCALE, AUTOSCALER_TAGS, SHARDS
 from cqs.queue import DedupScope, Queue, ThroughputLimit
 from cqs.sharding.routing import is_routed_by_group
 from cqs.sharding.sla import Sla
 
-SHARDS_TAG = "cqs:shards"
-AUTOSCALE_TAG, DRY_RUN, ON = "cqs:autoscale", "dry-run", "on"
-LIMIT_TAGS = {
-    "cqs:shard-rate": ("rate", "messages a second", 10_000_000),
-    "cqs:shard-bandwidth": ("bandwidth", "bytes a second", 100_000_000_000),
-    "cqs:shard-latency": ("latency_ms", "milliseconds", 20_000),
-    "cqs:shard-clients": ("clients", "producers and listeners", 1_000_000),
-}
-"""The field of `Sla`, the unit and the highest value of each."""
-_NUMBER = re.compile(r"[1-9][0-9]{0,11}")
-_RANGE = re.compile(r"([1-9][0-9]?)(?:-([1-9][0-9]?))?")
+SHARDS_TAG = SHARDS.name
 
 
 class ShardRange(NamedTuple):
@@ -36,42 +25,24 @@ class ShardRange(NamedTuple):
         return min(max(count, self.low), self.high)
 
 
-def parse_range(tags: Mapping[str, str]) -> ShardRange:
-    value = tags.get(SHARDS_TAG)
-    if value is None:
-        return ShardRange()
-    found = _RANGE.fullmatch(value)
-    if found is None or not int(found[1]) <= int(found[2] or found[1]) <= SHARDS_MAX:
-        raise _invalid(value, f"{SHARDS_TAG} is a count from 1 to {SHARDS_MAX}, or a range such as 1-{SHARDS_MAX}.")
-    return ShardRange(int(found[1]), int(found[2] or found[1]))
+def parse_shard_range(tags: Mapping[str, str]) -> ShardRange:
+    return ShardRange(*SHARDS.parse(tags) or ())
 
 
 def check_limits(before: Mapping[str, str], after: Mapping[str, str]) -> None:
     """Checks only tags that have changed: an old queue may have had these names as plain tags."""
     for tag, value in after.items():
-        if value == before.get(tag):
-            continue
-        if tag == AUTOSCALE_TAG and value not in (DRY_RUN, ON):
-            raise _invalid(value, f"{tag} is {DRY_RUN} or {ON}.")
-        if tag in LIMIT_TAGS and not _read_limit(after, tag):
-            _, unit, highest = LIMIT_TAGS[tag]
-            raise _invalid(value, f"{tag} is a whole number of {unit} from 1 to {highest}.")
+        if tag in AUTOSCALER_TAGS and value != before.get(tag):
+            AUTOSCALER_TAGS[tag].parse(after)
 
 
 def read_sla(queue: Queue) -> Sla:
     """Never raises: an invalid limit counts as not set, and an invalid range as the present count."""
-    try:
-        low, high = parse_range(queue.tags)
-    except InvalidParameterValue:
-        low = high = queue.layout.writable if queue.layout else 1
-    given = {field: limit for tag, (field, _, _) in LIMIT_TAGS.items() if (limit := _read_limit(queue.tags, tag))}
-    return Sla(low=low, high=high, is_dry_run=queue.tags.get(AUTOSCALE_TAG) == DRY_RUN, **given)
-
-
-def _read_limit(tags: Mapping[str, str], tag: str) -> int:
-    """0 = not set, or invalid."""
-    value = tags.get(tag, "")
-    return int(value) if _NUMBER.fullmatch(value) and int(value) <= LIMIT_TAGS[tag][2] else 0
+    tags = queue.tags
+    present = queue.layout.writable if queue.layout and SHARDS_TAG in tags else 1
+    low, high = SHARDS.find(tags) or (present, present)
+    given = {one.field: value for one in AUTOSCALER_TAGS.values() if one.field and (value := one.find(tags))}
+    return Sla(low=low, high=high, is_dry_run=AUTOSCALE.find(tags) == "dry-run", **given)
 
 
 def check_change(before: Queue | None, after: Queue, wanted: ShardRange) -> None:

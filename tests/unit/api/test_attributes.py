@@ -7,11 +7,11 @@ import re
 
 import pytest
 
-from cqs.api.attributes import NAMES, SETTINGS, expand_names, needs_counts, parse_changes, read
+from cqs.api.attributes import NAMES, expand_names, needs_counts, parse_changes, read
 from cqs.cache.interface import Counts
 from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
+from cqs.options.table import ATTRIBUTES
 from cqs.queue import DedupScope, Queue, Redrive, RedriveAllow, RedrivePermission, Settings, ThroughputLimit
-from cqs.service.queue_rules import WIRE_NAMES
 
 TARGET = "arn:aws:sqs:us-east-1:000000000000:dead"
 POLICY = '{"Statement":{"Effect":"Allow","Principal":"*","Action":"sqs:*","Resource":"*"}}'
@@ -46,15 +46,11 @@ def queue_with(**settings: object) -> Queue:
     )
 
 
-@pytest.mark.parametrize("name", SETTINGS)
+@pytest.mark.parametrize("name", SETTINGS_EXAMPLES)
 def test_setting_is_parsed_into_its_field(name: str) -> None:
     text, value = SETTINGS_EXAMPLES[name]
 
-    assert parse_changes({name: text}) == {SETTINGS[name].field: value}
-
-
-def test_names_are_those_the_service_uses_in_its_errors() -> None:
-    assert {setting.field: name for name, setting in SETTINGS.items()} == WIRE_NAMES
+    assert parse_changes({name: text}) == {ATTRIBUTES[name].field: value}
 
 
 @pytest.mark.parametrize(
@@ -204,7 +200,7 @@ def test_what_was_set_is_read_back_the_same() -> None:
     given = {name: text for name, (text, _) in SETTINGS_EXAMPLES.items()}
     given["RedrivePolicy"] = f'{{"deadLetterTargetArn":"{TARGET}","maxReceiveCount":5}}'
 
-    assert read(queue_with(**parse_changes(given)), frozenset(SETTINGS), Counts()) == given
+    assert read(queue_with(**parse_changes(given)), frozenset(given), Counts()) == given
 
 
 def test_redrive_allow_policy_by_queue_is_read_back_the_same() -> None:

@@ -10,7 +10,17 @@ from collections.abc import Sequence
 import pytest
 
 from cqs.coherence.recovery import consistency_hint
-from cqs.coherence.recovery.consistency_hint import AUTO, FALL_MS, K_MAX, SPREAD, Spread, compute_k, parse, pick, widen
+from cqs.coherence.recovery.consistency_hint import (
+    AUTO,
+    FALL_MS,
+    K_MAX,
+    SPREAD,
+    Spread,
+    compute_k,
+    parse_tags,
+    pick,
+    widen,
+)
 from cqs.coherence.recovery.row_heads import Head, find_too_short, merge_heads
 from cqs.errors import InvalidParameterValue
 from cqs.queue import Queue
@@ -28,12 +38,12 @@ NOW_MS = 1_000_000
 
 @pytest.mark.parametrize(("text", "k"), [("1", 1), ("64", 64), ("1000", 1_000), ("auto", AUTO)])
 def test_hint_is_a_number_or_auto(text: str, k: int) -> None:
-    assert parse(text) == k
+    assert parse_tags({consistency_hint.TAG: text}) == k
 
 
 @pytest.mark.parametrize("text", ["", "0", "-1", "1001", "1e2", "01", " 1", "Auto", "٣", "²", "9" * 5_000])
 def test_anything_else_is_no_hint(text: str) -> None:
-    assert parse(text) is None
+    assert parse_tags({consistency_hint.TAG: text}) is None
 
 
 def test_auto_is_one_until_something_collides_and_without_rivals() -> None:

@@ -1,0 +1,31 @@
+"""Prints docs/reference/queue-options.md."""
+
+from __future__ import annotations
+
+from cqs.options.table import ATTRIBUTES, TAGS, Fits, Option
+from cqs.pool import Pool
+from cqs.queue import Settings
+from cqs.sharding.sla import Sla
+
+_HEAD = """# Queue options
+
+`make docs` writes this page. The attributes are those of SQS. The tags that begin with `cqs:` are
+[extensions](extensions.md), and have no effect with `--strict`. `cqs set` shows and changes both.
+
+| name | value | default | queues | meaning |
+|---|---|---|---|---|
+"""
+
+
+def as_markdown() -> str:
+    return _HEAD + "".join(_write_row(one) for one in (*ATTRIBUTES.values(), *TAGS.values()))
+
+
+def _write_row(one: Option) -> str:
+    defaults = {Fits.POOLS: Pool(), Fits.AUTOSCALED: Sla()}.get(one.fits, Settings())
+    default = one.kind.write(getattr(defaults, one.field)) if one.field else ""
+    return f"| `{one.name}` | {one.kind.allowed} | {default} | {one.fits} | {one.help} |\n"
+
+
+if __name__ == "__main__":
+    print(as_markdown(), end="")
